@@ -712,7 +712,7 @@ SECTIONS { .text.hot : { *(.text.hot.*
 .text._ZN16parking_lot_core11parking_lot19lock_bucket_checked17h*
 .text._ZN16redoubt_commands12postgres_fdw11connections11Connections10are_in_use17h*
 .text._ZN16redoubt_commands12postgres_fdw11connections11Connections6commit17h*
-.text._ZN16redoubt_commands3ddl9temporary13act_on_commit17h*
+.text._ZN16redoubt_commands3ddl6tables9temporary13act_on_commit17h*
 .text._ZN16redoubt_embedded6shards6Shards5start28_$u7b$$u7b$closure$u7d$$u7d$28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN16redoubt_protocol10membership14MembershipCore11tick_writer17h*
 .text._ZN16redoubt_protocol13read_balancer12ReadBalancer10on_request17h*

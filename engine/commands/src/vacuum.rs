@@ -273,10 +273,10 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     let run = || table.heap.vacuum(&tx.facts.backend, &trees, how);
     let stats = redoubt_buffer::blocking(run)?;
     for index in indexes.iter().filter(|index| index.method == redoubt_catalog::BRIN) {
-        crate::ddl::summarize::summarize_ranges(tx, index, None)?;
+        crate::ddl::index_builds::summarize::summarize_ranges(tx, index, None)?;
     }
     if stats.index_passes > 0 && indexes.iter().any(|index| index.method == redoubt_catalog::HNSW) {
-        crate::ddl::index_nearest::vacuum_graphs(tx, relation.oid, memory_for(tx))?;
+        crate::ddl::index_builds::index_nearest::vacuum_graphs(tx, relation.oid, memory_for(tx))?;
     }
     let truncate = options.truncate.or_else(|| relation.boolean_option("vacuum_truncate"));
     let truncate = truncate.unwrap_or_else(|| tx.settings.bool(Parameter::VacuumTruncate));

@@ -1,8 +1,8 @@
 //! Rows that a unique index or an exclusion constraint should have kept apart.
 
 use super::{Finding, Rows, Tally, repair};
-use crate::ddl::index_build::{Duplicates, KeyMaker};
-use crate::ddl::index_pair::Pair;
+use crate::ddl::index_builds::index_build::{Duplicates, KeyMaker};
+use crate::ddl::index_builds::index_pair::Pair;
 use crate::maintenance::memory_for;
 use redoubt_access::{FetchBuf, Tid};
 use redoubt_error::PgResult;

@@ -1,7 +1,7 @@
 //! An index's entries in the order of the rows that they lead to, so that one pass over the table meets them all.
 
 use super::Rows;
-use crate::ddl::index_pair::Pair;
+use crate::ddl::index_builds::index_pair::Pair;
 use crate::maintenance::memory_for;
 use redoubt_access::{BTree, BTreeScan, Direction, KeyRange, Nearest, Tid, TreeCheck};
 use redoubt_buffer::RelNode;

@@ -1,7 +1,7 @@
 //! A foreign key is checked by one anti-join of its two tables, which reads no index and heeds no policy.
 
 use super::{DROPPED, EXAMPLES, Finding, NOT_VALID, repair, with_examples};
-use crate::ddl::row_check::parsed;
+use crate::ddl::tables::row_check::parsed;
 use redoubt_analyze::analyze_statement;
 use redoubt_catalog::Relation;
 use redoubt_catalog::names::quote_identifier;

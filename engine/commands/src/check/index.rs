@@ -2,8 +2,8 @@
 
 use super::entries::{Entries, verified_tree};
 use super::{DROPPED, Finding, NOT_VALID, Rows, Tally, conflicts, repair};
-use crate::ddl::index_build::KeyMaker;
-use crate::ddl::index_pair::Pair;
+use crate::ddl::index_builds::index_build::KeyMaker;
+use crate::ddl::index_builds::index_pair::Pair;
 use redoubt_access::value::Values;
 use redoubt_access::{Brin, LongKey, Tid, TupleRef, gin_entries, is_coarser_gist_key};
 use redoubt_buffer::RelNode;

@@ -1,10 +1,10 @@
 //! Event triggers: defining them, and firing them around a statement. What the statement did is read from the journal
 //! that the catalogs keep meanwhile.
 
-use super::alter_actions::{Pass, pass_of};
-use super::comment::address_of;
-use super::named_object::{bare, check_superuser, is_free};
 use super::text_search::lock_own;
+use crate::ddl::objects::comment::address_of;
+use crate::ddl::objects::named_object::{bare, check_superuser, is_free};
+use crate::ddl::tables::alter_actions::{Pass, pass_of};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::ddl::{DroppedObject, Journal};
@@ -124,7 +124,7 @@ pub(super) fn create(
     };
     let scope = StatementScope::current(tx)?;
     is_free(&scope, class::EVENT_TRIGGER, None, name, false)?;
-    let evtfoid = super::trigger::trigger_function(&scope, function, types::EVENT_TRIGGER)?.oid;
+    let evtfoid = crate::ddl::tables::trigger::trigger_function(&scope, function, types::EVENT_TRIGGER)?.oid;
     let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
     if is_login {
         ddl.change_database(tx.facts.database, |row| row.dathasloginevt = true)?;
@@ -387,7 +387,7 @@ fn subject(
         U::RefreshMaterializedView { name, .. } => relation(name),
         U::AlterDomain { name, .. }
         | U::AlterEnum(E::AddValue { name, .. } | E::RenameValue { name, .. }) => {
-            super::find_object::find_type_object(scope, ObjectType::Type, name).map(Some)
+            crate::ddl::objects::find_object::find_type_object(scope, ObjectType::Type, name).map(Some)
         }
         U::Rename(rename) if rename.object == ObjectType::Column => {
             Ok(scope.find_relation(&rename.target.name)?.and_then(|table| {

@@ -12,8 +12,8 @@ pub use package::Package;
 pub use script::RunUtility;
 pub use versions::Versions;
 
-use super::comment::{address_of, check_may_comment};
-use super::owner::check_object_owner;
+use crate::ddl::objects::comment::{address_of, check_may_comment};
+use crate::ddl::roles::owner::check_object_owner;
 use install::Installation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::PgExtension;
@@ -111,15 +111,18 @@ fn with_bound_texts(
     let first = ddl.allocate_oid()?;
     create(ddl)?;
     let has_wrapped = ddl.allocate_oid()? < first;
-    super::bind_texts(scope.tx, if has_wrapped { redoubt_catalog::memory::FIRST_NORMAL_OID } else { first })
-        .map(drop)
+    crate::ddl::upgrades::bind_texts(
+        scope.tx,
+        if has_wrapped { redoubt_catalog::memory::FIRST_NORMAL_OID } else { first },
+    )
+    .map(drop)
 }
 
 /// An extension `x_fdw` brings a wrapper of its own name, made of its functions `x_fdw_handler` and `x_fdw_validator`.
 fn add_wrapper(scope: &StatementScope<'_>, name: &str, schema: Oid) -> PgResult<()> {
     let schema = scope.catalog().row_by_oid::<redoubt_catalog::rows::PgNamespace>(schema)?.nspname;
     let [handler, validator] = ["handler", "validator"]
-        .map(|part| Some(Some(super::recreate::name_of(&schema, &format!("{name}_{part}")))));
+        .map(|part| Some(Some(crate::ddl::columns::recreate::name_of(&schema, &format!("{name}_{part}")))));
     let extension = owned(scope, name)?;
     let name = redoubt_sql::tree::Ident { name: name.into(), pos: 0 };
     let wrapper = super::foreign::create_wrapper(
@@ -259,7 +262,7 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
         match member.class {
             _ if ddl.schema_of(member)? != Some(extension.extnamespace) => {}
             class::TYPE => ddl.move_type(member.object, schema)?,
-            class::RELATION => super::move_object::move_relation(
+            class::RELATION => crate::ddl::objects::move_object::move_relation(
                 scope,
                 &scope.open_relation(member.object, LockMode::AccessExclusive)?.clone(),
                 schema,

@@ -1,7 +1,7 @@
 //! Foreign data wrappers, their servers and user mappings, and the options that all of them have.
 
-use super::named_object::{bare, check_may_use, check_superuser, is_free, row_named, skipping};
 use super::text_search::lock_own;
+use crate::ddl::objects::named_object::{bare, check_may_use, check_superuser, is_free, row_named, skipping};
 use redoubt_catalog::ddl::{Behavior, Ddl, DependencyKind, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgForeignDataWrapper, PgForeignServer, PgProc, PgUserMapping};
@@ -67,8 +67,9 @@ fn take_functions(
     row: &mut PgForeignDataWrapper,
 ) -> PgResult<[ObjectAddress; 2]> {
     if let Some(name) = &wrapper.handler {
-        let found =
-            name.as_ref().map(|name| super::trigger::trigger_function(scope, name, types::FDW_HANDLER));
+        let found = name
+            .as_ref()
+            .map(|name| crate::ddl::tables::trigger::trigger_function(scope, name, types::FDW_HANDLER));
         row.fdwhandler = found.transpose()?.map_or(0, |function| function.oid);
     }
     if let Some(name) = &wrapper.validator {
@@ -146,7 +147,7 @@ fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult
     let user = if matches!(mapping.user, RoleSpec::Public) {
         0
     } else {
-        super::role::role_oid(scope, &mapping.user)?
+        crate::ddl::roles::role::role_oid(scope, &mapping.user)?
     };
     let server =
         ObjectAddress::new(class::FOREIGN_SERVER, row_named::<PgForeignServer>(scope, &mapping.server)?.oid);
@@ -164,7 +165,7 @@ fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult
         return wrong(code::UNDEFINED_OBJECT, "does not exist");
     }
     // The server's owner maps anybody; who may use it maps himself.
-    match super::owner::check_object_owner(scope, server, false) {
+    match crate::ddl::roles::owner::check_object_owner(scope, server, false) {
         Err(_) if user == scope.facts().user_oid() => {
             check_may_use(scope, user, server.class, server.object)?
         }
@@ -224,7 +225,7 @@ fn create_imported(tx: Transaction<'_>, sql: &str, import: &ImportForeignSchema)
         && let UtilityStatement::Object(statement) = &**utility
         && let ObjectStatement::CreateForeignTable { table, options, .. } = &**statement
     {
-        super::foreign_table::create(tx, table, &import.server, options)?;
+        crate::ddl::tables::foreign_table::create(tx, table, &import.server, options)?;
         return tx.txn().advance_command();
     }
     Err(crate::remote::violation())
@@ -273,7 +274,7 @@ fn changed_options(
         let name = scope.catalog().quote_in_schema(Some(function.pronamespace), &function.proname)?;
         let list: Vec<_> =
             options.iter().map(|option| redoubt_functions::quote_literal(option).to_string()).collect();
-        super::row_check::query_latest(
+        crate::ddl::tables::row_check::query_latest(
             scope.tx,
             &format!("SELECT {name}(ARRAY[{}]::text[], {catalog}::oid)", list.join(",")),
             1,

@@ -1,8 +1,8 @@
 //! CREATE and ALTER PUBLICATION.
 
-use super::lookup::lock_existing;
-use super::named_object::{bare, is_free};
 use super::text_search::lock_own;
+use crate::ddl::objects::lookup::lock_existing;
+use crate::ddl::objects::named_object::{bare, is_free};
 use crate::options::option_boolean;
 use redoubt_analyze::query::{CallForm, Expr};
 use redoubt_analyze::{Place, analyze_condition, references_of_policy, visit};
@@ -38,7 +38,7 @@ pub(super) fn create(
     options: &[DefElem],
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    super::schema::check_may_create_in_database(&scope)?;
+    crate::ddl::databases::schema::check_may_create_in_database(&scope)?;
     check_superuser(tx, all_tables, "create FOR ALL TABLES publication")?;
     is_free(&scope, class::PUBLICATION, None, name, false)?;
     let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
@@ -409,7 +409,7 @@ fn table_row(
 }
 
 fn check_publishable(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
-    super::owner::check_object_owner(scope, ObjectAddress::relation(table.oid), false)?;
+    crate::ddl::roles::owner::check_object_owner(scope, ObjectAddress::relation(table.oid), false)?;
     let not_for = |kind| format!("This operation is not supported for {kind} tables.");
     let detail = match table.persistence {
         _ if table.class.is_publishable() => return Ok(()),
@@ -430,7 +430,7 @@ fn column_numbers(table: &Relation, columns: &[Ident]) -> PgResult<Vec<i16>> {
         if redoubt_catalog::ddl::system_column(column.as_str()).is_some() {
             return wrong(code::INVALID_COLUMN_REFERENCE, "cannot use system");
         }
-        let attnum = super::alter_column::column_number(table, column)?;
+        let attnum = crate::ddl::columns::alter_column::column_number(table, column)?;
         match table.desc.attrs[attnum as usize - 1].generated {
             0 => {}
             b'v' => return wrong(code::INVALID_COLUMN_REFERENCE, "cannot use virtual generated"),

@@ -4,9 +4,9 @@ mod options;
 mod privileges;
 mod publisher;
 
-use super::named_object::{bare, is_free, row_named, skipping};
-use super::owner::check_object_owner;
 use super::text_search::lock_own;
+use crate::ddl::objects::named_object::{bare, is_free, row_named, skipping};
+use crate::ddl::roles::owner::check_object_owner;
 use crate::remote::quoted;
 use options::Options;
 pub(super) use privileges::check_may_redefine;

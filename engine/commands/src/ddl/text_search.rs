@@ -1,13 +1,13 @@
 //! CREATE and ALTER TEXT SEARCH CONFIGURATION and DICTIONARY.
 
-use super::comment::commented_by_name;
-use super::definition::{function_name, needs};
-use super::find_object::find_object;
-use super::move_object::check_may_become;
-use super::owner::{check_object_owner, owner_of};
 use super::place_for;
-use super::role::role_oid;
-use super::type_definition::check_owner_may_create;
+use crate::ddl::data_types::type_definition::check_owner_may_create;
+use crate::ddl::objects::comment::commented_by_name;
+use crate::ddl::objects::definition::{function_name, needs};
+use crate::ddl::objects::find_object::find_object;
+use crate::ddl::objects::move_object::check_may_become;
+use crate::ddl::roles::owner::{check_object_owner, owner_of};
+use crate::ddl::roles::role::role_oid;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::rows::{PgTsConfig, PgTsConfigMap, PgTsDict};
 use redoubt_catalog::{WriteStore, index_oids};
@@ -32,8 +32,12 @@ pub fn text_search(tx: Transaction<'_>, TextSearch { name, command }: &TextSearc
         TextSearchCommand::CreateDictionary(options) => {
             create_dictionary(&StatementScope::current(tx)?, name, options)
         }
-        TextSearchCommand::CreateParser(options) => super::handler::create_parser(tx, name, options),
-        TextSearchCommand::CreateTemplate(options) => super::handler::create_template(tx, name, options),
+        TextSearchCommand::CreateParser(options) => {
+            crate::ddl::routines::handler::create_parser(tx, name, options)
+        }
+        TextSearchCommand::CreateTemplate(options) => {
+            crate::ddl::routines::handler::create_template(tx, name, options)
+        }
         TextSearchCommand::AlterDictionary(options) => {
             let (scope, address) = lock_own(tx, ObjectType::TextSearchDictionary, &target)?;
             alter_dictionary(&scope, address.object, options)

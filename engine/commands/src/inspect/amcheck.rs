@@ -1,7 +1,7 @@
 //! `amcheck`.
 
 use super::{Target, block_range, check_not_null, invalid, with_target};
-use crate::ddl::index_build::with_sorted_keys;
+use crate::ddl::index_builds::index_build::with_sorted_keys;
 use redoubt_access::{BTree, Damage, HeapCheck, RowVersions, TreeCheck};
 use redoubt_catalog::{BTREE, GIN, Index, IndexMethod};
 use redoubt_error::{PgError, PgResult, code};

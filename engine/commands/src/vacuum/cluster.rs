@@ -3,8 +3,8 @@
 
 use super::full::move_table;
 use super::inform;
-use crate::ddl::lookup::{check_may_maintain, check_not_system, lock_existing};
-use crate::ddl::truncate::check_not_in_use;
+use crate::ddl::objects::lookup::{check_may_maintain, check_not_system, lock_existing};
+use crate::ddl::tables::truncate::check_not_in_use;
 use crate::steps::Steps;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::memory::FIRST_NORMAL_OID;

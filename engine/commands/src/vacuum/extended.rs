@@ -1,7 +1,7 @@
 //! ANALYZE for statistics objects: how many combinations their columns have, which are the most common, and how
 //! far some determine another. A key is a column, by its number, or an expression: -1 for the first, and so on.
 
-use crate::ddl::statistics::objects_on;
+use crate::ddl::tables::statistics::objects_on;
 use redoubt_catalog::Relation;
 use redoubt_catalog::common_combinations::{Combination, CommonCombinations};
 use redoubt_catalog::ddl::Ddl;
@@ -86,7 +86,7 @@ fn keys_of(
 ) -> PgResult<(TupleDesc, Rows)> {
     let texts = split_expressions(object.stxexprs.as_deref().unwrap_or_default());
     let exprs = texts.iter().map(|text| read_expression(scope, text, table)).collect::<PgResult<Vec<_>>>()?;
-    let mut evaluator = crate::ddl::rewrite::evaluator(scope, &exprs, &table.desc)?;
+    let mut evaluator = crate::ddl::tables::rewrite::evaluator(scope, &exprs, &table.desc)?;
     let places = || object.stxkeys.iter().map(|attno| *attno as usize - 1);
     let mut rows = Vec::with_capacity(sample.rows.len());
     for row in &sample.rows {

@@ -2,9 +2,9 @@
 //! CLUSTER in the order of an index (PostgreSQL's `cluster_rel`). Versions keep their stamps: snapshots that are older than the move see what they saw.
 
 use super::{Options, Target, inform, lock_target};
-use crate::ddl::index_build::{report_scanned, with_sorted_keys};
-use crate::ddl::rewrite::rebuild_indexes;
-use crate::ddl::truncate::check_not_in_use;
+use crate::ddl::index_builds::index_build::{report_scanned, with_sorted_keys};
+use crate::ddl::tables::rewrite::rebuild_indexes;
+use crate::ddl::tables::truncate::check_not_in_use;
 use redoubt_access::{RowChain, RowVersions};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;

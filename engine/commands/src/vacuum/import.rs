@@ -4,7 +4,7 @@
 
 mod arguments;
 
-use crate::ddl::lookup::check_may_maintain;
+use crate::ddl::objects::lookup::check_may_maintain;
 use arguments::{Arguments, invalid};
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{CatalogRow, PgAttribute, PgStatistic};

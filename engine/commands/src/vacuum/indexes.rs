@@ -1,7 +1,7 @@
 //! ANALYZE for indexes: statistics of their expressions, and how many rows a partial one has.
 
 use super::sample::statistics_row;
-use crate::ddl::rewrite::evaluator;
+use crate::ddl::tables::rewrite::evaluator;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::PgResult;

@@ -3,7 +3,7 @@
 
 use super::{Family, session_functions};
 use redoubt_catalog::{BTREE, GIST, Index, IndexMethod, SPGIST};
-use redoubt_commands::ddl::summarize::{desummarize_range, summarize_ranges};
+use redoubt_commands::ddl::index_builds::summarize::{desummarize_range, summarize_ranges};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid};
 use redoubt_statement::env::StatementEnv;

@@ -4,7 +4,7 @@ use super::Instance;
 use crate::login;
 use crate::session::{Session, SessionStart};
 use redoubt_catalog::rows::PgDatabase;
-use redoubt_commands::ddl::older_formats::{migrate_catalogs, outdated_indexes, rebuild_outdated};
+use redoubt_commands::ddl::upgrades::older_formats::{migrate_catalogs, outdated_indexes, rebuild_outdated};
 use redoubt_error::PgResult;
 use redoubt_statement::older_formats::Migration;
 use redoubt_statement::temporary::SCHEMA_OWNER;

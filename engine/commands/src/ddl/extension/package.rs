@@ -2,7 +2,7 @@
 
 use super::control::{Control, ControlFile, check_name};
 use super::versions::Versions;
-use crate::ddl::library::has_functions;
+use crate::ddl::routines::library::has_functions;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_extensions::{Extension, SCRIPTED, Scripted, later_versions};
 use redoubt_statement::settings::Parameter;

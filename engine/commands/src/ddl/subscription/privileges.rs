@@ -1,6 +1,6 @@
 //! Who may have a subscription. Without a password, the publisher would take its owner for the account that this server runs as.
 
-use crate::ddl::schema::check_may_create_in_database;
+use crate::ddl::databases::schema::check_may_create_in_database;
 use crate::remote::ConnectionInfo;
 use redoubt_catalog::rows::PgSubscription;
 use redoubt_error::{PgError, PgResult, code};

@@ -1,7 +1,7 @@
 //! What a subscription asks its publisher.
 
 use super::privileges::{connection_info, needs_password, password_required};
-use crate::ddl::recreate::name_of;
+use crate::ddl::columns::recreate::name_of;
 use crate::remote::Remote;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -56,9 +56,9 @@ pub fn name_list(row: &PgSubscription) -> String {
 
 /// The table that takes the rows of the publisher's table of this name, locked.
 pub fn local_table(tx: Transaction<'_>, schema: &str, name: &str, mode: LockMode) -> PgResult<Arc<Relation>> {
-    let table = crate::ddl::lookup::lock_existing(tx, &name_of(schema, name), mode)?;
+    let table = crate::ddl::objects::lookup::lock_existing(tx, &name_of(schema, name), mode)?;
     if matches!(table.kind, 'r' | 'p') {
-        return crate::ddl::lookup::check_not_system(&table).map(|()| table);
+        return crate::ddl::objects::lookup::check_not_system(&table).map(|()| table);
     }
     Err(PgError::new(
         code::WRONG_OBJECT_TYPE,

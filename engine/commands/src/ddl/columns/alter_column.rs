@@ -1,0 +1,278 @@
+//! ALTER TABLE on columns: ADD COLUMN, DROP COLUMN, and what ALTER COLUMN says of defaults and NULLs; and DROP
+//! CONSTRAINT.
+
+use super::identity::add_identities;
+use super::inherited_columns::drop_column_of_tree;
+use super::new_column::{Constraints, add_defaults, new_column};
+use super::serial::add_serials;
+use crate::ddl::constraints::check_constraint::add_checks;
+use crate::ddl::constraints::foreign_key::add_foreign_key;
+use crate::ddl::constraints::inherited_constraints::drop_constraint_of_tree;
+use crate::ddl::constraints::key_constraint::add_key;
+use crate::ddl::constraints::not_null::{allow_nulls, store_local};
+use crate::ddl::objects::drop::behavior_of;
+use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::rewrite::{Versions, evaluate, rebuild_indexes, rewrite_table};
+use crate::ddl::tables::row_check::check_no_nulls;
+use crate::ddl::tables::row_type::check_no_member_of_itself;
+use redoubt_analyze::query::Expr as Analyzed;
+use redoubt_analyze::{analyze_column_default, analyze_default, analyze_type_default, visit};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
+use redoubt_functions::{Attribute, Oid};
+use redoubt_sql::tree::{ColumnDef, DropBehavior, Expr, Ident};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{read_generated, with_analysis};
+use redoubt_statement::transaction::Transaction;
+
+/// ADD COLUMN. Rows that are there show the default as it is now, and stay as they are; only a column that each row
+/// must compute for itself has them rewritten.
+pub(crate) fn add_table_column(
+    tx: Transaction<'_>,
+    table: Oid,
+    column: &ColumnDef,
+    if_not_exists: bool,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let name = column.name.as_str();
+    if if_not_exists && relation.desc.position(name).is_some() {
+        let message = format!("column \"{name}\" of relation \"{}\" already exists, skipping", relation.name);
+        tx.note(code::DUPLICATE_COLUMN, message);
+        return Ok(());
+    }
+    let at = relation.desc.len();
+    let mut constraints = Constraints::default();
+    let mut new = new_column(&scope, column, at, &relation.name, &mut constraints)?;
+    scope.check_type_usage([new.type_oid])?;
+    let has_rows = relation.has_storage() && scope.open(table)?.heap.nblocks() > 0;
+    // Rows have nothing of a virtual column.
+    let has_rows = has_rows && new.generated != 'v';
+    let mut computed =
+        new.generated != '\0' || !constraints.serials.is_empty() || !constraints.identities.is_empty();
+    if has_rows
+        && !computed
+        && let Some(expr) = default_of_new(&scope, &new, constraints.defaults.first().map(|(_, raw)| raw))?
+    {
+        computed = is_volatile(&expr);
+        if !computed {
+            new.missing = Some(evaluate(&scope, &expr)?).filter(|value| !value.is_null());
+        }
+    }
+    check_no_member_of_itself(&scope, &relation, new.type_oid)?;
+    let may_need_toast =
+        relation.class.reltoastrelid == 0 && scope.catalog().type_info_must(new.type_oid)?.len < 0;
+    let attnum = super::reshape::reshaping(tx, &[table], || {
+        Ddl::new(scope.store(), &scope.path).add_column(table, &new)
+    })?;
+    drop(scope);
+    add_serials(tx, table, &constraints.serials, &[])?;
+    add_identities(tx, table, &constraints.identities)?;
+    add_defaults(tx, table, &constraints.defaults)?;
+    if has_rows && computed {
+        fill_column(tx, table, attnum)?;
+    } else if new.not_null && new.missing.is_none() {
+        check_no_nulls(tx, &*current(tx, table)?, name)?;
+    }
+    add_checks(tx, table, &constraints.checks, true)?;
+    for spec in &constraints.not_nulls {
+        store_local(tx, table, spec)?;
+    }
+    for key in &constraints.keys {
+        add_key(tx, table, key, true)?;
+    }
+    for key in &constraints.foreign_keys {
+        add_foreign_key(tx, table, key, true)?;
+    }
+    if may_need_toast { crate::ddl::tables::toast::settle(tx, table, &[], false) } else { Ok(()) }
+}
+
+/// Gives a column its values in the rows that are there, each row its own.
+pub(crate) fn fill_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let attribute = &relation.desc.attrs[attnum as usize - 1];
+    let value = match (attribute.generated, relation.default_of(attnum)) {
+        (0, _) => with_analysis(&scope, |context| analyze_column_default(&relation, attnum, context))?,
+        (_, Some(stored)) => Some(read_generated(&scope, &stored.expression, attribute, &relation)?),
+        _ => None,
+    };
+    let value = value.ok_or_else(|| PgError::internal("a column that is computed has no expression"))?;
+    drop(scope);
+    crate::ddl::event_trigger::before_rewrite(tx, &relation, crate::ddl::event_trigger::Reason::NewColumn)?;
+    rewrite_table(tx, table, &[(attnum, value)], [&relation.desc; 2], Versions::Latest)?;
+    rebuild_indexes(tx, table)
+}
+
+/// DROP COLUMN.
+pub(crate) fn drop_column(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    if_exists: bool,
+    behavior: DropBehavior,
+    only: bool,
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    if redoubt_catalog::ddl::system_column(name.as_str()).is_some() {
+        let message = format!("cannot drop system column \"{}\"", name.name);
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    match column_number(&relation, name) {
+        Ok(_) => drop_column_of_tree(tx, table, name, behavior, only),
+        Err(error) if if_exists && error.code() == code::UNDEFINED_COLUMN => {
+            tx.note(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
+            Ok(())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// DROP CONSTRAINT.
+pub(crate) fn drop_constraint(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    if_exists: bool,
+    behavior: DropBehavior,
+    only: bool,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let found = Ddl::new(scope.store(), &scope.path).find_constraint(table, 0, name.as_str())?;
+    let Some(constraint) = found else {
+        let message =
+            format!("constraint \"{}\" of relation \"{}\" does not exist", name.name, relation.name);
+        if !if_exists {
+            return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+        }
+        tx.note(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+        return Ok(());
+    };
+    drop(scope);
+    drop_constraint_of_tree(tx, &relation, &constraint, behavior, only)
+}
+
+fn drop_part(tx: Transaction<'_>, part: ObjectAddress, behavior: DropBehavior) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let dropped = Ddl::new(scope.store(), &scope.path).drop_objects(&[part], behavior_of(behavior))?;
+    dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
+    Ok(())
+}
+
+/// SET DEFAULT, or with `None` DROP DEFAULT.
+pub(crate) fn set_column_default(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    expr: Option<&Expr>,
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let attnum = column_number(&relation, name)?;
+    let attribute = &relation.desc.attrs[attnum as usize - 1];
+    let instead = match (attribute.identity, attribute.generated) {
+        (0, 0) => None,
+        (0, _) => Some(("a generated column", "EXPRESSION")),
+        _ => Some(("an identity column", "IDENTITY")),
+    };
+    if let Some((what, word)) = instead {
+        let message = format!("column \"{}\" of relation \"{}\" is {what}", name.name, relation.name);
+        let error = PgError::new(code::SYNTAX_ERROR, message);
+        if expr.is_some() && attribute.generated != 0 && redoubt_version::Behavior::VirtualColumns.is_on() {
+            return Err(error.hint("Use ALTER TABLE ... ALTER COLUMN ... SET EXPRESSION instead."));
+        }
+        if expr.is_some() || attribute.is_virtual() {
+            return Err(error);
+        }
+        return Err(error.hint(format!("Use ALTER TABLE ... ALTER COLUMN ... DROP {word} instead.")));
+    }
+    if let Some(old) = relation.defaults.iter().find(|default| default.attnum == attnum) {
+        drop_part(tx, ObjectAddress::new(class::ATTRDEF, old.oid), DropBehavior::Restrict)?;
+    }
+    match expr {
+        Some(expr) => add_defaults(tx, table, &[(attnum as usize - 1, expr.clone())])
+            .map_err(redoubt_analyze::without_position),
+        None => Ok(()),
+    }
+}
+
+/// SET NOT NULL, where that is only a column's flag.
+pub(crate) fn set_column_not_null(tx: Transaction<'_>, table: Oid, name: &Ident) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let attnum = column_number(&relation, name)?;
+    if relation.is_never_null(attnum) {
+        return Ok(());
+    }
+    check_no_nulls(tx, &relation, name.as_str())?;
+    let scope = StatementScope::current(tx)?;
+    Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attnotnull = true)
+}
+
+/// DROP NOT NULL. A constraint takes its children's along; a mere flag is this table's alone.
+pub(crate) fn drop_not_null(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let column = &relation.attributes[column_number(&relation, name)? as usize - 1];
+    if !column.attnotnull {
+        return Ok(());
+    }
+    if column.attidentity != '\0' {
+        let message =
+            format!("column \"{}\" of relation \"{}\" is an identity column", name.name, relation.name);
+        return Err(PgError::new(code::SYNTAX_ERROR, message));
+    }
+    if let Some(parent) = relation.parents.first().filter(|_| relation.class.relispartition)
+        && current(tx, *parent)?.desc.attrs.iter().any(|column| column.name == name.name && column.not_null)
+    {
+        let message = format!("column \"{}\" is marked NOT NULL in parent table", name.name);
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    match relation.not_null_constraint(name.as_str()) {
+        Some(row) => drop_constraint_of_tree(tx, &relation, row, DropBehavior::Restrict, only),
+        None => allow_nulls(tx, &relation, column),
+    }
+}
+
+/// What the rows that are there get in a new column, by its own default or its type's; nothing is NULL.
+fn default_of_new(
+    scope: &StatementScope<'_>,
+    new: &NewColumn,
+    raw: Option<&Expr>,
+) -> PgResult<Option<Analyzed>> {
+    let attribute = Attribute {
+        name: new.name.clone(),
+        type_oid: new.type_oid,
+        typmod: new.typmod,
+        collation: new.collation,
+        not_null: false,
+        dropped: false,
+        has_default: true,
+        identity: 0,
+        generated: 0,
+        missing: None,
+        read_as: None,
+    };
+    with_analysis(scope, |context| match raw {
+        Some(raw) => analyze_default(raw, &attribute, context).map(Some),
+        None => analyze_type_default(&attribute, context),
+    })
+}
+
+/// Whether each row must compute it for itself.
+fn is_volatile(expr: &Analyzed) -> bool {
+    visit::any(expr, &mut |node, _| matches!(node, Analyzed::Call(call) if call.volatility == 'v'))
+}
+
+/// The number of a column that a user may change.
+pub(crate) fn column_number(relation: &Relation, name: &Ident) -> PgResult<i16> {
+    if let Some((attnum, _)) = redoubt_catalog::ddl::system_column(name.as_str()) {
+        assert!(attnum < 0);
+        let message = format!("cannot alter system column \"{}\"", name.name);
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    relation.desc.position(name.as_str()).map(|at| at as i16 + 1).ok_or_else(|| {
+        let message = format!("column \"{}\" of relation \"{}\" does not exist", name.name, relation.name);
+        PgError::new(code::UNDEFINED_COLUMN, message)
+    })
+}

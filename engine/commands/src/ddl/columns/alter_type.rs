@@ -1,0 +1,372 @@
+//! ALTER TABLE ... ALTER COLUMN ... TYPE (PostgreSQL's `ATPrepAlterColumnType` and `ATExecAlterColumnType`).
+
+use super::alter_column::column_number;
+use super::identity::identity_sequence;
+use super::kept_values::{Conversion, conversion, have_same_keys};
+use super::new_column::column_collation;
+use super::recreate::Recreated;
+use crate::ddl::sequences::sequence::redefine_sequence;
+use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::rewrite::{Versions, evaluate, rebuild_indexes, rewrite_table};
+use crate::ddl::tables::row_type::{check_no_member_of_itself, check_rows_stored_nowhere_else};
+use redoubt_analyze::query::Expr as Analyzed;
+use redoubt_analyze::{
+    analyze_default_as, analyze_generated, analyze_transform, references_of, resolve_type_name,
+};
+use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
+use redoubt_catalog::names::quote_identifier;
+use redoubt_catalog::rows::PgAttrdef;
+use redoubt_catalog::{Index, Relation, index_oids};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Attribute, Oid, TupleDesc};
+use redoubt_sql::tree::AlterTableCommand;
+use redoubt_sql::tree::{Expr, Ident, ObjectName, SequenceOption, SequenceOptionKind, TypeName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{shape_of, store_expression, virtual_columns, with_analysis};
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// The changes of type in one statement. Every USING sees the row as it was before the statement, and a table is rewritten once.
+#[derive(Default)]
+pub(crate) struct TypeChanges {
+    tables: Vec<(Arc<Relation>, Vec<Change>)>,
+}
+
+struct Change {
+    attnum: i16,
+    new: NewColumn,
+    /// What makes the new value; nothing for a generated column.
+    cast: Option<Analyzed>,
+}
+
+impl Change {
+    /// Whether the column's index keys and operator classes stay what they are.
+    fn keeps_keys(&self, scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
+        let (old, new) = (&table.desc.attrs[self.attnum as usize - 1], &self.new);
+        let Some(cast) = &self.cast else { return Ok(false) };
+        Ok(old.collation == new.collation
+            && have_same_keys(scope, old.type_oid, new.type_oid)?
+            && conversion(scope, cast, self.attnum)? == Conversion::None)
+    }
+}
+
+impl TypeChanges {
+    /// Takes a command, if it changes the type of a column that no other here does.
+    pub(crate) fn add(
+        &mut self,
+        tx: Transaction<'_>,
+        roots: &[Oid],
+        command: &AlterTableCommand,
+        only: bool,
+    ) -> PgResult<bool> {
+        let AlterTableCommand::AlterType { name, type_name, collation, using } = command else {
+            return Ok(false);
+        };
+        if self.tables.iter().flat_map(|(_, changes)| changes).any(|change| change.new.name == name.name) {
+            return Ok(false);
+        }
+        let trees = roots
+            .iter()
+            .map(|root| super::inherited_columns::tree_to_retype(tx, *root, name, only))
+            .collect::<PgResult<Vec<_>>>()
+            .map_err(|error| crate::ddl::revised_position(error.at(Some(name.pos))))?;
+        for (at, table) in trees.concat().into_iter().enumerate() {
+            crate::ddl::objects::lookup::check_child_owner(tx, table)?;
+            let change = prepare(tx, table, name, type_name, collation.as_ref(), using.as_ref())?;
+            match self.tables.get_mut(at) {
+                Some((_, changes)) => changes.push(change),
+                None => self.tables.push((current(tx, table)?, vec![change])),
+            }
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn carry_out(self, tx: Transaction<'_>) -> PgResult<()> {
+        if self.tables.is_empty() {
+            return Ok(());
+        }
+        let mut parts = Recreated::default();
+        for (table, changes) in &self.tables {
+            let scope = StatementScope::current(tx)?;
+            changes.iter().try_for_each(|change| parts_on_column(&scope, table, change, &mut parts))?;
+        }
+        parts.drop_all(tx)?;
+        self.tables.into_iter().try_for_each(|(table, changes)| convert(tx, &table, changes))?;
+        parts.make_all(tx).map_err(redoubt_analyze::without_position)
+    }
+}
+
+fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgResult<()> {
+    let (scope, relation) = (StatementScope::current(tx)?, current(tx, before.oid)?);
+    let (mut desc, mut values, mut adopted) = (relation.desc.clone(), Vec::new(), Vec::new());
+    let columns: Vec<i16> = changes.iter().map(|change| change.attnum).collect();
+    let mut needed = Conversion::None;
+    for Change { attnum, mut new, cast } in changes {
+        // The same statement may have dropped it.
+        column_number(&relation, &Ident { name: new.name.clone(), pos: 0 })?;
+        let shown = scope.catalog().format_type(new.type_oid, Some(new.typmod), &scope.path)?;
+        let default = default_as(&scope, &relation, attnum, &new, &shown)?;
+        let value = cast
+            .or_else(|| default.clone())
+            .ok_or_else(|| PgError::internal("a generated column has no expression"))?;
+        let is_stored = !desc.attrs[attnum as usize - 1].is_virtual();
+        if is_stored {
+            needed = needed.max(conversion(&scope, &value, attnum)?);
+        }
+        if needed == Conversion::None
+            && let Some(missing) = &desc.attrs[attnum as usize - 1].missing
+        {
+            new.missing = Some(evaluate(&scope, &applied_to(value.clone(), missing))?);
+        }
+        // If one column needs a rewrite, all are computed: a new row holds no value of an old type.
+        values.extend(is_stored.then_some((attnum, value)));
+        desc = with_type(&desc, attnum, &new);
+        adopted.push((attnum, new, default));
+    }
+    let rewrites = needed != Conversion::None;
+    if rewrites {
+        let versions = if needed == Conversion::Value { Versions::Latest } else { Versions::All };
+        crate::ddl::event_trigger::before_rewrite(
+            tx,
+            &relation,
+            crate::ddl::event_trigger::Reason::ColumnType,
+        )?;
+        rewrite_table(tx, relation.oid, &values, [&before.desc, &desc], versions)?;
+    }
+    for (attnum, mut new, default) in adopted {
+        new.missing = new.missing.filter(|_| !rewrites);
+        adopt_type(tx, &relation, attnum, &new, default)?;
+    }
+    if rewrites {
+        rebuild_indexes(tx, relation.oid)?;
+    }
+    super::reshape::rebuild_row_indexes(tx, relation.oid)?;
+    crate::ddl::tables::statistics::retype_expressions(tx, relation.oid, &columns)
+}
+
+fn prepare(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    type_name: &TypeName,
+    collation: Option<&ObjectName>,
+    using: Option<&Expr>,
+) -> PgResult<Change> {
+    let relation = current(tx, table)?;
+    let attnum = column_number(&relation, name)?;
+    let scope = StatementScope::current(tx)?;
+    let new = column_of_type(&scope, &relation, attnum, type_name, collation, using)?;
+    let target = (new.type_oid, new.typmod);
+    let shown = scope.catalog().format_type(target.0, Some(target.1), &scope.path)?;
+    check_no_member_of_itself(&scope, &relation, new.type_oid)?;
+    let shape = shape_of(&relation);
+    let generated = relation.attributes[attnum as usize - 1].attgenerated != '\0';
+    if relation.kind == 'f' && using.is_some() {
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", relation.name)));
+    }
+    let cast = match generated {
+        true => None,
+        // There are no rows to convert.
+        false if matches!(relation.kind, 'f' | 'c') => {
+            let ty = redoubt_analyze::query::ColumnType {
+                type_oid: new.type_oid,
+                typmod: new.typmod,
+                collation: new.collation,
+            };
+            Some(Analyzed::Const { value: redoubt_functions::Datum::Null, ty })
+        }
+        false => {
+            let cast =
+                with_analysis(&scope, |context| analyze_transform(using, attnum, target, &shape, context))?;
+            let cast = cast.ok_or_else(|| no_cast(name, using.is_some(), &shown))?;
+            Some(virtual_columns(&scope, &relation)?.expand(cast))
+        }
+    };
+    check_rows_stored_nowhere_else(&scope, &relation)?;
+    Ok(Change { attnum, new, cast })
+}
+
+/// The column as it will be.
+fn column_of_type(
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    attnum: i16,
+    type_name: &TypeName,
+    collation: Option<&ObjectName>,
+    using: Option<&Expr>,
+) -> PgResult<NewColumn> {
+    let attribute = &relation.attributes[attnum as usize - 1];
+    if using.is_some() && attribute.attgenerated != '\0' {
+        let message = "cannot specify USING when altering type of generated column";
+        return Err(PgError::new(code::INVALID_COLUMN_DEFINITION, message)
+            .detail(format!("Column \"{}\" is a generated column.", attribute.attname)));
+    }
+    let (type_oid, typmod) = with_analysis(scope, |context| resolve_type_name(type_name, context))?;
+    scope.check_type_usage([type_oid])?;
+    let collation = column_collation(scope, type_oid, collation)?;
+    let mut new = NewColumn::new(attribute.attname.clone(), type_oid, typmod, collation);
+    new.dimensions = type_name.array_bounds.len() as i32;
+    new.not_null = attribute.attnotnull;
+    Ok(new)
+}
+
+/// The column's default or generation expression, cast to the new type.
+fn default_as(
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    attnum: i16,
+    new: &NewColumn,
+    shown: &str,
+) -> PgResult<Option<Analyzed>> {
+    let Some(default) = relation.default_of(attnum) else { return Ok(None) };
+    let raw = redoubt_sql::parse_expression(&default.expression)?;
+    let column = &with_type(&relation.desc, attnum, new).attrs[attnum as usize - 1];
+    if column.generated != 0 {
+        let shape = shape_of(relation);
+        return with_analysis(scope, |context| analyze_generated(&raw, column, &shape, context)).map(Some);
+    }
+    let target = (new.type_oid, new.typmod);
+    let cast = with_analysis(scope, |context| analyze_default_as(&raw, target, context))?;
+    let message =
+        format!("default for column \"{}\" cannot be cast automatically to type {shown}", column.name);
+    cast.map(Some).ok_or_else(|| PgError::new(code::DATATYPE_MISMATCH, message))
+}
+
+/// What is over the column and can be made again.
+///
+/// # Errors
+/// `0A000` when something else is.
+fn parts_on_column(
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    change: &Change,
+    parts: &mut Recreated,
+) -> PgResult<()> {
+    let (attnum, keeps_keys) = (change.attnum, change.keeps_keys(scope, relation)?);
+    let is_kept = |index: &Index| {
+        keeps_keys && index.predicate.is_none() && index.columns.iter().all(|column| column.attnum != 0)
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let column = &relation.attributes[attnum as usize - 1].attname;
+    for row in ddl.dependents_of(ObjectAddress::column(relation.oid, attnum))? {
+        let object = ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid };
+        let refuse = |what: &str| -> PgResult<()> {
+            let message = format!("cannot alter type of a column used {what}");
+            let described = ddl.describe(object)?;
+            Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+                .detail(format!("{described} depends on column \"{column}\"")))
+        };
+        match row.classid {
+            class::RELATION => {
+                if let Some(index) = scope.catalog().index_by_oid(row.objid)?
+                    && !is_kept(&index)
+                {
+                    parts.add_index(scope, &index)?;
+                }
+            }
+            class::CONSTRAINT => {
+                let stays = match scope.catalog().constraint_by_oid(row.objid)? {
+                    Some(key) if key.contype == 'n' => true,
+                    Some(key) if key.contype == 'f' => keeps_keys,
+                    Some(key) => {
+                        scope.catalog().index_by_oid(key.conindid)?.is_some_and(|index| is_kept(&index))
+                    }
+                    None => false,
+                };
+                if !stays {
+                    parts.add_constraint(scope, row.objid)?;
+                }
+            }
+            class::ATTRDEF => {
+                let (_, default) = ddl.find_oid::<PgAttrdef>(index_oids::ATTRDEF_OID, row.objid)?;
+                if default.adrelid == relation.oid && default.adnum != attnum {
+                    let other = &relation.attributes[default.adnum as usize - 1].attname;
+                    let message = "cannot alter type of a column used by a generated column";
+                    return Err(PgError::new(code::SYNTAX_ERROR, message)
+                        .detail(format!("Column \"{column}\" is used by generated column \"{other}\".")));
+                }
+            }
+            class::REWRITE => refuse("by a view or rule")?,
+            class::TRIGGER => refuse("in a trigger definition")?,
+            class::POLICY => refuse("in a policy definition")?,
+            class::PROC => refuse("by a function or procedure")?,
+            class::STATISTIC_EXT | class::TYPE => {}
+            _ => refuse("by a publication WHERE clause")?,
+        }
+    }
+    Ok(())
+}
+
+/// Changes the catalogs: the column's row, its default, its sequence.
+fn adopt_type(
+    tx: Transaction<'_>,
+    relation: &Relation,
+    attnum: i16,
+    new: &NewColumn,
+    default: Option<Analyzed>,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    super::generated::remove_expression(&ddl, relation, attnum)?;
+    ddl.change_column_type(relation.oid, attnum, new)?;
+    let old_type = relation.desc.attrs[attnum as usize - 1].type_oid;
+    for index in scope.catalog().indexes_of(relation)? {
+        for (place, _) in (1..).zip(&index.columns).filter(|(_, column)| column.attnum == attnum) {
+            // An operator class may store another type.
+            ddl.change_column(index.oid, place, |row| {
+                if row.atttypid == old_type {
+                    (row.atttypid, row.atttypmod) = (new.type_oid, new.typmod);
+                }
+            })?;
+        }
+    }
+    if let Some(expr) = default {
+        let references = references_of(&expr);
+        let mut objects = references.objects;
+        let columns = references.columns.into_iter().filter(|attnum| *attnum > 0);
+        objects.extend(columns.map(|attnum| ObjectAddress::column(relation.oid, attnum)));
+        let text = store_expression(&scope, &expr)?;
+        ddl.add_default(relation.oid, attnum, &text, &objects)?;
+    }
+    if let Some(sequence) = identity_sequence(&scope, relation, attnum)? {
+        let name = scope.catalog().format_type(new.type_oid, None, &[redoubt_catalog::ddl::PG_CATALOG])?;
+        let kind = SequenceOptionKind::As(redoubt_sql::parse_type_name(&name)?);
+        redefine_sequence(&scope, sequence, &[SequenceOption { kind, pos: 0 }], true)?;
+    }
+    Ok(())
+}
+
+fn no_cast(name: &Ident, using: bool, shown: &str) -> PgError {
+    let column = &name.name;
+    if using {
+        let message = format!(
+            "result of USING clause for column \"{column}\" cannot be cast automatically to type {shown}"
+        );
+        return PgError::new(code::DATATYPE_MISMATCH, message)
+            .hint("You might need to add an explicit cast.");
+    }
+    let message = format!("column \"{column}\" cannot be cast automatically to type {shown}");
+    let hint = format!("You might need to specify \"USING {}::{shown}\".", quote_identifier(column));
+    PgError::new(code::DATATYPE_MISMATCH, message).hint(hint)
+}
+
+/// A transform with a constant in the place of its column.
+fn applied_to(mut transform: Analyzed, value: &redoubt_functions::Datum) -> Analyzed {
+    redoubt_analyze::visit::rewrite(&mut transform, 0, &mut |node, _| {
+        if matches!(node, Analyzed::Var(_)) {
+            *node = Analyzed::Const { value: value.clone(), ty: node.ty() };
+        }
+        true
+    });
+    transform
+}
+
+fn with_type(desc: &TupleDesc, attnum: i16, new: &NewColumn) -> TupleDesc {
+    let mut columns: Vec<Attribute> = desc.attrs.to_vec();
+    let column = &mut columns[attnum as usize - 1];
+    column.type_oid = new.type_oid;
+    column.typmod = new.typmod;
+    column.collation = new.collation;
+    column.missing = None;
+    TupleDesc::new(columns)
+}

@@ -1,0 +1,99 @@
+//! STORAGE and COMPRESSION of columns. They apply to values that are stored from then on.
+
+use super::alter_column::column_number;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::Ident;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
+
+/// `pg_attribute.attstorage`.
+pub(crate) fn storage(scope: &StatementScope<'_>, type_oid: Oid, mode: &Ident) -> PgResult<char> {
+    let letter = match &*mode.name.to_ascii_lowercase() {
+        "plain" => return Ok('p'),
+        "default" if Behavior::ColumnStorageClause.is_on() => {
+            return Ok(scope.catalog().type_must(type_oid)?.typstorage);
+        }
+        "external" => 'e',
+        "extended" => 'x',
+        "main" => 'm',
+        _ => {
+            let message = format!("invalid storage type \"{}\"", mode.name);
+            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+        }
+    };
+    check_can_be_long(scope, type_oid, "can only have storage PLAIN").map(|()| letter)
+}
+
+pub(crate) fn set_storage(tx: Transaction<'_>, table: Oid, column: &Ident, mode: &Ident) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let (ddl, relation) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
+    let attnum = column_number(&relation, column)?;
+    let letter = storage(&scope, relation.attributes[attnum as usize - 1].atttypid, mode)?;
+    for index in scope.catalog().indexes_of(&relation)? {
+        if let Some(at) = index.columns.iter().position(|key| key.attnum == attnum) {
+            ddl.change_column(index.oid, at as i16 + 1, |row| row.attstorage = letter)?;
+        }
+    }
+    ddl.change_column(table, attnum, |row| row.attstorage = letter)
+}
+
+pub(crate) fn set_compression(
+    tx: Transaction<'_>,
+    table: Oid,
+    column: &Ident,
+    method: &Ident,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let attnum = column_number(&relation, column)?;
+    let letter = compression(&scope, relation.attributes[attnum as usize - 1].atttypid, Some(method))?;
+    Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attcompression = letter)
+}
+
+/// `pg_attribute.attcompression`.
+pub(crate) fn compression(
+    scope: &StatementScope<'_>,
+    type_oid: Oid,
+    method: Option<&Ident>,
+) -> PgResult<char> {
+    let Some(method) = method.map(Ident::as_str).filter(|method| *method != "default") else {
+        return Ok('\0');
+    };
+    check_can_be_long(scope, type_oid, "does not support compression")?;
+    match method {
+        "pglz" => Ok('p'),
+        "lz4" => Ok('l'),
+        _ => Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            format!("invalid compression method \"{method}\""),
+        )),
+    }
+}
+
+/// Two definitions of one column may not name different methods.
+pub(crate) fn merge_compression(column: &mut redoubt_catalog::ddl::NewColumn, other: char) -> PgResult<()> {
+    let detail = match (column.compression, other) {
+        ('p', 'l') => "pglz versus lz4",
+        ('l', 'p') => "lz4 versus pglz",
+        (own, _) => {
+            column.compression = own.max(other);
+            return Ok(());
+        }
+    };
+    Err(PgError::new(
+        code::DATATYPE_MISMATCH,
+        format!("column \"{}\" has a compression method conflict", column.name),
+    )
+    .detail(detail))
+}
+
+fn check_can_be_long(scope: &StatementScope<'_>, type_oid: Oid, otherwise: &str) -> PgResult<()> {
+    if scope.catalog().type_must(type_oid)?.typstorage != 'p' {
+        return Ok(());
+    }
+    let shown = scope.catalog().format_type(type_oid, None, &scope.path)?;
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, format!("column data type {shown} {otherwise}")))
+}

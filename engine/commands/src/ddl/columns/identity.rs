@@ -1,0 +1,241 @@
+//! Identity columns: integers that are NOT NULL and whose values come from a sequence that is a part of the column.
+
+use super::alter_column::column_number;
+use super::serial::{OwnedSequence, make_owned_sequence};
+use crate::ddl::sequences::sequence::redefine_sequence;
+use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::inheritance::locked_tree;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Behavior, Ddl, DependencyKind, ObjectAddress};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_functions::types;
+use redoubt_sql::tree::{Ident, ObjectName, SequenceOption, SequenceOptionKind};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// GENERATED ... AS IDENTITY as a statement says it.
+#[derive(Clone, Debug)]
+pub(crate) struct IdentitySpec {
+    /// The column's place.
+    pub at: usize,
+    /// What is said of the sequence.
+    pub options: Vec<SequenceOption>,
+}
+
+impl IdentitySpec {
+    /// The sequence's name, if it is said, and the other options.
+    fn split(&self) -> (Option<&ObjectName>, Vec<SequenceOption>) {
+        let mut name = None;
+        let mut others = Vec::with_capacity(self.options.len());
+        for option in &self.options {
+            match &option.kind {
+                SequenceOptionKind::SequenceName(said) => name = Some(said),
+                _ => others.push(option.clone()),
+            }
+        }
+        (name, others)
+    }
+}
+
+/// Makes the sequences of identity columns that are there.
+pub(crate) fn add_identities(tx: Transaction<'_>, table: Oid, specs: &[IdentitySpec]) -> PgResult<()> {
+    for spec in specs {
+        let (name, options) = spec.split();
+        let scope = StatementScope::current(tx)?;
+        let relation = scope.relation(table)?;
+        let type_oid = relation.attributes[spec.at].atttypid;
+        let sequence =
+            OwnedSequence { oid: None, at: spec.at, name, options: &options, type_oid, for_identity: true };
+        make_owned_sequence(&scope, &relation, &sequence)?;
+    }
+    Ok(())
+}
+
+/// Whether a table has its identity columns in common with its partitions.
+pub(crate) fn shares_identities(table: &Relation) -> bool {
+    table.kind == 'p' && redoubt_version::Behavior::ExtendedPartitioning.is_on()
+}
+
+/// Runs a change of an identity column, and has the table's partitions follow. `action` is for messages.
+pub(crate) fn with_partitions(
+    tx: Transaction<'_>,
+    table: Oid,
+    only: bool,
+    action: &str,
+    change: impl FnOnce() -> PgResult<()>,
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let refusal =
+        |of: &str| PgError::new(code::INVALID_TABLE_DEFINITION, format!("cannot {action} column of {of}"));
+    if only && shares_identities(&relation) {
+        return Err(refusal("only the partitioned table").hint("Do not specify the ONLY keyword."));
+    }
+    if relation.class.relispartition && redoubt_version::Behavior::ExtendedPartitioning.is_on() {
+        // An upgraded cluster may have partitions with sequences of their own, which have to remain droppable.
+        let (scope, mut has_own) = (StatementScope::current(tx)?, false);
+        for column in &relation.attributes {
+            has_own |= identity_sequence(&scope, &relation, column.attnum)?.is_some();
+        }
+        if !has_own {
+            return Err(refusal("a partition"));
+        }
+    }
+    change()?;
+    update_identities(tx, table)
+}
+
+/// Brings the identity columns of a table and its partitions in line with their parents'.
+pub(crate) fn update_identities(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    if !redoubt_version::Behavior::ExtendedPartitioning.is_on() {
+        return Ok(());
+    }
+    let tree = locked_tree(tx, table, current(tx, table)?.kind != 'p')?;
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    tree.iter().try_for_each(|(oid, _)| ddl.inherit_identities(*oid))
+}
+
+/// The table and column that an identity column has its sequence from: itself, or a partition's ancestor.
+pub(crate) fn identity_owner(
+    scope: &StatementScope<'_>,
+    table: &Arc<Relation>,
+    attnum: i16,
+) -> PgResult<(Arc<Relation>, i16)> {
+    let column = &table.attributes[attnum as usize - 1];
+    match table.parents.first() {
+        Some(parent) if column.attidentity != '\0' && identity_sequence(scope, table, attnum)?.is_none() => {
+            let parent = scope.relation(*parent)?;
+            identity_owner(
+                scope,
+                &parent,
+                crate::ddl::indexes::index_columns::column_number(&parent, &column.attname)?,
+            )
+        }
+        _ => Ok((table.clone(), attnum)),
+    }
+}
+
+/// ALTER COLUMN ... ADD GENERATED ... AS IDENTITY.
+pub(crate) fn add_identity(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    always: bool,
+    options: &[SequenceOption],
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let attnum = column_number(&relation, name)?;
+    let attribute = &relation.attributes[attnum as usize - 1];
+    let unfit = |what: &str| {
+        let message = format!("column \"{}\" of relation \"{}\" {what}", name.name, relation.name);
+        Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+    };
+    if !matches!(attribute.atttypid, types::INT2 | types::INT4 | types::INT8) {
+        let message = "identity column type must be smallint, integer, or bigint";
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+    }
+    if !attribute.attnotnull {
+        return unfit("must be declared NOT NULL before identity can be added");
+    }
+    crate::ddl::constraints::not_null::check_valid(&relation, name.as_str())?;
+    if attribute.attidentity != '\0' {
+        return unfit("is already an identity column");
+    }
+    if attribute.atthasdef {
+        return unfit("already has a default value");
+    }
+    if shares_identities(&relation) {
+        for (oid, _) in &locked_tree(tx, table, false)?[1..] {
+            let partition = current(tx, *oid)?;
+            if partition.default_of(column_number(&partition, name)?).is_some() {
+                let message = format!(
+                    "column \"{}\" of relation \"{}\" already has a default value",
+                    name.name, partition.name
+                );
+                return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+        }
+    }
+    set_letter(tx, table, attnum, letter(always))?;
+    let spec = IdentitySpec { at: attnum as usize - 1, options: options.to_vec() };
+    add_identities(tx, table, &[spec])
+}
+
+/// ALTER COLUMN ... SET GENERATED, SET option, RESTART.
+pub(crate) fn set_identity(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    always: Option<bool>,
+    options: &[SequenceOption],
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let attnum = column_number(&relation, name)?;
+    let scope = StatementScope::current(tx)?;
+    let Some(sequence) = identity_sequence(&scope, &relation, attnum)? else {
+        return Err(not_identity(&relation, name));
+    };
+    if let Some(always) = always {
+        set_letter(tx, table, attnum, letter(always))?;
+    }
+    if options.is_empty() {
+        return Ok(());
+    }
+    let scope = StatementScope::current(tx)?;
+    redefine_sequence(&scope, sequence, options, true)
+}
+
+/// ALTER COLUMN ... DROP IDENTITY.
+pub(crate) fn drop_identity(tx: Transaction<'_>, table: Oid, name: &Ident, if_exists: bool) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let attnum = column_number(&relation, name)?;
+    let scope = StatementScope::current(tx)?;
+    let Some(sequence) = identity_sequence(&scope, &relation, attnum)? else {
+        let error = not_identity(&relation, name);
+        if !if_exists {
+            return Err(error);
+        }
+        tx.note(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
+        return Ok(());
+    };
+    set_letter(tx, table, attnum, '\0')?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let sequence = ObjectAddress::relation(sequence);
+    // A part cannot be dropped alone.
+    ddl.forget_dependencies(sequence, Some(DependencyKind::Internal), None)?;
+    ddl.drop_objects(&[sequence], Behavior::Restrict)?;
+    Ok(())
+}
+
+fn set_letter(tx: Transaction<'_>, table: Oid, attnum: i16, letter: char) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_column(table, attnum, |row| row.attidentity = letter)
+}
+
+/// `pg_attribute.attidentity`.
+pub(crate) fn letter(always: bool) -> char {
+    if always { 'a' } else { 'd' }
+}
+
+/// The sequence that an identity column owns.
+pub(crate) fn identity_sequence(
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    attnum: i16,
+) -> PgResult<Option<Oid>> {
+    if relation.attributes[attnum as usize - 1].attidentity == '\0' {
+        return Ok(None);
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let owned = ddl.sequences_of_column(relation.oid, attnum)?;
+    Ok(owned.into_iter().find(|(_, is_identity)| *is_identity).map(|(oid, _)| oid))
+}
+
+fn not_identity(relation: &Relation, name: &Ident) -> PgError {
+    let message =
+        format!("column \"{}\" of relation \"{}\" is not an identity column", name.name, relation.name);
+    PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}

@@ -1,0 +1,291 @@
+//! ALTER TABLE on columns that other tables inherit: ADD, DROP, ALTER TYPE and RENAME reach them all.
+
+use super::alter_column::{add_table_column, column_number, fill_column};
+use super::identity::{shares_identities, update_identities};
+use crate::ddl::constraints::not_null::{NotNullSpec, pass_not_null_on};
+use crate::ddl::objects::lookup::check_child_owner;
+use crate::ddl::tables::alter_table::current;
+use redoubt_statement::stored_text::copied;
+use redoubt_version::Behavior;
+
+use super::recreate::name_of;
+use crate::ddl::constraints::inherited_constraints::pass_check_on;
+use crate::ddl::objects::drop::drop_and_report;
+use crate::ddl::partitions::partition_foreign_key::share_foreign_key;
+use crate::ddl::partitions::partition_key::check_not_in_key;
+use crate::ddl::tables::inheritance::{locked_children, locked_tree};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, PG_CATALOG};
+use redoubt_catalog::rows::PgAttribute;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{
+    ColumnConstraint, ColumnConstraintKind, ColumnDef, ConstraintAttributes, DropBehavior, Ident,
+};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// ADD COLUMN. Tables that inherit get the column too; one that has such a column keeps it, as an inherited one.
+pub(crate) fn add_column_to_tree(
+    tx: Transaction<'_>,
+    table: Oid,
+    column: &ColumnDef,
+    if_not_exists: bool,
+    only: bool,
+) -> PgResult<()> {
+    let children = locked_children(tx, table)?;
+    let before = current(tx, table)?;
+    if before.class.relispartition {
+        let message = "cannot add column to a partition";
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    }
+    if children.is_empty() || if_not_exists && before.desc.position(column.name.as_str()).is_some() {
+        return add_table_column(tx, table, column, if_not_exists);
+    }
+    let identity =
+        |constraint: &ColumnConstraint| matches!(constraint.kind, ColumnConstraintKind::Identity { .. });
+    let refuse = |message: &str| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    if only {
+        return refuse("column must be added to child tables too");
+    }
+    if column.constraints.iter().any(identity) && !shares_identities(&before) {
+        return refuse("cannot recursively add identity column to table that has child tables");
+    }
+    add_table_column(tx, table, column, if_not_exists)?;
+    let relation = current(tx, table)?;
+    let row = relation.attributes.last().ok_or_else(|| PgError::internal("a column was just added"))?;
+    let row = &PgAttribute { attnotnull: relation.has_inheritable_not_null(row.attnum), ..row.clone() };
+    let definition = definition_of_column(tx, &relation, row)?;
+    for child in &children {
+        inherit_column(tx, child.oid, row, &definition)?;
+    }
+    if row.attidentity != '\0' {
+        fill_partitions(tx, table, &column.name)?;
+    }
+    if let Some(spec) =
+        relation.not_null_constraint(&row.attname).and_then(|own| NotNullSpec::of(&relation, own))
+    {
+        pass_not_null_on(tx, table, &spec)?;
+    }
+    for check in relation.checks() {
+        if !check.connoinherit && before.constraints.iter().all(|known| known.oid != check.oid) {
+            pass_check_on(tx, check, true)?;
+        }
+    }
+    for key in relation.foreign_keys() {
+        if before.constraints.iter().all(|known| known.oid != key.oid) {
+            share_foreign_key(tx, table, key.oid, true)?;
+        }
+    }
+    Ok(())
+}
+
+/// Numbers the partitions' rows in a new identity column.
+fn fill_partitions(tx: Transaction<'_>, table: Oid, column: &Ident) -> PgResult<()> {
+    update_identities(tx, table)?;
+    for (oid, _) in locked_tree(tx, table, false)? {
+        let partition = current(tx, oid)?;
+        if partition.has_storage() {
+            fill_column(tx, oid, column_number(&partition, column)?)?;
+        }
+    }
+    Ok(())
+}
+
+fn inherit_column(
+    tx: Transaction<'_>,
+    table: Oid,
+    row: &PgAttribute,
+    definition: &ColumnDef,
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    check_child_owner(tx, table)?;
+    let known = relation.attributes.iter().find(|own| !own.attisdropped && own.attname == row.attname);
+    let name = &row.attname;
+    if let Some(own) = known {
+        let differs = |what: &str| {
+            format!("child table \"{}\" has different {what} for column \"{name}\"", relation.name)
+        };
+        if (own.atttypid, own.atttypmod) != (row.atttypid, row.atttypmod) {
+            return Err(PgError::new(code::DATATYPE_MISMATCH, differs("type")));
+        }
+        if own.attcollation != row.attcollation {
+            return Err(PgError::new(code::COLLATION_MISMATCH, differs("collation")));
+        }
+        let scope = StatementScope::current(tx)?;
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        ddl.change_column(table, own.attnum, |own| own.attinhcount += 1)?;
+        let message = format!("merging definition of column \"{name}\" for child \"{}\"", relation.name);
+        tx.note(code::SUCCESSFUL_COMPLETION, message);
+        return Ok(());
+    }
+    let children = locked_children(tx, table)?;
+    add_table_column(tx, table, definition, false)?;
+    let attnum = current(tx, table)?.attributes.len() as i16;
+    let scope = StatementScope::current(tx)?;
+    Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |own| {
+        (own.attislocal, own.attinhcount, own.attcompression) = (false, 1, row.attcompression);
+        own.attstorage = row.attstorage;
+        // All rows show the default, so none has to be read for the constraint.
+        own.attnotnull |= row.attnotnull && own.atthasmissing;
+    })?;
+    drop(scope);
+    children.iter().try_for_each(|child| inherit_column(tx, child.oid, row, definition))
+}
+
+/// A column as the statement that would add it to another table.
+pub(crate) fn definition_of_column(
+    tx: Transaction<'_>,
+    table: &Relation,
+    row: &PgAttribute,
+) -> PgResult<ColumnDef> {
+    let scope = StatementScope::current(tx)?;
+    let catalog = scope.catalog();
+    let text = catalog.format_type(row.atttypid, Some(row.atttypmod), &[PG_CATALOG])?;
+    let collation = match catalog.collation_by_oid(row.attcollation)? {
+        Some(collation) => {
+            let schema = catalog.namespace_by_oid(collation.collnamespace)?;
+            schema.map(|schema| name_of(&schema.nspname, &collation.collname))
+        }
+        None => None,
+    };
+    let mut kinds = Vec::new();
+    // A constraint with a name is passed on by itself.
+    if row.attnotnull && !Behavior::NamedNotNull.is_on() {
+        kinds.push(ColumnConstraintKind::NotNull);
+    }
+    if let Some(default) = table.default_of(row.attnum) {
+        let expr = copied(&default.expression, table.oid)?;
+        kinds.push(match row.attgenerated {
+            '\0' => ColumnConstraintKind::Default(expr),
+            kind => ColumnConstraintKind::Generated { expr, stored: kind == 's' },
+        });
+    }
+    let constraint =
+        |kind| ColumnConstraint { name: None, kind, attributes: ConstraintAttributes::default(), pos: 0 };
+    Ok(ColumnDef {
+        name: Ident { name: row.attname.clone(), pos: 0 },
+        type_name: Some(redoubt_sql::parse_type_name(&text)?),
+        storage: None,
+        compression: None,
+        options: Vec::new(),
+        collation,
+        constraints: kinds.into_iter().map(constraint).collect(),
+        pos: 0,
+    })
+}
+
+/// DROP COLUMN of a column that is there: it goes from all tables that have it from this one alone.
+pub(crate) fn drop_column_of_tree(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    behavior: DropBehavior,
+    only: bool,
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    if relation.attributes[column_number(&relation, name)? as usize - 1].attinhcount > 0 {
+        let message = format!("cannot drop inherited column \"{}\"", name.name);
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    if only && relation.kind == 'p' && !locked_children(tx, table)?.is_empty() {
+        let message = "cannot drop column from only the partitioned table when partitions exist";
+        return Err(
+            PgError::new(code::INVALID_TABLE_DEFINITION, message).hint("Do not specify the ONLY keyword.")
+        );
+    }
+    let mut columns = Vec::new();
+    columns_to_drop(tx, table, name, only, &mut columns)?;
+    drop_and_report(&StatementScope::current(tx)?, &columns, behavior)
+}
+
+fn columns_to_drop(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    only: bool,
+    found: &mut Vec<ObjectAddress>,
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let attnum = column_number(&relation, name)?;
+    check_not_in_key(&StatementScope::current(tx)?, &relation, attnum, "drop")?;
+    for child in locked_children(tx, table)? {
+        let own = &child.attributes[column_number(&child, name)? as usize - 1];
+        if !only && own.attinhcount == 1 && !own.attislocal {
+            check_child_owner(tx, child.oid)?;
+            columns_to_drop(tx, child.oid, name, only, found)?;
+            continue;
+        }
+        // It has the column from somewhere else as well, or keeps it.
+        let scope = StatementScope::current(tx)?;
+        Ddl::new(scope.store(), &scope.path).change_column(child.oid, own.attnum, |row| {
+            row.attinhcount -= 1;
+            row.attislocal |= only;
+        })?;
+        if let Some(own) =
+            child.not_null_constraint(name.as_str()).filter(|_| relation.has_inheritable_not_null(attnum))
+        {
+            Ddl::new(scope.store(), &scope.path).change_constraint(own.oid, |row| {
+                row.coninhcount -= 1;
+                row.conislocal |= row.coninhcount == 0;
+            })?;
+        }
+    }
+    found.push(ObjectAddress::column(table, attnum));
+    Ok(())
+}
+
+/// The tables in which a column changes its type along with that of `table`.
+/// The tables in which a column changes its type along with that of `table`.
+pub(crate) fn tree_to_retype(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    only: bool,
+) -> PgResult<Vec<Oid>> {
+    let tree = locked_tree(tx, table, false)?;
+    let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    for (oid, parents) in &tree {
+        let relation = current(tx, *oid)?;
+        let attnum = column_number(&relation, name)?;
+        check_not_in_key(&StatementScope::current(tx)?, &relation, attnum, "alter")?;
+        if relation.attributes[attnum as usize - 1].attinhcount > *parents {
+            let message = format!("cannot alter inherited column \"{}\"", name.name);
+            return refuse(match *oid == table {
+                true => message,
+                false => format!("{message} of relation \"{}\"", relation.name),
+            });
+        }
+    }
+    if only && tree.len() > 1 {
+        let name = &name.name;
+        return refuse(format!("type of inherited column \"{name}\" must be changed in child tables too"));
+    }
+    Ok(tree.into_iter().map(|(oid, _)| oid).collect())
+}
+
+/// RENAME COLUMN, in all tables that inherit the column.
+pub(crate) fn rename_column_in_tree(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    new_name: &str,
+    only: bool,
+) -> PgResult<()> {
+    let tree = locked_tree(tx, table, false)?;
+    let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    if only && tree.len() > 1 {
+        return refuse(format!("inherited column \"{}\" must be renamed in child tables too", name.name));
+    }
+    for (oid, parents) in tree.iter().rev() {
+        check_child_owner(tx, *oid)?;
+        let scope = StatementScope::current(tx)?;
+        let relation = scope.relation(*oid)?;
+        let attnum = column_number(&relation, name)?;
+        if relation.attributes[attnum as usize - 1].attinhcount > *parents {
+            return refuse(format!("cannot rename inherited column \"{}\"", name.name));
+        }
+        Ddl::new(scope.store(), &scope.path).rename_column(*oid, attnum, new_name)?;
+    }
+    Ok(())
+}

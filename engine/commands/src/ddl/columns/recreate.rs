@@ -1,0 +1,266 @@
+//! Constraints and indexes that must be made again because a column under them changes its type, or that another
+//! table is to have too: kept as the statements that make them (PostgreSQL's `ATPostAlterTypeCleanup`).
+
+use crate::ddl::constraints::add_constraint::add_constraint;
+use crate::ddl::indexes::create_index::make_index;
+use crate::ddl::tables::replica_identity::set_replica_identity;
+use redoubt_analyze::{TableShape, domain_shape, references_of};
+use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
+use redoubt_catalog::names::quote_identifier;
+use redoubt_catalog::rows::{PgConstraint, PgDescription};
+use redoubt_catalog::{Index, index_oids};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::tree::{
+    AlterTableCommand, CreateIndex, DefElem, DefValue, Expr, Ident, IndexElement, ObjectName,
+    ReplicaIdentity, StatementKind, TableConstraint, TableConstraintKind, UtilityStatement,
+};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{
+    canonical, copied, definition_of_constraint, definition_of_index, read_over, store_expression,
+};
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// What is to be made again.
+#[derive(Default)]
+pub(crate) struct Recreated {
+    constraints: Vec<(PgConstraint, TableConstraint, Option<Arc<str>>)>,
+    indexes: Vec<CreateIndex>,
+    /// The indexes as they were, with their comments.
+    marks: Vec<(Arc<Index>, Option<Arc<str>>)>,
+    /// Checks of domains, which stay: their SQL is analyzed again for the new type.
+    domain_checks: Vec<(Oid, TableShape, Arc<str>)>,
+    addresses: Vec<ObjectAddress>,
+}
+
+impl Recreated {
+    /// Takes a constraint.
+    pub(crate) fn add_constraint(&mut self, scope: &StatementScope<'_>, oid: Oid) -> PgResult<()> {
+        let address = ObjectAddress::new(class::CONSTRAINT, oid);
+        if self.addresses.contains(&address) {
+            return Ok(());
+        }
+        // The definition is kept as text, in which both tables must keep their names.
+        scope.lock_listed(redoubt_txn::LockMode::AccessExclusive, || {
+            let key = scope.catalog().constraint_by_oid(oid)?.filter(|row| row.contype == 'f');
+            Ok(key.map_or_else(Vec::new, |row| vec![row.conrelid, row.confrelid]))
+        })?;
+        let Some(row) = scope.catalog().constraint_by_oid(oid)? else { return Ok(()) };
+        if row.conrelid == 0 {
+            let shape = domain_shape(&scope.catalog().type_must(row.contypid)?.row, &scope.catalog())?;
+            let expr = read_over(scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape))?;
+            let sql = canonical(scope, &expr, Some(&shape))?;
+            self.domain_checks.push((oid, shape, sql));
+            return Ok(());
+        }
+        if row.contype != 'f' {
+            self.note_marks(scope, row.conindid)?;
+        }
+        // The parts of a key go and come with it.
+        if row.conparentid != 0 {
+            return self.add_constraint(scope, row.conparentid);
+        }
+        let constraint = parsed_constraint(scope, &row)?;
+
+        self.constraints.push(((*row).clone(), constraint, comment_on(scope, address)?));
+        self.addresses.push(address);
+        Ok(())
+    }
+
+    /// Takes an index that is no constraint's.
+    pub(crate) fn add_index(&mut self, scope: &StatementScope<'_>, index: &Index) -> PgResult<()> {
+        let address = ObjectAddress::relation(index.oid);
+        if self.addresses.contains(&address) {
+            return Ok(());
+        }
+        self.note_marks(scope, index.oid)?;
+        if scope.relation(index.oid)?.class.relispartition {
+            return Ok(());
+        }
+        let mut create = parsed_index(scope, index)?;
+        create.relation.inherit = true;
+        self.indexes.push(create);
+        self.addresses.push(address);
+        Ok(())
+    }
+
+    fn note_marks(&mut self, scope: &StatementScope<'_>, index: Oid) -> PgResult<()> {
+        if let Some(found) = scope.catalog().index_by_oid(index)? {
+            self.marks.push((found, comment_on(scope, ObjectAddress::relation(index))?));
+        }
+        Ok(())
+    }
+
+    /// Drops them all.
+    pub(crate) fn drop_all(&self, tx: Transaction<'_>) -> PgResult<()> {
+        let scope = StatementScope::current(tx)?;
+        for (row, ..) in &self.constraints {
+            tx.lock_relation(&scope, row.conrelid, LockMode::AccessExclusive)?;
+        }
+        Ddl::new(scope.store(), &scope.path).drop_objects(&self.addresses, Behavior::Restrict)?;
+        Ok(())
+    }
+
+    /// Makes them all again: keys first, then what needs them.
+    pub(crate) fn make_all(mut self, tx: Transaction<'_>) -> PgResult<()> {
+        self.constraints.sort_by_key(|(row, ..)| match row.contype {
+            'p' | 'u' => 0,
+            'f' => 2,
+            _ => 1,
+        });
+        // A foreign key may rest on a unique index.
+        self.indexes.iter().try_for_each(|create| tx.recreating(|| make_index(tx, create)).map(drop))?;
+        for (row, constraint, comment) in &self.constraints {
+            tx.recreating(|| add_constraint(tx, row.conrelid, constraint, false))?;
+            let scope = StatementScope::current(tx)?;
+            let ddl = Ddl::new(scope.store(), &scope.path);
+            if let Some(made) = ddl.find_constraint(row.conrelid, 0, &row.conname)?
+                && (made.conislocal, made.coninhcount) != (row.conislocal, row.coninhcount)
+            {
+                ddl.change_constraint(made.oid, |made| {
+                    (made.conislocal, made.coninhcount) = (row.conislocal, row.coninhcount);
+                })?;
+            }
+            if let (Some(text), Some(made)) = (comment, ddl.find_constraint(row.conrelid, 0, &row.conname)?) {
+                ddl.set_comment(ObjectAddress::new(class::CONSTRAINT, made.oid), Some(text))?;
+            }
+        }
+        for (old, comment) in &self.marks {
+            let scope = StatementScope::current(tx)?;
+            let indexes = scope.catalog().indexes_of(&*scope.relation(old.table)?)?;
+            // A partition's index gets a name that is made up anew.
+            let is_like = |new: &&Arc<Index>| {
+                new.row.indkey == old.row.indkey
+                    && new.row.indisunique == old.row.indisunique
+                    && new.predicate.is_some() == old.predicate.is_some()
+            };
+            let Some(new) =
+                indexes.iter().find(|new| new.name == old.name).or_else(|| indexes.iter().rfind(is_like))
+            else {
+                continue;
+            };
+            let ddl = Ddl::new(scope.store(), &scope.path);
+            ddl.set_comment(ObjectAddress::relation(new.oid), comment.as_deref())?;
+            ddl.change_index(new.oid, |row| row.indisclustered = old.row.indisclustered)?;
+            if old.row.indisreplident {
+                set_replica_identity(
+                    tx,
+                    old.table,
+                    &ReplicaIdentity::Index(Ident { name: new.name.clone(), pos: 0 }),
+                )?;
+            }
+        }
+        for (oid, shape, sql) in &self.domain_checks {
+            let scope = StatementScope::current(tx)?;
+            let expr = read_over(&scope, sql, Some(shape))?;
+            let (ddl, text) = (Ddl::new(scope.store(), &scope.path), store_expression(&scope, &expr)?);
+            ddl.change_constraint(*oid, |row| row.conbin = Some(text))?;
+            crate::ddl::upgrades::bind_texts::add_dependencies(
+                &ddl,
+                ObjectAddress::new(class::CONSTRAINT, *oid),
+                references_of(&expr).objects,
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// The statement that makes an index's constraint again, on any table with such columns.
+pub(crate) fn copied_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<TableConstraint> {
+    let mut constraint = parsed_constraint(scope, row)?;
+    if let TableConstraintKind::Exclude { elements, where_clause, .. } = &mut constraint.kind
+        && let Some(index) = scope.catalog().index_by_oid(row.conindid)?
+    {
+        copy_expressions(&index, elements.iter_mut().map(|(element, _)| element), where_clause)?;
+    }
+    Ok(constraint)
+}
+
+/// The same for an index.
+pub(crate) fn copied_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
+    let mut create = parsed_index(scope, index)?;
+    copy_expressions(index, create.columns.iter_mut(), &mut create.where_clause)?;
+    Ok(create)
+}
+
+/// Puts the stored expressions in the place of their SQL, whose names may mean something else by now.
+fn copy_expressions<'a>(
+    index: &Index,
+    elements: impl Iterator<Item = &'a mut IndexElement>,
+    predicate: &mut Option<Expr>,
+) -> PgResult<()> {
+    for ((element, column), attribute) in elements.zip(&index.columns).zip(index.desc.attrs.iter()) {
+        let Some(text) = &column.expression else { continue };
+        element.expr = copied(text, index.table)?;
+        if let Expr::Stored(stored) = &mut element.expr {
+            stored.column_name = Some(attribute.name.clone());
+        }
+    }
+    *predicate = index.predicate.as_ref().map(|text| copied(text, index.table)).transpose()?;
+    Ok(())
+}
+
+/// A constraint as ADD CONSTRAINT would say it, under its own name.
+fn parsed_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<TableConstraint> {
+    let text = definition_of_constraint(scope, row)?;
+    let name = quote_identifier(&row.conname);
+    let statement = parsed(&format!("ALTER TABLE t ADD CONSTRAINT {name} {text}"))?;
+    let UtilityStatement::AlterTable(alter) = statement else { return Err(unreadable(&text)) };
+    let Some(AlterTableCommand::AddConstraint(mut constraint)) = alter.commands.into_iter().next() else {
+        return Err(unreadable(&text));
+    };
+    if let TableConstraintKind::Unique { index, .. } | TableConstraintKind::PrimaryKey { index, .. } =
+        &mut constraint.kind
+        && let Some(found) = scope.catalog().index_by_oid(row.conindid)?
+    {
+        index.tablespace = crate::ddl::databases::tablespace::clause_of(scope, found.oid)?;
+        index.options = found.options.iter().map(|option| option_of(option)).collect();
+    }
+    Ok(constraint)
+}
+
+/// An index as CREATE INDEX would say it, under its own name.
+fn parsed_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
+    let text = definition_of_index(scope, index)?;
+    match parsed(&text)? {
+        UtilityStatement::CreateIndex(create) => Ok(CreateIndex {
+            tablespace: crate::ddl::databases::tablespace::clause_of(scope, index.oid)?,
+            ..create
+        }),
+        _ => Err(unreadable(&text)),
+    }
+}
+
+fn parsed(text: &str) -> PgResult<UtilityStatement> {
+    let statement = redoubt_sql::parse(text)?.pop().ok_or_else(|| unreadable(text))?;
+    match statement.kind {
+        StatementKind::Utility(utility) => Ok(*utility),
+        _ => Err(unreadable(text)),
+    }
+}
+
+fn unreadable(text: &str) -> PgError {
+    PgError::internal(format!("a definition cannot be read back: {text}"))
+}
+
+/// `name=value` as an option of a statement.
+fn option_of(text: &str) -> DefElem {
+    let (name, value) = text.split_once('=').unwrap_or((text, "true"));
+    let name = Ident { name: name.into(), pos: 0 };
+    DefElem { namespace: None, name, value: Some(DefValue::String(value.into())), pos: 0 }
+}
+
+/// A name that no text has, of a relation that is there.
+pub(crate) fn name_of(schema: &str, relation: &str) -> ObjectName {
+    let part = |name: &str| Ident { name: name.into(), pos: 0 };
+    ObjectName { parts: vec![part(schema), part(relation)] }
+}
+
+/// The comment on an object.
+pub fn comment_on(scope: &StatementScope<'_>, object: ObjectAddress) -> PgResult<Option<Arc<str>>> {
+    let key = [Datum::Oid(object.object), Datum::Oid(object.class), Datum::Int4(object.sub)];
+    let rows = scope.catalog().probe::<PgDescription>(index_oids::DESCRIPTION_OBJECT, &key)?;
+    Ok(rows.into_iter().next().map(|row| row.description))
+}

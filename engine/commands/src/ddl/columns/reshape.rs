@@ -1,0 +1,99 @@
+//! What follows when a relation gains or loses a column. A stored value of its row type has the fields that the type had
+//! when it was written, and is brought up to date.
+
+use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::rewrite::{Versions, rebuild_index, rebuild_indexes, rewrite_rows};
+use crate::ddl::tables::row_type::{indexes_of_rows, lock_row_types, stored_columns};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid, RecordValue};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Runs `change`, which adds columns to these relations.
+pub(crate) fn reshaping<T>(
+    tx: Transaction<'_>,
+    relations: &[Oid],
+    change: impl FnOnce() -> PgResult<T>,
+) -> PgResult<T> {
+    let before = relations.iter().map(|oid| current(tx, *oid)).collect::<PgResult<Vec<_>>>()?;
+    let result = change()?;
+    before.iter().try_for_each(|relation| conform_tables(tx, relation))?;
+    Ok(result)
+}
+
+/// The same when objects have been dropped: a cascade may take columns from any relation.
+pub(crate) fn after_drop(tx: Transaction<'_>, dropped: &[ObjectAddress]) -> PgResult<()> {
+    let columns = dropped.iter().filter(|object| object.class == class::RELATION && object.sub > 0);
+    for oid in BTreeSet::from_iter(columns.map(|column| column.object)) {
+        let relation = StatementScope::current(tx)?.catalog().relation_by_oid(oid)?;
+        relation.map_or(Ok(()), |relation| conform_tables(tx, &relation))?;
+    }
+    Ok(())
+}
+
+fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
+    lock_row_types(tx, before)?;
+    let (scope, mut tables) = (StatementScope::current(tx)?, BTreeSet::new());
+    scope.lock_listed(LockMode::AccessExclusive, || {
+        Ok(stored_columns(&scope, before)?.iter().map(|(table, _)| table.oid).collect())
+    })?;
+    for (table, attnum) in stored_columns(&scope, before)? {
+        crate::ddl::tables::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
+        Ddl::new(scope.store(), &scope.path).forget_statistics(ObjectAddress::column(table.oid, attnum))?;
+        tables.insert(table.oid);
+    }
+    for table in tables {
+        let (desc, shape) = (current(tx, table)?.desc.clone(), &*current(tx, before.oid)?);
+        rewrite_rows(tx, table, [&desc, &desc], Versions::All, |row| {
+            row.iter_mut().for_each(|value| conform(value, shape));
+            Ok(())
+        })?;
+        rebuild_indexes(tx, table)?;
+    }
+    rebuild_row_indexes(tx, before.oid)
+}
+
+/// Builds the indexes again whose keys are rows of a relation that has other columns now.
+pub(crate) fn rebuild_row_indexes(tx: Transaction<'_>, relation: Oid) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let indexes = || indexes_of_rows(&scope, &*scope.relation(relation)?);
+    scope.lock_listed(LockMode::AccessExclusive, || {
+        Ok(indexes()?.iter().map(|index| index.table).collect())
+    })?;
+    for index in indexes()? {
+        let table = scope.relation(index.table)?;
+        if table.kind != 'p' && index.row.indisready {
+            crate::ddl::tables::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
+            rebuild_index(tx, table.oid, index.oid)?;
+        }
+    }
+    Ok(())
+}
+
+fn conform(value: &mut Datum, shape: &Relation) {
+    match value {
+        Datum::Array(array) => {
+            Arc::make_mut(array).elems.iter_mut().for_each(|element| conform(element, shape))
+        }
+        Datum::Record(row) if row.type_oid == shape.class.reltype => {
+            let fields = shape.desc.attrs.iter().enumerate().map(|(at, column)| {
+                row.fields.get(at).filter(|_| !column.dropped).cloned().unwrap_or(Datum::Null)
+            });
+            *row = Arc::new(RecordValue {
+                type_oid: row.type_oid,
+                desc: shape.desc.clone(),
+                fields: fields.collect(),
+            });
+        }
+        Datum::Record(row) => Arc::make_mut(row).fields.iter_mut().for_each(|field| conform(field, shape)),
+        Datum::Range(range) | Datum::Multirange(range) => {
+            Arc::make_mut(range).bounds_mut().for_each(|bound| conform(bound, shape))
+        }
+        _ => {}
+    }
+}

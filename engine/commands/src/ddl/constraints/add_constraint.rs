@@ -1,0 +1,50 @@
+//! ALTER TABLE ... ADD CONSTRAINT.
+
+use super::check_constraint::add_checks;
+use super::exclusion_constraint::add_exclusion;
+use super::foreign_key::add_foreign_key;
+use super::key_constraint::add_key;
+use crate::ddl::columns::new_column::Constraints;
+use crate::ddl::partitions::partition_foreign_key::share_foreign_key;
+use crate::ddl::tables::alter_table::current;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::PgResult;
+use redoubt_functions::Oid;
+use redoubt_sql::tree::TableConstraint;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// Adds a constraint to a table that the transaction has locked; its rows must obey it. A key that is for `only`
+/// a partitioned table waits for its partitions' indexes to be attached, as in dumps.
+pub(crate) fn add_constraint(
+    tx: Transaction<'_>,
+    table: Oid,
+    constraint: &TableConstraint,
+    only: bool,
+) -> PgResult<()> {
+    let mut constraints = Constraints::default();
+    constraints.take(constraint)?;
+    if let [spec] = &constraints.not_nulls[..] {
+        return super::not_null::add_not_null(tx, table, spec, only);
+    }
+    // A CHECK may be one that is inherited already.
+    if let Some(name) = constraint.name.as_ref().filter(|_| constraints.checks.is_empty()) {
+        let scope = StatementScope::current(tx)?;
+        Ddl::new(scope.store(), &scope.path).check_constraint_name(table, 0, name.as_str())?;
+    }
+    add_checks(tx, table, &constraints.checks, true).map_err(|error| {
+        if error.fields().position.is_some() { redoubt_analyze::without_position(error) } else { error }
+    })?;
+    let fill = !only || current(tx, table)?.kind != 'p';
+    for key in &constraints.keys {
+        add_key(tx, table, key, fill)?;
+    }
+    for exclusion in &constraints.exclusions {
+        add_exclusion(tx, table, exclusion, fill)?;
+    }
+    for key in &constraints.foreign_keys {
+        let made = add_foreign_key(tx, table, key, true)?;
+        share_foreign_key(tx, table, made, true)?;
+    }
+    Ok(())
+}

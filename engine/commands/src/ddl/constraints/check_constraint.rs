@@ -1,0 +1,181 @@
+//! CHECK constraints.
+
+use crate::ddl::tables::row_check::check_rows_satisfy;
+use redoubt_analyze::{analyze_check, references_of};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, NewConstraint};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{ConstraintAttributes, Expr};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{comparable, shape_of, store_expression, with_analysis};
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// CHECK as a statement says it.
+#[derive(Clone, Debug)]
+pub(crate) struct CheckSpec {
+    /// CONSTRAINT name.
+    pub name: Option<Arc<str>>,
+    /// The condition.
+    pub expr: Expr,
+    /// NO INHERIT.
+    pub no_inherit: bool,
+    /// NOT VALID and the like.
+    pub attributes: ConstraintAttributes,
+    /// Where it is in the statement.
+    pub pos: usize,
+    /// How many parents it comes from; 0 for one of the table's own.
+    pub inherited_count: i32,
+}
+
+/// Adds CHECK constraints to a table that the transaction has locked. With `check` its rows must satisfy those
+/// that are not NOT VALID.
+pub(crate) fn add_checks(tx: Transaction<'_>, table: Oid, specs: &[CheckSpec], check: bool) -> PgResult<()> {
+    let own = specs.iter().filter(|spec| spec.inherited_count == 0);
+    let mut named: Vec<String> = own.filter_map(|spec| Some(spec.name.as_ref()?.to_string())).collect();
+    for (at, name) in named.iter().enumerate() {
+        if named[..at].contains(name) {
+            let message = format!("check constraint \"{name}\" already exists");
+            return Err(PgError::new(code::DUPLICATE_OBJECT, message));
+        }
+    }
+    for spec in specs {
+        let name = add_check(tx, table, spec, &named, check)?;
+        named.push(name);
+    }
+    Ok(())
+}
+
+fn add_check(
+    tx: Transaction<'_>,
+    table: Oid,
+    spec: &CheckSpec,
+    taken: &[String],
+    check: bool,
+) -> PgResult<String> {
+    if spec.attributes.deferrable == Some(true) || spec.attributes.initially_deferred == Some(true) {
+        let message = "CHECK constraints cannot be marked DEFERRABLE";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(spec.pos)));
+    }
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    if relation.kind == 'p' && (spec.no_inherit || spec.attributes.no_inherit) {
+        let message = format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", relation.name);
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    let shape = shape_of(&relation);
+    let expr = with_analysis(&scope, |context| analyze_check(&spec.expr, &shape, context))?;
+    scope.check_expression_types(&spec.expr, &expr)?;
+    let references = references_of(&expr);
+    let name = match &spec.name {
+        Some(name) => name.to_string(),
+        None => {
+            let reads_system_column = redoubt_analyze::visit::any(
+                &expr,
+                &mut |node, _| matches!(node, redoubt_analyze::query::Expr::Var(var) if var.attno < 0),
+            );
+            let column = match references.columns.as_slice() {
+                [only] if *only > 0 && !reads_system_column => {
+                    Some(&*relation.desc.attrs[*only as usize - 1].name)
+                }
+                _ => None,
+            };
+            let taken: Vec<&str> = taken.iter().map(String::as_str).collect();
+            let catalog = scope.catalog();
+            catalog.choose_constraint_name(&relation.name, column, "check", relation.namespace, &taken)?
+        }
+    };
+    let text = store_expression(&scope, &expr)?;
+    if merge_check(&scope, &relation, &name, &text, spec)? {
+        return Ok(name);
+    }
+    let enforced = spec.attributes.is_enforced();
+    let validate = check && enforced && !spec.attributes.not_valid;
+    Ddl::new(scope.store(), &scope.path).create_constraint(&NewConstraint {
+        columns: columns_as_named(&expr),
+        no_inherit: spec.no_inherit || spec.attributes.no_inherit,
+        // A table that has no rows yet satisfies everything.
+        validated: enforced && (validate || !check),
+        enforced,
+        is_local: spec.inherited_count == 0,
+        inherited_count: spec.inherited_count,
+        expression: Some(text.clone()),
+        referenced: references.objects,
+        ..NewConstraint::new('c', relation.namespace, table, name.as_str())
+    })?;
+    if validate {
+        check_rows_satisfy(tx, &relation, &name, &text)?;
+    }
+    Ok(name)
+}
+
+/// A constraint of this name that parents and children have in common is one (PostgreSQL's
+/// `MergeWithExistingConstraint`); false if there is none yet.
+fn merge_check(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    name: &str,
+    text: &str,
+    spec: &CheckSpec,
+) -> PgResult<bool> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let Some(old) = ddl.find_constraint(table.oid, 0, name)? else { return Ok(false) };
+    let from_parent = spec.inherited_count > 0;
+    let same = old.contype == 'c'
+        && comparable(scope, old.conbin.as_deref().unwrap_or_default(), table)?
+            == comparable(scope, text, table)?;
+    if !same || old.conislocal && !from_parent {
+        let message = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
+        return Err(PgError::new(code::DUPLICATE_OBJECT, message));
+    }
+    let no_inherit = spec.no_inherit || spec.attributes.no_inherit;
+    let enforced = spec.attributes.is_enforced();
+    let conflict = if old.connoinherit {
+        Some("non-inherited")
+    } else if old.coninhcount > 0 && no_inherit {
+        Some("inherited")
+    } else if enforced != old.conenforced && enforced == from_parent {
+        Some("NOT ENFORCED")
+    } else if enforced && old.conenforced && !spec.attributes.not_valid && !old.convalidated {
+        Some("NOT VALID")
+    } else {
+        None
+    };
+    if let Some(kind) = conflict {
+        let message =
+            format!("constraint \"{name}\" conflicts with {kind} constraint on relation \"{}\"", table.name);
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
+    let message = format!("merging constraint \"{name}\" with inherited definition");
+    scope.tx.note(code::SUCCESSFUL_COMPLETION, message);
+    let validate = enforced && !old.conenforced && !spec.attributes.not_valid;
+    if validate {
+        check_rows_satisfy(scope.tx, table, name, text)?;
+    }
+    // What a partition has in common with its parent is the parent's.
+    let partition = table.class.relispartition;
+    ddl.change_constraint(old.oid, |row| {
+        row.conislocal = !partition && (row.conislocal || !from_parent);
+        row.coninhcount = if partition { 1 } else { row.coninhcount + spec.inherited_count };
+        row.connoinherit |= no_inherit;
+        row.conenforced |= enforced;
+        row.convalidated |= validate;
+    })?;
+    Ok(true)
+}
+
+/// The columns of a condition, in the order in which it names them.
+fn columns_as_named(expr: &redoubt_analyze::query::Expr) -> Vec<i16> {
+    let mut columns = Vec::new();
+    redoubt_analyze::visit::visit(expr, 0, &mut |node, _| {
+        if let redoubt_analyze::query::Expr::Var(var) = node
+            && var.attno > 0
+            && !columns.contains(&var.attno)
+        {
+            columns.push(var.attno);
+        }
+        true
+    });
+    columns
+}

@@ -1,0 +1,203 @@
+//! CHECK and NOT NULL constraints that other tables inherit: what ALTER TABLE does to them reaches all of these.
+
+use super::add_constraint::add_constraint;
+use super::check_constraint::{CheckSpec, add_checks};
+use crate::ddl::objects::drop::behavior_of;
+use crate::ddl::objects::lookup::check_child_owner;
+use crate::ddl::tables::alter_settings::validate_constraint;
+use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::inheritance::{locked_children, locked_tree, tree_locked_in};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::rows::PgConstraint;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{ConstraintAttributes, DropBehavior, Ident, TableConstraint, TableConstraintKind};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::copied;
+use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
+
+/// ADD CONSTRAINT. Tables that inherit get a CHECK constraint too.
+pub(crate) fn add_constraint_to_tree(
+    tx: Transaction<'_>,
+    table: Oid,
+    constraint: &TableConstraint,
+    only: bool,
+) -> PgResult<()> {
+    if let TableConstraintKind::ForeignKey { references, .. } = &constraint.kind
+        && only
+    {
+        let relation = current(tx, table)?;
+        if relation.kind == 'p' {
+            let name = references.table.parts.last().map_or("", |name| name.as_str());
+            return Err(super::foreign_key::impossible(&relation, "use ONLY for foreign key", name));
+        }
+    }
+    let inherited = matches!(constraint.kind, TableConstraintKind::Check { .. })
+        && !constraint.attributes.no_inherit
+        && !locked_children(tx, table)?.is_empty();
+    if !inherited {
+        return add_constraint(tx, table, constraint, only);
+    }
+    if only {
+        let message = "constraint must be added to child tables too";
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    let before = current(tx, table)?;
+    add_constraint(tx, table, constraint, only)?;
+    let after = current(tx, table)?;
+    let is_new = |row: &PgConstraint| before.constraints.iter().all(|known| known.oid != row.oid);
+    match after.checks().find(|row| is_new(row)) {
+        Some(row) => pass_check_on(tx, row, true),
+        // It was inherited already, and so have the children.
+        None => Ok(()),
+    }
+}
+
+/// Gives a table's CHECK constraint to the tables that inherit from it. With `check` their rows are looked at,
+/// unless the constraint is NOT VALID.
+pub(crate) fn pass_check_on(tx: Transaction<'_>, row: &PgConstraint, check: bool) -> PgResult<()> {
+    let text = row.conbin.as_deref().unwrap_or_default();
+    let spec = CheckSpec {
+        name: Some(row.conname.clone()),
+        expr: copied(text, row.conrelid)?,
+        no_inherit: false,
+        attributes: ConstraintAttributes {
+            not_valid: !row.convalidated,
+            enforced: Some(row.conenforced),
+            ..Default::default()
+        },
+        pos: 0,
+        inherited_count: 1,
+    };
+    for child in locked_children(tx, row.conrelid)? {
+        check_child_owner(tx, child.oid)?;
+        let known = child.checks().any(|own| own.conname == row.conname);
+        add_checks(tx, child.oid, std::slice::from_ref(&spec), check)?;
+        let child = current(tx, child.oid)?;
+        // What was there already has been passed on before.
+        if let Some(own) = child.checks().find(|own| own.conname == row.conname).filter(|_| !known) {
+            pass_check_on(tx, own, check)?;
+        }
+    }
+    Ok(())
+}
+
+/// DROP CONSTRAINT of a constraint that is there.
+pub(crate) fn drop_constraint_of_tree(
+    tx: Transaction<'_>,
+    table: &Relation,
+    constraint: &PgConstraint,
+    behavior: DropBehavior,
+    only: bool,
+) -> PgResult<()> {
+    if constraint.coninhcount > 0 {
+        let name = &constraint.conname;
+        let message = format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name);
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    for part in StatementScope::current(tx)?.catalog().constraints_below(constraint.oid)? {
+        tx.check_no_pending_events(&*current(tx, part.conrelid)?, "ALTER TABLE")?;
+    }
+    if constraint.contype == 'f' {
+        tx.check_no_pending_events(&*current(tx, constraint.confrelid)?, "ALTER TABLE")?;
+    }
+    let mut found = Vec::new();
+    constraints_to_drop(tx, constraint, only, &mut found)?;
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    // The children's have no dependency that would bring them along.
+    let dropped = ddl.drop_objects(&found, behavior_of(behavior))?;
+    dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
+    Ok(())
+}
+
+fn constraints_to_drop(
+    tx: Transaction<'_>,
+    constraint: &PgConstraint,
+    only: bool,
+    found: &mut Vec<ObjectAddress>,
+) -> PgResult<()> {
+    found.push(ObjectAddress::new(class::CONSTRAINT, constraint.oid));
+    let table = current(tx, constraint.conrelid)?;
+    if let Some(column) = table.not_null_column(constraint) {
+        super::not_null::allow_nulls(tx, &table, column)?;
+    }
+    if !constraint.is_inheritable() {
+        return Ok(());
+    }
+    for child in locked_children(tx, constraint.conrelid)? {
+        // It may have been reached through a sibling meanwhile.
+        let child = current(tx, child.oid)?;
+        let own = child.matching_constraint(&table, constraint).ok_or_else(|| {
+            let message = format!(
+                "constraint \"{}\" of relation \"{}\" does not exist",
+                constraint.conname, child.name
+            );
+            PgError::new(code::UNDEFINED_OBJECT, message)
+        })?;
+        if !only && own.coninhcount == 1 && !own.conislocal {
+            check_child_owner(tx, child.oid)?;
+            constraints_to_drop(tx, own, only, found)?;
+            continue;
+        }
+        let scope = StatementScope::current(tx)?;
+        Ddl::new(scope.store(), &scope.path).change_constraint(own.oid, |row| {
+            row.coninhcount -= 1;
+            row.conislocal |= only && (row.coninhcount == 0 || !Behavior::NamedNotNull.is_on());
+        })?;
+    }
+    Ok(())
+}
+
+/// VALIDATE CONSTRAINT, of all tables that inherit it.
+pub(crate) fn validate_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let inherited =
+        relation.inheritable_constraints().find(|row| row.conname == name.name && !row.convalidated);
+    let Some(row) = inherited else { return validate_constraint(tx, table, name) };
+    let tree = tree_locked_in(tx, table, false, redoubt_txn::LockMode::ShareUpdateExclusive)?;
+    if only && tree.len() > 1 {
+        let message = "constraint must be validated on child tables too";
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    tree.iter().try_for_each(|(oid, _)| {
+        let table = current(tx, *oid)?;
+        let name = table.matching_constraint(&relation, row).unwrap_or(row).conname.clone();
+        validate_constraint(tx, *oid, &Ident { name, pos: 0 })
+    })
+}
+
+/// RENAME CONSTRAINT, in all tables that inherit it.
+pub(crate) fn rename_check_in_tree(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    new_name: &str,
+    only: bool,
+) -> PgResult<()> {
+    let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    let tree = locked_tree(tx, table, false)?;
+    if only && tree.len() > 1 {
+        return refuse(format!("inherited constraint \"{}\" must be renamed in child tables too", name.name));
+    }
+    for (oid, parents) in tree.iter().rev() {
+        let scope = StatementScope::current(tx)?;
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        let found = ddl.find_constraint(*oid, 0, name.as_str())?;
+        let Some(row) = found else {
+            let message = format!(
+                "constraint \"{}\" for table \"{}\" does not exist",
+                name.name,
+                scope.relation(*oid)?.name
+            );
+            return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+        };
+        if row.coninhcount > *parents {
+            return refuse(format!("cannot rename inherited constraint \"{}\"", name.name));
+        }
+        ddl.rename_constraint(row.oid, new_name)?;
+    }
+    Ok(())
+}

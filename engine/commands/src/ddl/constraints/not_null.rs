@@ -1,0 +1,376 @@
+//! NOT NULL as a constraint with a name. A column has at most one, and has `attnotnull` exactly as long as it has that.
+//! Parents and children match theirs by column, so the names may differ.
+//!
+//! Dropping, validating, renaming and attaching are shared with CHECK (`inherited_constraints.rs`, `inheritance.rs`).
+
+use super::inherited_constraints::validate_in_tree;
+use crate::ddl::columns::alter_column::column_number;
+use crate::ddl::columns::new_column::Constraints;
+use crate::ddl::objects::lookup::check_child_owner;
+use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::inheritance::locked_children;
+use crate::ddl::tables::row_check::check_no_nulls;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, NewConstraint, system_column};
+use redoubt_catalog::rows::{PgAttribute, PgConstraint};
+use redoubt_error::{PgError, PgResult, SqlState, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{ColumnConstraintKind, ColumnDef, Ident};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+const INHERIT_HINT: &str = "You might need to make the existing constraint inheritable using ALTER TABLE ... ALTER CONSTRAINT ... INHERIT.";
+const VALIDATE_HINT: &str = "You might need to validate it using ALTER TABLE ... VALIDATE CONSTRAINT.";
+
+/// NOT NULL as a statement declares it.
+#[derive(Clone, Debug)]
+pub(crate) struct NotNullSpec {
+    pub name: Option<Arc<str>>,
+    pub column: Arc<str>,
+    pub no_inherit: bool,
+    pub not_valid: bool,
+}
+
+/// Whether a table gets a constraint for itself or from a parent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Local,
+    Parent,
+}
+
+impl NotNullSpec {
+    /// One without a name or attributes.
+    pub(crate) fn plain(column: &Arc<str>) -> Self {
+        NotNullSpec { name: None, column: column.clone(), no_inherit: false, not_valid: false }
+    }
+
+    /// A copy of a table's constraint, if that is a NOT NULL.
+    pub(crate) fn of(table: &Relation, row: &PgConstraint) -> Option<Self> {
+        Some(NotNullSpec {
+            name: Some(row.conname.clone()),
+            column: table.not_null_column(row)?.attname.clone(),
+            no_inherit: row.connoinherit,
+            not_valid: !row.convalidated,
+        })
+    }
+
+    fn column_in<'r>(&self, table: &'r Relation) -> PgResult<&'r PgAttribute> {
+        if system_column(&self.column).is_some() {
+            let message = format!("cannot add not-null constraint on system column \"{}\"", self.column);
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        if self.no_inherit && table.kind == 'p' {
+            let message = "not-null constraints on partitioned tables cannot be NO INHERIT";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(&table.attributes
+            [column_number(table, &Ident { name: self.column.clone(), pos: 0 })? as usize - 1])
+    }
+
+    /// Joins another declaration for the same column. `conflict` is how the error names the two.
+    fn merge(&mut self, other: NotNullSpec, conflict: &str) -> PgResult<()> {
+        let message = match (&self.name, &other.name) {
+            _ if self.no_inherit != other.no_inherit => {
+                format!("conflicting NO INHERIT {conflict} on column \"{}\"", self.column)
+            }
+            (Some(own), Some(other)) if own != other => {
+                format!("conflicting not-null constraint names \"{own}\" and \"{other}\"")
+            }
+            _ => {
+                self.name = self.name.take().or(other.name);
+                return Ok(());
+            }
+        };
+        Err(PgError::new(code::SYNTAX_ERROR, message))
+    }
+}
+
+/// The constraint that a column's definition declares or implies.
+pub(crate) fn declared_by(column: &ColumnDef, is_serial: bool) -> PgResult<Option<NotNullSpec>> {
+    let plain = || NotNullSpec::plain(&column.name.name);
+    let mut found = is_serial.then(plain);
+    for constraint in &column.constraints {
+        let spec = match constraint.kind {
+            ColumnConstraintKind::NotNull => NotNullSpec {
+                name: constraint.name.as_ref().map(|name| name.name.clone()),
+                no_inherit: constraint.attributes.no_inherit,
+                ..plain()
+            },
+            ColumnConstraintKind::PrimaryKey(_) | ColumnConstraintKind::Identity { .. } => plain(),
+            _ => continue,
+        };
+        match &mut found {
+            Some(known) => known.merge(spec, "declarations for not-null constraints")?,
+            None => found = Some(spec),
+        }
+    }
+    Ok(found)
+}
+
+/// Gives a new table the constraints that it declares, those of its primary key, and those of its parents.
+pub(crate) fn define_not_nulls(tx: Transaction<'_>, table: Oid, constraints: &Constraints) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
+    let in_key = constraints.keys.iter().filter(|key| key.primary).flat_map(|key| &key.columns);
+    // Unknown columns are for the key to report.
+    let in_key = in_key.filter(|column| table.desc.position(column.as_str()).is_some());
+    let mut specs: Vec<NotNullSpec> = Vec::new();
+    for spec in
+        constraints.not_nulls.iter().cloned().chain(in_key.map(|column| NotNullSpec::plain(&column.name)))
+    {
+        match specs.iter_mut().find(|known| known.column == spec.column) {
+            Some(known) => known.merge(spec, "declaration for not-null constraint")?,
+            None => specs.push(NotNullSpec { not_valid: false, ..spec }),
+        }
+    }
+    for spec in &specs {
+        let parents = ddl.inherited_not_nulls(&table, &spec.column)?.len();
+        if spec.no_inherit && parents > 0 {
+            let message =
+                format!("cannot define not-null constraint with NO INHERIT on column \"{}\"", spec.column);
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message)
+                .detail("The column has an inherited not-null constraint."));
+        }
+        store(tx, &table, spec, Origin::Local, parents as i32)?;
+    }
+    for column in table.attributes.iter().filter(|column| column.attnotnull) {
+        if specs.iter().all(|spec| spec.column != column.attname) {
+            ddl.create_constraint(&ddl.implied_not_null(&table, column)?)?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes the constraint and the column's flag, and returns the declaration with its name.
+fn store(
+    tx: Transaction<'_>,
+    table: &Relation,
+    spec: &NotNullSpec,
+    origin: Origin,
+    inherited_count: i32,
+) -> PgResult<NotNullSpec> {
+    let scope = StatementScope::current(tx)?;
+    let (ddl, column) = (Ddl::new(scope.store(), &scope.path), spec.column_in(table)?);
+    let new = NewConstraint {
+        no_inherit: spec.no_inherit,
+        validated: !spec.not_valid,
+        is_local: origin == Origin::Local,
+        inherited_count,
+        ..ddl.new_not_null(table, column, spec.name.clone())?
+    };
+    ddl.create_constraint(&new)?;
+    if !column.attnotnull {
+        ddl.change_column(table.oid, column.attnum, |row| row.attnotnull = true)?;
+    }
+    Ok(NotNullSpec { name: Some(new.name), ..spec.clone() })
+}
+
+/// Adds a constraint to one table. The caller checks its rows, and calls [`pass_not_null_on`] with the result.
+pub(crate) fn store_local(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec) -> PgResult<NotNullSpec> {
+    store(tx, &*current(tx, table)?, spec, Origin::Local, 0)
+}
+
+/// Gives a table's new constraint to the tables that inherit from it.
+pub(crate) fn pass_not_null_on(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec) -> PgResult<()> {
+    if spec.no_inherit {
+        return Ok(());
+    }
+    locked_children(tx, table)?.iter().try_for_each(|child| add(tx, child.oid, spec, Origin::Parent))
+}
+
+/// ADD CONSTRAINT ... NOT NULL.
+pub(crate) fn add_not_null(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, only: bool) -> PgResult<()> {
+    let is_new = current(tx, table)?.not_null_constraint(&spec.column).is_none();
+    if only && is_new && !spec.no_inherit && !locked_children(tx, table)?.is_empty() {
+        return Err(needed_in_children());
+    }
+    add(tx, table, spec, Origin::Local)
+}
+
+fn add(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, origin: Origin) -> PgResult<()> {
+    check_child_owner(tx, table)?;
+    let table = current(tx, table)?;
+    let attnum = spec.column_in(&table)?.attnum;
+    let Some(old) = table.not_null_constraint(&spec.column) else {
+        if !spec.not_valid && !table.is_never_null(attnum) {
+            check_no_nulls(tx, &table, &spec.column)?;
+        }
+        let stored = store(tx, &table, spec, origin, i32::from(origin == Origin::Parent))?;
+        return pass_not_null_on(tx, table.oid, &stored);
+    };
+    if old.connoinherit != spec.no_inherit {
+        return Err(
+            inheritance_differs(code::OBJECT_NOT_IN_PREREQUISITE_STATE, &table, old).hint(INHERIT_HINT)
+        );
+    }
+    if !spec.not_valid {
+        check_valid(&table, &spec.column)?;
+    }
+    if let Some(name) = spec.name.as_ref().filter(|name| origin == Origin::Local && **name != old.conname) {
+        let message = format!(
+            "cannot create not-null constraint \"{name}\" on column \"{}\" of table \"{}\"",
+            spec.column, table.name
+        );
+        let detail =
+            format!("A not-null constraint named \"{}\" already exists for this column.", old.conname);
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).detail(detail));
+    }
+    add_origin(tx, old, origin)
+}
+
+fn add_origin(tx: Transaction<'_>, row: &PgConstraint, origin: Origin) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    Ddl::new(scope.store(), &scope.path).change_constraint(row.oid, |row| match origin {
+        Origin::Local => row.conislocal = true,
+        Origin::Parent => row.coninhcount += 1,
+    })
+}
+
+/// SET NOT NULL. With ONLY on a parent, the constraint is NO INHERIT.
+pub(crate) fn set_not_null(tx: Transaction<'_>, table: Oid, column: &Ident, only: bool) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    column_number(&relation, column)?;
+    let no_inherit = only && !locked_children(tx, table)?.is_empty();
+    if no_inherit && relation.kind == 'p' && relation.not_null_constraint(column.as_str()).is_none() {
+        return Err(needed_in_children().hint("Do not specify the ONLY keyword."));
+    }
+    set(tx, table, &NotNullSpec { no_inherit, ..NotNullSpec::plain(&column.name) }, Origin::Local, only)
+}
+
+/// Unlike [`add`], it validates a constraint that it finds.
+fn set(tx: Transaction<'_>, table: Oid, spec: &NotNullSpec, origin: Origin, only: bool) -> PgResult<()> {
+    check_child_owner(tx, table)?;
+    let table = current(tx, table)?;
+    if let Some(old) = table.not_null_constraint(&spec.column) {
+        if old.connoinherit && !only {
+            return Err(inheritance_differs(code::FEATURE_NOT_SUPPORTED, &table, old));
+        }
+        add_origin(tx, old, origin)?;
+        return validate_in_tree(tx, table.oid, &Ident { name: old.conname.clone(), pos: 0 }, only);
+    }
+    check_no_nulls(tx, &table, &spec.column)?;
+    let stored = store(tx, &table, spec, origin, i32::from(origin == Origin::Parent))?;
+    if only {
+        return Ok(());
+    }
+    locked_children(tx, table.oid)?
+        .iter()
+        .try_for_each(|child| set(tx, child.oid, &stored, Origin::Parent, false))
+}
+
+/// ALTER CONSTRAINT ... INHERIT and NO INHERIT.
+pub(crate) fn set_inheritance(
+    tx: Transaction<'_>,
+    table: &Relation,
+    row: &PgConstraint,
+    no_inherit: bool,
+) -> PgResult<()> {
+    let (name, of) = (&row.conname, &table.name);
+    let Some(column) = table.not_null_column(row) else {
+        let message = format!("constraint \"{name}\" of relation \"{of}\" is not a not-null constraint");
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    };
+    if no_inherit && table.kind == 'p' {
+        let message =
+            format!("not-null constraint \"{name}\" on partitioned table \"{of}\" cannot be NO INHERIT");
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    if no_inherit && row.coninhcount > 0 {
+        let message = format!("cannot alter inherited constraint \"{name}\" on relation \"{of}\"");
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    if no_inherit == row.connoinherit {
+        return Ok(());
+    }
+    let children = locked_children(tx, table.oid)?;
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_constraint(row.oid, |row| row.connoinherit = no_inherit)?;
+    let spec = NotNullSpec { name: Some(name.clone()), ..NotNullSpec::plain(&column.attname) };
+    for child in children {
+        if !no_inherit {
+            set(tx, child.oid, &spec, Origin::Parent, false)?;
+        } else if let Some(own) = scope.relation(child.oid)?.not_null_constraint(&spec.column) {
+            ddl.change_constraint(own.oid, |own| {
+                (own.coninhcount, own.conislocal) = (own.coninhcount - 1, true)
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a column whose constraint is NOT VALID.
+pub(crate) fn check_valid(table: &Relation, column: &str) -> PgResult<()> {
+    let Some(row) = table.not_null_constraint(column).filter(|row| !row.convalidated) else { return Ok(()) };
+    let message =
+        format!("incompatible NOT VALID constraint \"{}\" on relation \"{}\"", row.conname, table.name);
+    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(VALIDATE_HINT))
+}
+
+/// Refuses a column whose constraint is too weak for a primary key.
+pub(crate) fn check_fits_key(table: &Relation, column: &str) -> PgResult<()> {
+    let (name, mark, hint) = match table.not_null_constraint(column) {
+        Some(row) if row.connoinherit => (&row.conname, "NO INHERIT", INHERIT_HINT),
+        Some(row) if !row.convalidated => (&row.conname, "NOT VALID", VALIDATE_HINT),
+        _ => return Ok(()),
+    };
+    let message = format!("cannot create primary key on column \"{column}\"");
+    let detail = format!(
+        "The constraint \"{name}\" on column \"{column}\" of table \"{}\", marked {mark}, is incompatible with a primary key.",
+        table.name
+    );
+    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).detail(detail).hint(hint))
+}
+
+/// A primary key for ONLY a parent needs its children's columns to be NOT NULL already.
+pub(crate) fn check_children_fit_key(tx: Transaction<'_>, table: Oid, columns: &[Ident]) -> PgResult<()> {
+    let table = current(tx, table)?;
+    for column in
+        columns.iter().map(Ident::as_str).filter(|column| table.not_null_constraint(column).is_none())
+    {
+        for child in locked_children(tx, table.oid)? {
+            if child.not_null_constraint(column).is_none() {
+                let message =
+                    format!("column \"{column}\" of table \"{}\" is not marked NOT NULL", child.name);
+                return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+            }
+            check_fits_key(&child, column)?;
+        }
+    }
+    Ok(())
+}
+
+/// Clears `attnotnull`, unless an index or the column's identity needs it.
+pub(crate) fn allow_nulls(tx: Transaction<'_>, table: &Relation, column: &PgAttribute) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    for index in scope.catalog().indexes_of(table)? {
+        let purpose = match &index.row {
+            row if row.indisprimary => "a primary key",
+            row if row.indisreplident => "index used as replica identity",
+            _ => continue,
+        };
+        if index.columns[..index.key_columns].iter().any(|key| key.attnum == column.attnum) {
+            let message = format!("column \"{}\" is in {purpose}", column.attname);
+            return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+        }
+    }
+    if column.attidentity != '\0' {
+        let message =
+            format!("column \"{}\" of relation \"{}\" is an identity column", column.attname, table.name);
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    Ddl::new(scope.store(), &scope.path).change_column(table.oid, column.attnum, |row| row.attnotnull = false)
+}
+
+fn needed_in_children() -> PgError {
+    PgError::new(code::INVALID_TABLE_DEFINITION, "constraint must be added to child tables too")
+}
+
+fn inheritance_differs(code: SqlState, table: &Relation, row: &PgConstraint) -> PgError {
+    let message = format!(
+        "cannot change NO INHERIT status of NOT NULL constraint \"{}\" on relation \"{}\"",
+        row.conname, table.name
+    );
+    PgError::new(code, message)
+}

@@ -1,0 +1,370 @@
+//! Shell types, and base types over functions of the server (PostgreSQL's `DefineType`).
+//!
+//! Values of such a type are those of the built-in type that its input function reads, so that nothing else has to know
+//! how they look.
+
+use crate::ddl::objects::definition::{Definition, function_name, needs};
+use crate::ddl::place_for;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::rows::{PgProc, PgType};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension;
+use redoubt_functions::{Oid, type_read_or_written_by, types};
+use redoubt_sql::tree::{DefElem, DefValue, ObjectName, Persistence};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// `pg_collation.oid` of `default`.
+const DEFAULT_COLLATION: Oid = 100;
+/// `pg_proc.oid` of `raw_array_subscript_handler`.
+const RAW_ARRAY_SUBSCRIPT: Oid = 6180;
+
+fn invalid(message: impl Into<String>) -> PgError {
+    PgError::new(code::INVALID_OBJECT_DEFINITION, message)
+}
+
+/// What a function of a type must look like.
+struct Role {
+    /// What messages call it.
+    words: &'static str,
+    /// Argument types, one list for each form that it may have.
+    forms: Vec<Vec<Oid>>,
+    result: Oid,
+}
+
+/// `CREATE TYPE name`, and `CREATE TYPE name (INPUT = ...)` for a shell that is there.
+pub(crate) fn create_base_type(
+    scope: &StatementScope<'_>,
+    name: &ObjectName,
+    options: Option<&[DefElem]>,
+) -> PgResult<()> {
+    if !scope.facts().superuser() {
+        let message = "must be superuser to create a base type";
+        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+    }
+    let place = place_for(scope, name, Persistence::Permanent)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let Some(options) = options else {
+        return ddl.create_shell_type(place.namespace, &place.name, scope.facts().user_oid()).map(|_| ());
+    };
+    let found = scope.catalog().type_by_name(place.namespace, &place.name)?;
+    let Some(shell) = found else {
+        let message = format!("type \"{}\" does not exist", place.name);
+        return Err(PgError::new(code::DUPLICATE_OBJECT, message).hint(
+            "Create the type as a shell type, then create its I/O functions, then do a full CREATE TYPE.",
+        ));
+    };
+    if shell.typisdefined {
+        let message = format!("type \"{}\" already exists", place.name);
+        return Err(PgError::new(code::DUPLICATE_OBJECT, message));
+    }
+    let said = Said(Definition::read(scope.tx, options, "type", ATTRIBUTES)?);
+    let mut row = shell.row.clone();
+    said.layout(scope, &mut row)?;
+    said.functions(scope, &mut row)?;
+    check_layout(&row)?;
+    ddl.define_base_type(&row)
+}
+
+/// What a type definition may say.
+const ATTRIBUTES: &[(&str, &str)] = &[
+    ("like", "like"),
+    ("internallength", "internallength"),
+    ("input", "input"),
+    ("output", "output"),
+    ("receive", "receive"),
+    ("send", "send"),
+    ("typmod_in", "typmod_in"),
+    ("typmod_out", "typmod_out"),
+    ("analyze", "analyze"),
+    ("analyse", "analyze"),
+    ("subscript", "subscript"),
+    ("category", "category"),
+    ("preferred", "preferred"),
+    ("delimiter", "delimiter"),
+    ("element", "element"),
+    ("default", "default"),
+    ("passedbyvalue", "passedbyvalue"),
+    ("alignment", "alignment"),
+    ("storage", "storage"),
+    ("collatable", "collatable"),
+];
+
+/// A type definition's parts.
+struct Said<'a>(Definition<'a>);
+
+impl Said<'_> {
+    fn storage(&self, row: &mut PgType) -> PgResult<()> {
+        if let Some(storage) = self.0.text("storage")? {
+            row.typstorage = match storage.to_ascii_lowercase().as_str() {
+                "plain" => 'p',
+                "external" => 'e',
+                "extended" => 'x',
+                "main" => 'm',
+                _ => return Err(not_recognized("storage", &storage)),
+            };
+        }
+        Ok(())
+    }
+
+    fn optional_functions(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
+        use types::{BOOL, BYTEA, CSTRING, CSTRING_ARRAY, INT4, INTERNAL, OID};
+        let own = row.oid;
+        for (name, words, forms, result, function) in [
+            (
+                "receive",
+                "type receive",
+                vec![vec![INTERNAL], vec![INTERNAL, OID, INT4]],
+                own,
+                &mut row.typreceive,
+            ),
+            ("send", "type send", vec![vec![own]], BYTEA, &mut row.typsend),
+            ("typmod_in", "typmod_in", vec![vec![CSTRING_ARRAY]], INT4, &mut row.typmodin),
+            ("typmod_out", "typmod_out", vec![vec![INT4]], CSTRING, &mut row.typmodout),
+            ("analyze", "type analyze", vec![vec![INTERNAL]], BOOL, &mut row.typanalyze),
+            ("subscript", "type subscripting", vec![vec![INTERNAL]], INTERNAL, &mut row.typsubscript),
+        ] {
+            let Some(option) = self.0.get(name) else { continue };
+            *function = if option.string().as_deref() == Some("none") {
+                0
+            } else {
+                type_function(scope, option, &Role { words, forms, result })?.oid
+            };
+        }
+        let [input, output, receive, send] = [row.typinput, row.typoutput, row.typreceive, row.typsend]
+            .map(|oid| scope.catalog().proc_by_oid(oid));
+        check_same_values(&[input?.as_ref(), output?.as_ref(), receive?.as_ref(), send?.as_ref()])
+    }
+
+    /// Everything but the functions.
+    fn layout(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
+        (row.typlen, row.typbyval, row.typalign, row.typstorage) = (-1, false, 'i', 'p');
+        if let Some(like) = self.0.type_name("like", scope)? {
+            let like = scope.catalog().type_must(like)?;
+            (row.typlen, row.typbyval) = (like.typlen, like.typbyval);
+            (row.typalign, row.typstorage) = (like.typalign, like.typstorage);
+        }
+        if let Some(length) = self.0.get("internallength") {
+            row.typlen = internal_length(length)?;
+        }
+        row.typcategory = 'U';
+        if let Some(category) = self.0.text("category")? {
+            let first = category.chars().next().filter(|first| matches!(first, ' '..='~'));
+            row.typcategory = first.ok_or_else(|| {
+                let message = format!("invalid type category \"{category}\": must be simple ASCII");
+                PgError::new(code::INVALID_PARAMETER_VALUE, message)
+            })?;
+        }
+        row.typispreferred = self.0.boolean("preferred")?;
+        row.typdelim = self.0.text("delimiter")?.and_then(|text| text.chars().next()).unwrap_or(',');
+        if let Some(element) = self.0.type_name("element", scope)? {
+            if scope.catalog().type_info_must(element)?.typtype == 'p' {
+                let shown = scope.catalog().format_type(element, None, &scope.path)?;
+                let message = format!("array element type cannot be {shown}");
+                return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+            }
+            row.typelem = element;
+        }
+        row.typdefault = self.0.text("default")?.map(Into::into);
+        if self.0.get("passedbyvalue").is_some() {
+            row.typbyval = self.0.boolean("passedbyvalue")?;
+        }
+        if let Some(alignment) = self.0.text("alignment")? {
+            row.typalign = match alignment.trim_start_matches("pg_catalog.").to_ascii_lowercase().as_str() {
+                "double" | "float8" => 'd',
+                "int4" => 'i',
+                "int2" => 's',
+                "char" | "bpchar" => 'c',
+                _ => return Err(not_recognized("alignment", &alignment)),
+            };
+        }
+        self.storage(row)?;
+        row.typcollation = if self.0.boolean("collatable")? { DEFAULT_COLLATION } else { 0 };
+        Ok(())
+    }
+
+    fn functions(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
+        let missing = |what: &str| invalid(format!("type {what} function must be specified"));
+        let required = |name| self.0.get(name).ok_or_else(|| missing(name));
+        let (input, output) = (required("input")?, required("output")?);
+        let (modin, modout) = (self.0.get("typmod_in"), self.0.get("typmod_out"));
+        if modin.is_none() && modout.is_some() {
+            let message = "type modifier output function is useless without a type modifier input function";
+            return Err(invalid(message));
+        }
+        let own = row.oid;
+        let role = |words, forms, result| Role { words, forms, result };
+        let reading = |first| vec![vec![first], vec![first, types::OID, types::INT4]];
+        let input = type_function(scope, input, &role("type input", reading(types::CSTRING), own))?;
+        let output = type_function(scope, output, &role("type output", vec![vec![own]], types::CSTRING))?;
+        (row.typinput, row.typoutput) = (input.oid, output.oid);
+        self.optional_functions(scope, row)?;
+        if row.typelem != 0 && row.typsubscript == 0 {
+            let element = scope.catalog().type_must(row.typelem)?;
+            if row.typlen <= 0 || row.typbyval || element.typlen <= 0 {
+                return Err(invalid("element type cannot be specified without a subscripting function"));
+            }
+            row.typsubscript = RAW_ARRAY_SUBSCRIPT;
+        }
+        Ok(())
+    }
+}
+
+/// The function of this name with exactly these argument types.
+///
+/// # Errors
+/// `3F000` for a schema that does not exist; those of reading pages.
+pub(crate) fn function_with(
+    scope: &StatementScope<'_>,
+    name: &ObjectName,
+    arguments: &[Oid],
+) -> PgResult<Option<Arc<PgProc>>> {
+    let schemas = match name.schema() {
+        None => scope.catalog().routine_path(&scope.path),
+        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+    };
+    let procs = scope.catalog().procs_by_name(name.last().as_str())?;
+    let found = schemas.iter().find_map(|schema| {
+        procs.iter().find(|row| row.pronamespace == *schema && row.proargtypes == arguments)
+    });
+    Ok(found.cloned())
+}
+
+/// A function that a type definition names.
+fn type_function(scope: &StatementScope<'_>, option: &DefElem, role: &Role) -> PgResult<Arc<PgProc>> {
+    let name = function_name(option)?;
+    let mut found = Vec::new();
+    for form in &role.forms {
+        found.extend(function_with(scope, &name, form)?);
+    }
+    let function = match found.as_slice() {
+        [] => {
+            let arguments =
+                crate::ddl::routines::function_parameters::type_names(scope, &role.forms[0], ", ")?;
+            let message = format!("function {}({arguments}) does not exist", name.dotted());
+            return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
+        }
+        [only] => only.clone(),
+        _ => {
+            let message = format!("{} function {} has multiple matches", role.words, name.dotted());
+            return Err(PgError::new(code::AMBIGUOUS_FUNCTION, message));
+        }
+    };
+    if function.prorettype != role.result {
+        let shown = scope.catalog().format_type(role.result, None, &scope.path)?;
+        let message = format!("{} function {} must return type {shown}", role.words, name.dotted());
+        return Err(invalid(message));
+    }
+    Ok(function)
+}
+
+/// All functions of a type must be about the same values.
+fn check_same_values(functions: &[Option<&Arc<PgProc>>]) -> PgResult<()> {
+    // A library's type brings its own code, which its input function stands for.
+    if functions[0]
+        .is_some_and(|input| matches!(extension::code(&input.prosrc), Some(extension::Code::Input(..))))
+    {
+        return Ok(());
+    }
+    let mut known = None;
+    for function in functions.iter().flatten() {
+        let Some(read) = type_read_or_written_by(&function.prosrc) else {
+            let what = format!("a base type over function {}", function.prosrc);
+            return Err(PgError::unsupported(what));
+        };
+        if *known.get_or_insert(read) != read {
+            return Err(PgError::unsupported("a base type whose functions are those of different types"));
+        }
+    }
+    Ok(())
+}
+
+/// What `TypeCreate` checks.
+fn check_layout(row: &PgType) -> PgResult<()> {
+    let (length, align) = (row.typlen, row.typalign);
+    if length < -2 || length == 0 {
+        return Err(invalid(format!("invalid type internal size {length}")));
+    }
+    if row.typbyval {
+        let fitting = match length {
+            1 => 'c',
+            2 => 's',
+            4 => 'i',
+            8 => 'd',
+            _ => {
+                let message = format!("internal size {length} is invalid for passed-by-value type");
+                return Err(invalid(message));
+            }
+        };
+        if align != fitting {
+            return Err(invalid(format!(
+                "alignment \"{align}\" is invalid for passed-by-value type of size {length}"
+            )));
+        }
+    } else if (length == -1 && !matches!(align, 'i' | 'd')) || (length == -2 && align != 'c') {
+        return Err(invalid(format!("alignment \"{align}\" is invalid for variable-length type")));
+    }
+    if row.typstorage != 'p' && length != -1 {
+        return Err(invalid("fixed-size types must have storage PLAIN"));
+    }
+    Ok(())
+}
+
+fn not_recognized(what: &str, text: &str) -> PgError {
+    PgError::new(code::INVALID_PARAMETER_VALUE, format!("{what} \"{text}\" not recognized"))
+}
+
+/// Bytes, or -1 for `variable` (`defGetTypeLength`).
+fn internal_length(option: &DefElem) -> PgResult<i16> {
+    let refuse = |text: &str| {
+        let message = format!("invalid argument for {}: \"{text}\"", option.name.name);
+        Err(PgError::new(code::SYNTAX_ERROR, message))
+    };
+    match &option.value {
+        None => Err(needs(option, "a parameter")),
+        Some(DefValue::Integer(length)) => Ok(*length as i16),
+        Some(DefValue::Number(_)) => Err(needs(option, "an integer value")),
+        Some(value) => match value.text() {
+            text if text.eq_ignore_ascii_case("variable") => Ok(-1),
+            text => refuse(&text),
+        },
+    }
+}
+
+/// ALTER TYPE ... SET (...)
+pub(crate) fn alter(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
+    use redoubt_sql::tree::{ObjectRef, ObjectType};
+    const CHANGEABLE: [&str; 7] =
+        ["storage", "receive", "send", "typmod_in", "typmod_out", "analyze", "subscript"];
+    let (scope, address) =
+        crate::ddl::text_search::lock_own(tx, ObjectType::Type, &ObjectRef::named(name.clone()))?;
+    crate::ddl::indexes::operator_class::check_superuser(&scope, "alter a type")?;
+    let old = scope.catalog().type_must(address.object)?;
+    if !old.typisdefined {
+        return Err(PgError::new(
+            code::UNDEFINED_OBJECT,
+            format!("type \"{}\" is only a shell", name.dotted()),
+        ));
+    }
+    if old.typtype != 'b' || old.typarray == 0 {
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{} is not a base type", name.dotted())));
+    }
+    if address.is_pinned() {
+        return Err(PgError::unsupported("ALTER TYPE SET of a built-in type"));
+    }
+    if let Some(fixed) = options.iter().find(|option| !CHANGEABLE.contains(&option.name.as_str())) {
+        return Err(PgError::new(
+            code::SYNTAX_ERROR,
+            format!("type attribute \"{}\" cannot be changed", fixed.name.name),
+        ));
+    }
+    let (said, mut row) = (Said(Definition::read(tx, options, "type", ATTRIBUTES)?), old.row.clone());
+    said.storage(&mut row)?;
+    if row.typstorage == 'p' && old.typstorage != 'p' {
+        return Err(invalid("cannot change type's storage to PLAIN"));
+    }
+    said.optional_functions(&scope, &mut row)?;
+    check_layout(&row)?;
+    Ddl::new(scope.store(), &scope.path).redefine_base_type(&row)
+}

@@ -1,0 +1,402 @@
+//! CREATE and ALTER DOMAIN (PostgreSQL's src/backend/commands/typecmds.c).
+
+use super::domain_rows::{Violation, check_rows_of_domain};
+use super::type_definition::unplaced;
+use crate::ddl::objects::find_object::find_type_object;
+use crate::ddl::place_for;
+use crate::ddl::roles::owner::check_object_owner;
+use redoubt_analyze::query::{ColumnType, Expr};
+use redoubt_analyze::{
+    analyze_check, analyze_default, domain_shape, references_of, resolve_collation, resolve_type_name,
+};
+use redoubt_catalog::ddl::{Behavior, Ddl, NewConstraint, NewDomain, ObjectAddress, class};
+use redoubt_catalog::rows::PgConstraint;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Attribute, Datum, Oid, types};
+use redoubt_sql::tree::{
+    AlterDomainCommand, ColumnConstraint, ColumnConstraintKind, ConstraintAttributes, CreateDomain,
+    DropBehavior, Expr as RawExpr, Ident, ObjectName, ObjectType, Persistence, TableConstraintKind,
+};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{canonical, read_over, store_expression, with_analysis};
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// CHECK of a domain.
+struct DomainCheck<'a> {
+    name: Option<Arc<str>>,
+    expr: &'a RawExpr,
+}
+
+/// CREATE DOMAIN.
+pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let place = place_for(&scope, &create.name, Persistence::Permanent)?;
+    let (base, typmod) = with_analysis(&scope, |context| resolve_type_name(&create.type_name, context))
+        .map_err(crate::ddl::revised_position)?;
+    let catalog = scope.catalog();
+    let base_type = catalog.type_must(base)?;
+    if !matches!(base_type.row.typtype, 'b' | 'c' | 'd' | 'e' | 'r' | 'm') {
+        let message = format!("\"{}\" is not a valid base type for a domain", create.type_name.name.dotted());
+        return Err(crate::ddl::revised_position(
+            PgError::new(code::DATATYPE_MISMATCH, message).at(Some(create.type_name.pos)),
+        ));
+    }
+    scope.check_type_usage([base])?;
+    let mut collation = base_type.row.typcollation;
+    if let Some(name) = &create.collation {
+        if collation == 0 {
+            let shown = catalog.format_type(base, None, &scope.path)?;
+            let message = format!("collations are not supported by type {shown}");
+            return Err(crate::ddl::revised_position(
+                PgError::new(code::DATATYPE_MISMATCH, message).at(Some(create.type_name.pos)),
+            ));
+        }
+        collation = with_analysis(&scope, |context| resolve_collation(name, context))?;
+    }
+    let said = Said::read(&create.constraints)?;
+    let mut objects = Vec::new();
+    let default = match said.default {
+        Some(raw) => domain_default(&scope, &place.name, base, typmod, raw, &mut objects)?,
+        // A domain over a domain has its default, and one over a base type that type's.
+        None => match (&base_type.row.typdefaultbin, &base_type.row.typdefault) {
+            (None, Some(text)) => {
+                let value = Datum::Text(text.clone());
+                let ty = ColumnType { type_oid: types::UNKNOWN, typmod: -1, collation: 0 };
+                let literal = Expr::Const { value, ty };
+                let ty = ColumnType { type_oid: base, typmod, collation };
+                let value = Expr::CoerceViaIo { arg: Box::new(literal), ty, explicit: true };
+                Some((store_expression(&scope, &value)?, canonical(&scope, &value, None)?))
+            }
+            (Some(text), sql) => {
+                objects = references_of(&read_over(&scope, text, None)?).objects;
+                Some((text.clone(), sql.clone().unwrap_or_default()))
+            }
+            (None, None) => None,
+        },
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let new = NewDomain {
+        name: place.name.as_str().into(),
+        namespace: place.namespace,
+        owner: tx.facts.user_oid(),
+        base,
+        typmod,
+        dimensions: create.type_name.array_bounds.len() as i32,
+        collation,
+        not_null: said.null == Some(false),
+        default,
+    };
+    let domain = ddl.create_domain(&new, &objects)?;
+    if new.not_null {
+        name_not_null(&scope, domain, said.not_null_name)?;
+    }
+    for check in &said.checks {
+        add_domain_check(tx, domain, check, true)?;
+    }
+    Ok(())
+}
+
+fn name_not_null(scope: &StatementScope<'_>, domain: Oid, name: Option<&Ident>) -> PgResult<()> {
+    if !redoubt_version::Behavior::NamedNotNull.is_on() {
+        return Ok(());
+    }
+    let (domain, name) = (scope.catalog().type_must(domain)?, name.map(|name| name.name.clone()));
+    Ddl::new(scope.store(), &scope.path).create_domain_not_null(&domain.row, name)
+}
+
+fn set_not_null(scope: &StatementScope<'_>, domain: Oid, name: Option<&Ident>) -> PgResult<()> {
+    if scope.catalog().type_must(domain)?.row.typnotnull {
+        return Ok(());
+    }
+    check_rows_of_domain(scope.tx, domain, &Violation::Null)?;
+    name_not_null(scope, domain, name)?;
+    Ddl::new(scope.store(), &scope.path).change_type(domain, |row| row.typnotnull = true)
+}
+
+fn drop_not_null(ddl: &Ddl<'_>, domain: Oid) -> PgResult<()> {
+    if let Some(row) = ddl.view().domain_constraints(domain)?.iter().find(|row| row.contype == 'n') {
+        ddl.drop_objects(&[ObjectAddress::new(class::CONSTRAINT, row.oid)], Behavior::Restrict)?;
+    }
+    ddl.change_type(domain, |row| row.typnotnull = false)
+}
+
+/// A default as the catalogs keep it, and as SQL; nothing for NULL.
+fn domain_default(
+    scope: &StatementScope<'_>,
+    name: &str,
+    base: Oid,
+    typmod: i32,
+    raw: &RawExpr,
+    objects: &mut Vec<ObjectAddress>,
+) -> PgResult<Option<(Arc<str>, Arc<str>)>> {
+    let mut attribute = Attribute::new(name, base);
+    attribute.typmod = typmod;
+    let expr = with_analysis(scope, |context| analyze_default(raw, &attribute, context))?;
+    if matches!(&expr, Expr::Const { value, .. } if value.is_null()) {
+        return Ok(None);
+    }
+    scope.check_expression_types(raw, &expr)?;
+    objects.extend(references_of(&expr).objects);
+    let env = scope.env();
+    let context = redoubt_analyze::DeparseContext {
+        catalog: scope.catalog(),
+        env: &env,
+        path: &scope.path,
+        pretty: false,
+    };
+    Ok(Some((store_expression(scope, &expr)?, redoubt_analyze::deparse_expr(&expr, None, context)?.into())))
+}
+
+/// Adds a CHECK constraint; returns its name and its text.
+fn add_domain_check(
+    tx: Transaction<'_>,
+    domain: Oid,
+    check: &DomainCheck<'_>,
+    validated: bool,
+) -> PgResult<(Arc<str>, Arc<str>)> {
+    let scope = StatementScope::current(tx)?;
+    let catalog = scope.catalog();
+    let row = catalog.type_must(domain)?;
+    let shape = domain_shape(&row.row, &catalog)?;
+    let analyzed = |type_oid| {
+        let value = redoubt_functions::Attribute { type_oid, ..shape.desc.attrs[0].clone() };
+        let shape = redoubt_analyze::TableShape {
+            desc: redoubt_functions::TupleDesc::new(vec![value]),
+            ..shape.clone()
+        };
+        with_analysis(&scope, |context| analyze_check(check.expr, &shape, context)).map_err(unplaced)
+    };
+    // VALUE is of the type that the domain is over. Unlike in PostgreSQL, a domain over an enum has the enum's operators.
+    let expr = match analyzed(row.row.typbasetype) {
+        Err(error) if error.code() == code::UNDEFINED_FUNCTION => analyzed(shape.desc.attrs[0].type_oid),
+        other => other,
+    }?;
+    scope.check_expression_types(check.expr, &expr)?;
+    let references = references_of(&expr);
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let name: Arc<str> = match &check.name {
+        Some(name) => {
+            ddl.check_constraint_name(0, domain, name)?;
+            name.clone()
+        }
+        None => {
+            catalog.choose_constraint_name(&row.row.typname, None, "check", row.row.typnamespace, &[])?.into()
+        }
+    };
+    let text = store_expression(&scope, &expr)?;
+    let constraint = NewConstraint {
+        domain,
+        validated,
+        no_inherit: false,
+        expression: Some(text.clone()),
+        referenced: references.objects,
+        ..NewConstraint::new('c', row.row.typnamespace, 0, name.clone())
+    };
+    ddl.create_constraint(&constraint)?;
+    tx.txn().advance_command()?;
+    Ok((name, text))
+}
+
+/// ALTER DOMAIN.
+pub fn alter_domain(tx: Transaction<'_>, name: &ObjectName, command: &AlterDomainCommand) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let address = find_type_object(&scope, ObjectType::Domain, name)?;
+    check_object_owner(&scope, address, false)?;
+    let domain = address.object;
+    let row = scope.catalog().type_must(domain)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    match command {
+        AlterDomainCommand::SetDefault(raw) => {
+            let (base, typmod) = (row.row.typbasetype, row.row.typtypmod);
+            let mut objects = Vec::new();
+            let name = row.row.typname.clone();
+            let text = domain_default(&scope, &name, base, typmod, raw, &mut objects)?;
+            ddl.set_domain_default(domain, text, &objects)
+        }
+        AlterDomainCommand::DropDefault => ddl.set_domain_default(domain, None, &[]),
+        AlterDomainCommand::SetNotNull => set_not_null(&scope, domain, None),
+        AlterDomainCommand::AddNotNull(name) => set_not_null(&scope, domain, name.as_ref()),
+        AlterDomainCommand::DropNotNull => drop_not_null(&ddl, domain),
+        AlterDomainCommand::AddConstraint(constraint) => {
+            let TableConstraintKind::Check { expr } = &constraint.kind else {
+                return Err(not_possible(constraint_word(&constraint.kind)));
+            };
+            check_attributes(&constraint.attributes)?;
+            if constraint.attributes.no_inherit {
+                return Err(no_inherit_refused());
+            }
+            let name = constraint.name.as_ref().map(|name| name.name.clone());
+            let validated = !constraint.attributes.not_valid;
+            let (_, text) = add_domain_check(tx, domain, &DomainCheck { name, expr }, validated)?;
+            if validated {
+                check_rows_of_domain(tx, domain, &Violation::Check(&text))?;
+            }
+            Ok(())
+        }
+        AlterDomainCommand::DropConstraint { name, if_exists, behavior } => {
+            let Some(found) = ddl.find_constraint(0, domain, name.as_str())? else {
+                let message = no_domain_constraint(&scope, domain, name.as_str())?;
+                if !if_exists {
+                    return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+                }
+                tx.note(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+                return Ok(());
+            };
+            if found.contype == 'n' {
+                return drop_not_null(&ddl, domain);
+            }
+            let behavior = match behavior {
+                DropBehavior::Restrict => Behavior::Restrict,
+                DropBehavior::Cascade => Behavior::Cascade,
+            };
+            let address = ObjectAddress::new(class::CONSTRAINT, found.oid);
+            let dropped = ddl.drop_objects(&[address], behavior)?;
+            dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
+            Ok(())
+        }
+        AlterDomainCommand::ValidateConstraint { name } => {
+            let found = domain_constraint(&scope, domain, name.as_str())?;
+            if let Some(text) = &found.conbin {
+                check_rows_of_domain(tx, domain, &Violation::Check(text))?;
+            }
+            ddl.change_constraint(found.oid, |row| row.convalidated = true)
+        }
+    }
+}
+
+fn no_domain_constraint(scope: &StatementScope<'_>, domain: Oid, name: &str) -> PgResult<String> {
+    let shown = scope.catalog().format_type(domain, None, &scope.path)?;
+    Ok(format!("constraint \"{name}\" of domain \"{shown}\" does not exist"))
+}
+
+fn domain_constraint(scope: &StatementScope<'_>, domain: Oid, name: &str) -> PgResult<PgConstraint> {
+    match Ddl::new(scope.store(), &scope.path).find_constraint(0, domain, name)? {
+        Some(found) => Ok(found),
+        None => {
+            let message = no_domain_constraint(scope, domain, name)?;
+            Err(PgError::new(code::UNDEFINED_OBJECT, message))
+        }
+    }
+}
+
+/// ALTER DOMAIN ... RENAME CONSTRAINT.
+pub(crate) fn rename_domain_constraint(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    old: &str,
+    new: &str,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let address = find_type_object(&scope, ObjectType::Domain, name)?;
+    check_object_owner(&scope, address, false)?;
+    let found = Ddl::new(scope.store(), &scope.path).find_constraint(0, address.object, old)?;
+    let Some(found) = found else {
+        let shown = scope.catalog().format_type(address.object, None, &scope.path)?;
+        let message = format!("constraint \"{old}\" for domain {shown} does not exist");
+        return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.check_constraint_name(0, address.object, new)?;
+    ddl.change_constraint(found.oid, |row| row.conname = new.into())
+}
+
+/// What the constraints of CREATE DOMAIN say.
+#[derive(Default)]
+struct Said<'a> {
+    default: Option<&'a RawExpr>,
+    /// `Some(false)` is NOT NULL.
+    null: Option<bool>,
+    not_null_name: Option<&'a Ident>,
+    checks: Vec<DomainCheck<'a>>,
+}
+
+impl<'a> Said<'a> {
+    fn read(constraints: &'a [ColumnConstraint]) -> PgResult<Said<'a>> {
+        let mut said = Said::default();
+        for constraint in constraints {
+            said.take(constraint)
+                .map_err(|error| crate::ddl::revised_position(error.at(Some(constraint.pos))))?;
+        }
+        Ok(said)
+    }
+
+    fn take(&mut self, constraint: &'a ColumnConstraint) -> PgResult<()> {
+        match &constraint.kind {
+            ColumnConstraintKind::Default(expr) => {
+                if self.default.replace(expr).is_some() {
+                    return Err(PgError::new(code::SYNTAX_ERROR, "multiple default expressions"));
+                }
+            }
+            ColumnConstraintKind::NotNull => {
+                let refuse = |message| Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+                if self.null == Some(false) && redoubt_version::Behavior::NamedNotNull.is_on() {
+                    return refuse("redundant NOT NULL constraint definition");
+                }
+                if constraint.attributes.no_inherit {
+                    return refuse("not-null constraints for domains cannot be marked NO INHERIT");
+                }
+                self.not_null_name = constraint.name.as_ref();
+                self.say_null(false)?;
+            }
+            ColumnConstraintKind::Null => self.say_null(true)?,
+            ColumnConstraintKind::Check { no_inherit: true, .. } => return Err(no_inherit_refused()),
+            ColumnConstraintKind::Check { expr, .. } => {
+                let name = constraint.name.as_ref().map(|name| name.name.clone());
+                self.checks.push(DomainCheck { name, expr });
+            }
+            ColumnConstraintKind::Unique(_) => return Err(not_possible("unique")),
+            ColumnConstraintKind::PrimaryKey(_) => return Err(not_possible("primary key")),
+            ColumnConstraintKind::References(_) => return Err(not_possible("foreign key")),
+            ColumnConstraintKind::Generated { .. } | ColumnConstraintKind::Identity { .. } => {
+                return Err(PgError::new(
+                    code::FEATURE_NOT_SUPPORTED,
+                    "specifying GENERATED not supported for domains",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn say_null(&mut self, null: bool) -> PgResult<()> {
+        match self.null.replace(null) {
+            Some(before) if before != null => {
+                Err(PgError::new(code::SYNTAX_ERROR, "conflicting NULL/NOT NULL constraints"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn constraint_word(kind: &TableConstraintKind) -> &'static str {
+    match kind {
+        TableConstraintKind::Unique { .. } => "unique",
+        TableConstraintKind::PrimaryKey { .. } => "primary key",
+        TableConstraintKind::ForeignKey { .. } => "foreign key",
+        _ => "exclusion",
+    }
+}
+
+fn not_possible(word: &str) -> PgError {
+    PgError::new(code::SYNTAX_ERROR, format!("{word} constraints not possible for domains"))
+}
+
+fn no_inherit_refused() -> PgError {
+    let message = "check constraints for domains cannot be marked NO INHERIT";
+    PgError::new(code::INVALID_OBJECT_DEFINITION, message)
+}
+
+fn check_attributes(attributes: &ConstraintAttributes) -> PgResult<()> {
+    if attributes.enforced.is_some() {
+        let message = "specifying constraint enforceability not supported for domains";
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
+    if attributes.deferrable.is_none() && attributes.initially_deferred.is_none() {
+        return Ok(());
+    }
+    let message = "specifying constraint deferrability not supported for domains";
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+}

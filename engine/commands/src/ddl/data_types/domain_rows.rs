@@ -1,0 +1,115 @@
+//! Whether the rows that use a domain obey what it is to ask for from now on (`validateDomainConstraint`).
+
+use crate::ddl::tables::row_check::{any_row_fails, qualified, query_latest, schema_of};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::has_storage;
+use redoubt_catalog::names::quote_identifier;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+
+/// What no value may do.
+pub(crate) enum Violation<'a> {
+    /// Be NULL.
+    Null,
+    /// Fail a condition about `value`.
+    Check(&'a str),
+}
+
+/// A column of a domain: its table, and its place.
+struct Column {
+    table: Oid,
+    attnum: i16,
+}
+
+/// Looks through every table that has a column of the domain, or of a domain over it.
+pub(crate) fn check_rows_of_domain(
+    tx: Transaction<'_>,
+    domain: Oid,
+    violation: &Violation<'_>,
+) -> PgResult<()> {
+    let mut columns = Vec::new();
+    let scope = StatementScope::current(tx)?;
+    let shown = scope.catalog().format_type(domain, None, &scope.path)?;
+    scope.lock_listed(LockMode::Share, || {
+        columns.clear();
+        columns_of_type(&scope, domain, false, &shown, &mut columns)?;
+        Ok(columns.iter().map(|column| column.table).collect())
+    })?;
+    for column in columns {
+        let table = scope.relation(column.table)?;
+        if !has_storage(table.kind) {
+            continue;
+        }
+        let attribute = &table.desc.attrs[column.attnum as usize - 1];
+        let (name, from) = (quote_identifier(&attribute.name), qualified(tx, &table)?);
+        let base = scope.catalog().base_type(attribute.type_oid, -1)?.0;
+        let base = scope.catalog().format_type(base, Some(-1), &[11])?;
+        let (is_violated, what, code) = match violation {
+            Violation::Null => (
+                !query_latest(
+                    tx,
+                    &format!("SELECT 1 FROM ONLY {from} WHERE {name} IS NOT DISTINCT FROM NULL"),
+                    1,
+                )?
+                .is_empty(),
+                "contains null values",
+                code::NOT_NULL_VIOLATION,
+            ),
+            Violation::Check(condition) => (
+                any_row_fails(
+                    tx,
+                    &format!("(SELECT {name}::{base} AS value FROM ONLY {from}) AS rows"),
+                    condition,
+                )?,
+                "contains values that violate the new constraint",
+                code::CHECK_VIOLATION,
+            ),
+        };
+        if !is_violated {
+            continue;
+        }
+        let message = format!("column \"{}\" of table \"{}\" {what}", attribute.name, table.name);
+        let error = PgError::new(code, message).table(schema_of(tx, &table)?, &*table.name);
+        return Err(error.column(&*attribute.name));
+    }
+    Ok(())
+}
+
+/// Columns of a type, and of domains over it. `inside` a composite or array type nobody can look.
+fn columns_of_type(
+    scope: &StatementScope<'_>,
+    type_oid: Oid,
+    inside: bool,
+    domain: &str,
+    found: &mut Vec<Column>,
+) -> PgResult<()> {
+    let catalog = scope.catalog();
+    for row in Ddl::new(scope.store(), &scope.path).dependents_of(ObjectAddress::type_(type_oid))? {
+        if row.classid == class::TYPE {
+            let dependent = catalog.type_must(row.objid)?;
+            let through = inside || dependent.row.typtype != 'd';
+            columns_of_type(scope, row.objid, through, domain, found)?;
+            continue;
+        }
+        if row.classid != class::RELATION || row.objsubid == 0 {
+            continue;
+        }
+        let Some(table) = catalog.relation_by_oid(row.objid)? else { continue };
+        let attribute = &table.desc.attrs[row.objsubid as usize - 1];
+        if table.kind == 'c' || inside && table.kind == 'v' {
+            columns_of_type(scope, table.class.reltype, true, domain, found)?;
+        } else if inside {
+            let message = format!(
+                "cannot alter type \"{domain}\" because column \"{}.{}\" uses it",
+                table.name, attribute.name
+            );
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        } else {
+            found.push(Column { table: row.objid, attnum: row.objsubid as i16 });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,226 @@
+//! CREATE TYPE ... AS RANGE (PostgreSQL's `DefineRange`).
+
+use super::type_definition::unplaced;
+use crate::ddl::indexes::index_columns::class_of;
+use crate::ddl::place_for;
+use redoubt_analyze::{resolve_collation, resolve_type_name};
+use redoubt_catalog::BTREE;
+use redoubt_catalog::ddl::{Ddl, NewRange};
+use redoubt_catalog::rows::PgRange;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, types};
+use redoubt_sql::tree::{DefElem, DefValue, Ident, ObjectName, Persistence, TypeName};
+use redoubt_statement::privileges::check_execute;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::with_analysis;
+use redoubt_version::Behavior;
+
+/// What the definition says, by the names of its attributes.
+#[derive(Default)]
+struct Definition {
+    subtype: Option<TypeName>,
+    class: Option<ObjectName>,
+    collation: Option<ObjectName>,
+    canonical: Option<ObjectName>,
+    difference: Option<ObjectName>,
+    multirange: Option<ObjectName>,
+}
+
+impl Definition {
+    fn read(options: &[DefElem]) -> PgResult<Definition> {
+        let mut definition = Definition::default();
+        for option in options {
+            let place = match option.name.as_str() {
+                "subtype" => {
+                    set_once(&mut definition.subtype, type_name(option)?, option)?;
+                    continue;
+                }
+                "subtype_opclass" => &mut definition.class,
+                "collation" => &mut definition.collation,
+                "canonical" => &mut definition.canonical,
+                "subtype_diff" => &mut definition.difference,
+                "multirange_type_name" => &mut definition.multirange,
+                other => {
+                    let message = format!("type attribute \"{other}\" not recognized");
+                    return Err(PgError::new(code::SYNTAX_ERROR, message));
+                }
+            };
+            set_once(place, type_name(option)?.name, option)?;
+        }
+        Ok(definition)
+    }
+}
+
+fn set_once<T>(place: &mut Option<T>, value: T, option: &DefElem) -> PgResult<()> {
+    match place.replace(value) {
+        None => Ok(()),
+        Some(_) => {
+            let message = "conflicting or redundant options";
+            Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos)))
+        }
+    }
+}
+
+/// A name, which the grammar reads as that of a type.
+fn type_name(option: &DefElem) -> PgResult<TypeName> {
+    let syntax = |message: String| PgError::new(code::SYNTAX_ERROR, message);
+    match &option.value {
+        None => Err(syntax(format!("{} requires a parameter", option.name.as_str()))),
+        Some(DefValue::Type(name)) => Ok(name.clone()),
+        Some(DefValue::String(text)) => Ok(TypeName {
+            name: ObjectName { parts: vec![Ident { name: text.as_str().into(), pos: option.pos }] },
+            typmods: Vec::new(),
+            interval_typmod: None,
+            array_bounds: Vec::new(),
+            setof: false,
+            pct_type: false,
+            pos: option.pos,
+        }),
+        Some(_) => {
+            let wanted = if option.name.as_str() == "subtype" { "type name" } else { "name" };
+            Err(syntax(format!("argument of {} must be a {wanted}", option.name.as_str())))
+        }
+    }
+}
+
+pub(crate) fn create_range(
+    scope: &StatementScope<'_>,
+    name: &ObjectName,
+    options: &[DefElem],
+) -> PgResult<()> {
+    let place = place_for(scope, name, Persistence::Permanent)?;
+    let catalog = scope.catalog();
+    if let Some(found) = catalog.type_by_name(place.namespace, &place.name)?
+        && found.row.typelem == 0
+    {
+        let message = format!("type \"{}\" already exists", place.name);
+        return Err(PgError::new(code::DUPLICATE_OBJECT, message));
+    }
+    let definition = Definition::read(options)?;
+    let Some(subtype) = &definition.subtype else {
+        let message = "type attribute \"subtype\" is required";
+        return Err(PgError::new(code::SYNTAX_ERROR, message));
+    };
+    let multirange = match &definition.multirange {
+        None => None,
+        Some(name) => {
+            // That the name is taken is said before that nothing may be made in its schema.
+            if let Some(schema) = name.schema() {
+                let schema = scope.schema_named(schema.as_str())?;
+                let found = catalog.type_by_name(schema, name.last().as_str())?;
+                if found.is_some_and(|found| found.row.typelem == 0) {
+                    let message = format!("type \"{}\" already exists", name.last().as_str());
+                    return Err(PgError::new(code::DUPLICATE_OBJECT, message));
+                }
+            }
+            let place = place_for(scope, name, Persistence::Permanent)?;
+            Some((place.namespace, place.name.into()))
+        }
+    };
+    let (subtype, _) =
+        with_analysis(scope, |context| resolve_type_name(subtype, context)).map_err(unplaced)?;
+    if Behavior::ReferencedTypesNeedUsage.is_on() {
+        scope.check_type_usage([subtype])?;
+    }
+    let info = catalog.type_info_must(subtype)?;
+    if info.typtype == 'p' {
+        let shown = catalog.format_type(subtype, None, &scope.path)?;
+        let message = format!("range subtype cannot be {shown}");
+        return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+    }
+    if definition.canonical.is_some() {
+        let message = "cannot specify a canonical function without a pre-created shell type";
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message).hint(
+            "Create the type as a shell type, then create its canonicalization function, then do a full \
+             CREATE TYPE.",
+        ));
+    }
+    let range = PgRange {
+        rngtypid: 0,
+        rngsubtype: subtype,
+        rngmultitypid: 0,
+        rngcollation: by_code_point(
+            scope,
+            info.oid,
+            range_collation(scope, definition.collation.as_ref(), info.collation)?,
+        )?,
+        rngsubopc: range_class(scope, definition.class.as_ref(), subtype)?,
+        rngcanonical: 0,
+        rngsubdiff: match &definition.difference {
+            None => 0,
+            Some(name) => difference_function(scope, name, subtype)?,
+        },
+    };
+    let new = NewRange {
+        name: place.name.into(),
+        namespace: place.namespace,
+        owner: scope.facts().user_oid(),
+        multirange,
+        range,
+    };
+    Ddl::new(scope.store(), &scope.path).create_range(&new).map(|_| ())
+}
+
+/// The function that tells how far apart two bounds are.
+fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: Oid) -> PgResult<Oid> {
+    let catalog = scope.catalog();
+    let schemas = match name.schema() {
+        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+        None => scope.catalog().routine_path(&scope.path),
+    };
+    let arguments = [subtype, subtype];
+    let rows = catalog.procs_by_name(name.last().as_str())?;
+    let found = schemas.iter().find_map(|schema| {
+        rows.iter().find(|row| row.pronamespace == *schema && row.proargtypes == arguments)
+    });
+    let shown = catalog.format_type(subtype, None, &scope.path)?;
+    let signature = format!("{}({shown}, {shown})", name.dotted());
+    let Some(row) = found else {
+        let message = format!("function {signature} does not exist");
+        return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
+    };
+    let refuse = |message: String| Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    if row.prorettype != types::FLOAT8 {
+        return refuse(format!("range subtype diff function {signature} must return type double precision"));
+    }
+    if row.provolatile != 'i' {
+        return refuse(format!("range subtype diff function {signature} must be immutable"));
+    }
+    if !scope.facts().superuser() {
+        check_execute(&catalog, scope.facts().user_oid(), row.oid)?;
+    }
+    Ok(row.oid)
+}
+
+/// A range compares its bounds without a collator.
+fn by_code_point(scope: &StatementScope<'_>, subtype: Oid, collation: Oid) -> PgResult<Oid> {
+    if scope.catalog().value_collator(subtype, collation)?.is_none() {
+        return Ok(collation);
+    }
+    Err(PgError::unsupported("a range type under a language's collation").hint("Specify COLLATION = \"C\"."))
+}
+
+fn range_collation(scope: &StatementScope<'_>, name: Option<&ObjectName>, of_subtype: Oid) -> PgResult<Oid> {
+    match name {
+        None => Ok(of_subtype),
+        Some(_) if of_subtype == 0 => {
+            let message = "range collation specified but subtype does not support collation";
+            Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
+        }
+        Some(name) => with_analysis(scope, |context| resolve_collation(name, context)).map_err(unplaced),
+    }
+}
+
+fn range_class(scope: &StatementScope<'_>, name: Option<&ObjectName>, subtype: Oid) -> PgResult<Oid> {
+    if name.is_some() {
+        return class_of(scope, BTREE, name, subtype).map(|class| class.oid);
+    }
+    if let Some(class) = scope.catalog().default_opclass(BTREE, subtype)? {
+        return Ok(class.oid);
+    }
+    let shown = scope.catalog().format_type(subtype, None, &scope.path)?;
+    let message = format!("data type {shown} has no default operator class for access method \"btree\"");
+    Err(PgError::new(code::UNDEFINED_OBJECT, message).hint(
+        "You must specify an operator class for the range type or define a default operator class for the subtype.",
+    ))
+}

@@ -1,0 +1,280 @@
+//! CREATE TYPE, ALTER TYPE of enums, and what all types have in common: names, owners, schemas.
+
+use super::base_type::create_base_type;
+use super::domain::rename_domain_constraint;
+use super::range_type::create_range;
+use crate::ddl::objects::find_object::find_type_object;
+use crate::ddl::place_for;
+use crate::ddl::roles::owner::check_object_owner;
+use crate::ddl::roles::role::role_oid;
+use redoubt_analyze::{resolve_collation, resolve_type_name};
+use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::ddl::{Ddl, NewColumn, NewEnumLabel, NewRelation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{
+    AlterEnum, ColumnDef, CreateType, Ident, ObjectName, ObjectType, Persistence, Rename, RoleSpec,
+};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
+
+/// CREATE TYPE.
+pub fn create_type(tx: Transaction<'_>, create: &CreateType) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    match create {
+        CreateType::Enum { name, labels } => {
+            let place = place_for(&scope, name, Persistence::Permanent)?;
+            let ddl = Ddl::new(scope.store(), &scope.path);
+            let oid = ddl.create_enum(place.namespace, &place.name, tx.facts.user_oid(), labels)?;
+            if tx.subtransactions() == 0 && Behavior::NewEnumsUseAddedValues.is_on() {
+                tx.catalog.note_new_enum(oid);
+            }
+            Ok(())
+        }
+        CreateType::Composite { name, columns } => create_composite(&scope, name, columns),
+        CreateType::Range { name, options } => create_range(&scope, name, options),
+        CreateType::Base { name, options } => create_base_type(&scope, name, options.as_deref()),
+    }
+}
+
+fn create_composite(scope: &StatementScope<'_>, name: &ObjectName, columns: &[ColumnDef]) -> PgResult<()> {
+    let place = place_for(scope, name, Persistence::Permanent)?;
+    let catalog = scope.catalog();
+    if let Some(found) = catalog.type_by_name(place.namespace, &place.name)?
+        && found.row.typelem == 0
+    {
+        let message = format!("type \"{}\" already exists", place.name);
+        return Err(PgError::new(code::DUPLICATE_OBJECT, message));
+    }
+    let mut relation = NewRelation::new('c', place.namespace, &*place.name, scope.facts().user_oid());
+    for column in columns {
+        relation.columns.push(attribute(scope, column)?);
+    }
+    scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
+    Ddl::new(scope.store(), &scope.path).create_relation(&relation).map(|_| ())
+}
+
+/// An attribute of a composite type.
+fn attribute(scope: &StatementScope<'_>, column: &ColumnDef) -> PgResult<NewColumn> {
+    let type_name = column.type_name.as_ref();
+    let type_name = type_name.ok_or_else(|| PgError::internal("an attribute has a type"))?;
+    let (oid, typmod) =
+        with_analysis(scope, |context| resolve_type_name(type_name, context)).map_err(unplaced)?;
+    let mut collation = scope.catalog().type_info_must(oid)?.collation;
+    if let Some(name) = &column.collation {
+        if collation == 0 {
+            let shown = scope.catalog().format_type(oid, None, &scope.path)?;
+            let message = format!("collations are not supported by type {shown}");
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(name.pos())));
+        }
+        collation = with_analysis(scope, |context| resolve_collation(name, context))?;
+    }
+    let mut new = NewColumn::new(column.name.as_str(), oid, typmod, collation);
+    new.dimensions = type_name.array_bounds.len() as i32;
+    Ok(new)
+}
+
+/// ALTER TYPE ... ADD VALUE and RENAME VALUE.
+pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let name = match alter {
+        AlterEnum::AddValue { name, .. } | AlterEnum::RenameValue { name, .. } => name,
+    };
+    let address = find_type_object(&scope, ObjectType::Type, name)?;
+    let found = scope.catalog().type_must(address.object)?;
+    if found.row.typtype != 'e' {
+        let shown = scope.catalog().format_type(address.object, None, &scope.path)?;
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{shown} is not an enum")));
+    }
+    check_object_owner(&scope, address, false)?;
+    if crate::ddl::objects::lookup::lock_object(tx, address, LockMode::Exclusive)? {
+        return alter_enum(tx, alter);
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    match alter {
+        AlterEnum::RenameValue { old, new, .. } => ddl.rename_enum_label(address.object, old, new),
+        AlterEnum::AddValue { if_not_exists, label, neighbour, .. } => {
+            if *if_not_exists && scope.catalog().enum_by_label(address.object, label)?.is_some() {
+                let message = format!("enum label \"{label}\" already exists, skipping");
+                tx.note(code::DUPLICATE_OBJECT, message);
+                return Ok(());
+            }
+            let place = match neighbour {
+                None => NewEnumLabel::Last,
+                Some((neighbour, false)) => NewEnumLabel::Before(neighbour),
+                Some((neighbour, true)) => NewEnumLabel::After(neighbour),
+            };
+            ddl.add_enum_label(address.object, label, place)?;
+            // No index can outlive a label that is taken back only together with its type.
+            let ends_with_type = tx.subtransactions() == 0 && tx.catalog.is_new_enum(address.object);
+            if !ends_with_type && let Some(added) = scope.catalog().enum_by_label(address.object, label)? {
+                tx.catalog.note_new_label(added.oid);
+            }
+            Ok(())
+        }
+    }
+}
+
+/// The type that ALTER TYPE or ALTER DOMAIN names, which the current role owns. The row type of a table is
+/// changed with the table.
+fn own_type(scope: &StatementScope<'_>, object: ObjectType, name: &ObjectName) -> PgResult<Oid> {
+    let address = find_type_object(scope, object, name)?;
+    check_object_owner(scope, address, false)?;
+    let catalog = scope.catalog();
+    let found = catalog.type_must(address.object)?;
+    let shown = catalog.format_type(address.object, None, &scope.path)?;
+    let refuse =
+        |message: String, hint: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).hint(hint));
+    if found.row.typelem != 0 && found.row.typlen == -1 {
+        let element = catalog.type_must(found.row.typelem)?;
+        if element.row.typarray == address.object {
+            let element = catalog.format_type(found.row.typelem, None, &scope.path)?;
+            let hint = format!("You can alter type {element}, which will alter the array type as well.");
+            return refuse(format!("cannot alter array type {shown}"), hint);
+        }
+    }
+    if found.row.typrelid != 0 {
+        let relation = scope.relation(found.row.typrelid)?;
+        if relation.kind != 'c' {
+            let message = format!("{shown} is a table's row type");
+            return refuse(message, "Use ALTER TABLE instead.".into());
+        }
+        if scope.tx.lock_relation(scope, relation.oid, LockMode::AccessExclusive)? {
+            return own_type(scope, object, name);
+        }
+    }
+    Ok(address.object)
+}
+
+/// ALTER TYPE and ALTER DOMAIN ... RENAME.
+pub fn rename_in_type(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
+    let name = &rename.target.name;
+    match (rename.object, &rename.subname) {
+        (ObjectType::Column, Some(old)) => rename_attribute(
+            tx,
+            name,
+            old,
+            &rename.new_name,
+            rename.behavior == redoubt_sql::tree::DropBehavior::Cascade,
+        ),
+        (ObjectType::DomainConstraint, Some(old)) => {
+            rename_domain_constraint(tx, name, old.as_str(), rename.new_name.as_str())
+        }
+        (object, _) => rename_type(tx, object, name, &rename.new_name),
+    }
+}
+
+/// ALTER TYPE and ALTER DOMAIN ... RENAME TO.
+fn rename_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, new: &Ident) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let oid = own_type(&scope, object, name)?;
+    Ddl::new(scope.store(), &scope.path).rename_type(oid, new.as_str())
+}
+
+/// ALTER TYPE and ALTER DOMAIN ... OWNER TO.
+pub fn alter_type_owner(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    name: &ObjectName,
+    owner: &RoleSpec,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let owner = role_oid(&scope, owner)?;
+    let oid = own_type(&scope, object, name)?;
+    let found = scope.catalog().type_must(oid)?;
+    if let Some(range) = scope.catalog().governing_range(oid)? {
+        let [own, range] = [oid, range].map(|oid| scope.catalog().format_type(oid, None, &scope.path));
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot alter multirange type {}", own?))
+            .hint(format!("You can alter type {}, which will alter the multirange type as well.", range?)));
+    }
+    if found.row.typowner == owner {
+        return Ok(());
+    }
+    crate::ddl::objects::move_object::check_may_become(&scope, owner)?;
+    check_owner_may_create(&scope, owner, found.row.typnamespace)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    if Behavior::MultirangesFollowRanges.is_on()
+        && let Some(range) = scope.catalog().range_type(oid)?
+    {
+        ddl.change_type_owner(range.multirange, owner)?;
+    }
+    ddl.change_type_owner(oid, owner)
+}
+
+/// Who is given an object must be one who could have made it.
+pub(crate) fn check_owner_may_create(scope: &StatementScope<'_>, owner: Oid, schema: Oid) -> PgResult<()> {
+    if scope.facts().superuser() {
+        return Ok(());
+    }
+    let catalog = scope.catalog();
+    let Some(row) = catalog.namespace_by_oid(schema)? else { return Ok(()) };
+    let held = catalog.privileges(owner, AclObject::Schema, row.nspowner, row.nspacl.as_ref())?;
+    if held.contains(Privileges::CREATE) {
+        return Ok(());
+    }
+    let message = format!("permission denied for schema {}", row.nspname);
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+}
+
+/// ALTER TYPE and ALTER DOMAIN ... SET SCHEMA.
+pub fn move_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, schema: &Ident) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let oid = own_type(&scope, object, name)?;
+    let schema = scope.schema_named(schema.as_str())?;
+    scope.check_may_create_in(schema)?;
+    let found = scope.catalog().type_must(oid)?;
+    if found.row.typnamespace == schema {
+        return Ok(());
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.move_type(oid, schema)
+}
+
+/// ALTER TYPE ... RENAME ATTRIBUTE.
+fn rename_attribute(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    old: &Ident,
+    new: &Ident,
+    cascade: bool,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let oid = own_type(&scope, ObjectType::Type, name)?;
+    let found = scope.catalog().type_must(oid)?;
+    let relation = scope.relation(found.row.typrelid)?;
+    let Some(at) = relation.desc.position(old.as_str()) else {
+        let message = format!("column \"{}\" does not exist", old.name);
+        return Err(PgError::new(code::UNDEFINED_COLUMN, message));
+    };
+    if relation.desc.position(new.as_str()).is_some() {
+        let message = format!("column \"{}\" of relation \"{}\" already exists", new.name, relation.name);
+        return Err(PgError::new(code::DUPLICATE_COLUMN, message));
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    for table in crate::ddl::tables::typed_table::tables_of(tx, &relation, cascade)? {
+        crate::ddl::columns::inherited_columns::rename_column_in_tree(tx, table, old, new.as_str(), false)?;
+    }
+    ddl.rename_column(relation.oid, at as i16 + 1, new.as_str())
+}
+
+/// The same error without a position: PostgreSQL tells none for the parts of types.
+pub(crate) fn unplaced(error: PgError) -> PgError {
+    let fields = error.fields();
+    let mut plain = PgError::new(fields.code, fields.message.clone());
+    if let Some(detail) = &fields.detail {
+        plain = plain.detail(detail.clone());
+    }
+    if let Some(hint) = &fields.hint {
+        plain = plain.hint(hint.clone());
+    }
+    plain
+}

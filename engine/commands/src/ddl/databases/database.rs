@@ -1,0 +1,279 @@
+//! CREATE and DROP DATABASE (PostgreSQL's src/backend/commands/dbcommands.c).
+//!
+//! Who connects to a database holds its lock (`RowExclusive`) until it stands in the register of sessions; who
+//! copies it (`Share`) or drops it (`AccessExclusive`) looks into the register with the lock in hand. So nobody comes
+//! in between.
+
+use super::database_options::{DatabaseOptions, NewDatabaseOptions};
+use crate::ddl::roles::role::{denied, role_named, role_oid};
+use redoubt_catalog::ddl::{Ddl, NewDatabase, class};
+use redoubt_catalog::rows::PgDatabase;
+use redoubt_catalog::{copy_database, drop_database_storage};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{DefElem, Ident, RoleSpec};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{LockMode, LockTag, LockWait};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long others are given to leave a database before the statement fails (`CountOtherDBBackends`).
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The server's other sessions, which must leave a database before it is copied, renamed or dropped.
+pub trait OtherSessions {
+    /// Waits until none is in the database, `patience` at most; says how many have stayed.
+    fn wait_until_left(&self, database: Oid, patience: Duration) -> PgResult<usize>;
+    /// Asks all in the database to end, if the current user may ask that of each.
+    fn terminate(&self, database: Oid) -> PgResult<()>;
+}
+
+/// The lock of a database.
+pub fn database_lock(database: Oid) -> LockTag {
+    LockTag::Object { database: 0, class: class::DATABASE, object: database, sub: 0 }
+}
+
+pub(crate) fn no_database(name: &str) -> PgError {
+    PgError::new(code::UNDEFINED_DATABASE, format!("database \"{name}\" does not exist"))
+}
+
+/// CREATE DATABASE.
+pub fn create_database(
+    tx: Transaction<'_>,
+    others: &dyn OtherSessions,
+    name: &Ident,
+    options: &[DefElem],
+) -> PgResult<()> {
+    tx.check_outside("CREATE DATABASE")?;
+    let options = NewDatabaseOptions::read(options)?;
+    tx.ensure_transaction()?;
+    let (owner, template) = {
+        let scope = StatementScope::current(tx)?;
+        let owner = match &options.owner {
+            Some(owner) => role_named(&scope, owner)?,
+            None => tx.facts.user_oid(),
+        };
+        if !may_create_databases(&scope)? {
+            return Err(denied("permission denied to create database".into()));
+        }
+        crate::ddl::objects::move_object::check_may_become(&scope, owner)?;
+        (owner, lock_template(tx, options.template.as_deref().unwrap_or("template1"))?)
+    };
+    if StatementScope::current(tx)?.catalog().database_by_name(name.as_str())?.is_some() {
+        let message = format!("database \"{}\" already exists", name.name);
+        return Err(PgError::new(code::DUPLICATE_DATABASE, message));
+    }
+    wait_until_left(tx, others, template.oid, || {
+        format!("source database \"{}\" is being accessed by other users", template.datname)
+    })?;
+    // Whoever was there has left, but his last commit may not be durable, and so not seen, yet.
+    tx.facts.backend.depend_on(tx.facts.shared.engine.txns().last_commit());
+    let scope = StatementScope::current(tx)?;
+    let locale = options.locale(
+        &scope,
+        &template,
+        redoubt_catalog::is_empty_database(scope.store(), template.oid)?,
+    )?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let oid = ddl.create_database(&NewDatabase {
+        name: name.as_str().into(),
+        owner,
+        template: template.oid,
+        connection_limit: options.changes.connection_limit.unwrap_or(-1),
+        is_template: options.changes.is_template.unwrap_or(false),
+        allow_connections: options.changes.allow_connections.unwrap_or(true),
+    })?;
+    ddl.change_database(oid, |row| {
+        (row.datcollate, row.datctype) = (locale.datcollate, locale.datctype);
+        (row.datlocprovider, row.datlocale) = (locale.datlocprovider, locale.datlocale);
+        row.datcollversion = locale.datcollversion;
+    })?;
+    redoubt_buffer::blocking(|| copy_database(scope.store(), template.oid, oid))
+}
+
+/// The template's row, its lock held so that nobody connects to it or drops it.
+fn lock_template(tx: Transaction<'_>, name: &str) -> PgResult<Arc<PgDatabase>> {
+    let missing = || {
+        let message = format!("template database \"{name}\" does not exist");
+        PgError::new(code::UNDEFINED_DATABASE, message)
+    };
+    let row = lock_database(tx, name, LockMode::Share)?.ok_or_else(missing)?;
+    let scope = StatementScope::current(tx)?;
+    let catalog = scope.catalog();
+    if !row.datistemplate
+        && !tx.facts.superuser()
+        && !catalog.has_privileges_of(tx.facts.user_oid(), row.datdba)?
+    {
+        return Err(denied(format!("permission denied to copy database \"{name}\"")));
+    }
+    Ok(row)
+}
+
+/// A database by its name, locked; looked up again when the lock is held.
+pub(crate) fn lock_database(
+    tx: Transaction<'_>,
+    name: &str,
+    mode: LockMode,
+) -> PgResult<Option<Arc<PgDatabase>>> {
+    let mut locked = 0;
+    loop {
+        let scope = StatementScope::current(tx)?;
+        let Some(row) = scope.catalog().database_by_name(name)? else { return Ok(None) };
+        if row.oid == locked {
+            return Ok(Some(row));
+        }
+        tx.txn().lock(database_lock(row.oid), mode, LockWait::Block)?;
+        locked = row.oid;
+    }
+}
+
+/// Waits for a while until no other session is connected to a database; `message` is what to say if some stay.
+pub(crate) fn wait_until_left(
+    tx: Transaction<'_>,
+    others: &dyn OtherSessions,
+    database: Oid,
+    message: impl FnOnce() -> String,
+) -> PgResult<()> {
+    let left = redoubt_buffer::blocking(|| others.wait_until_left(database, PATIENCE))?;
+    let prepared = tx.facts.shared.engine.txns().prepared_transactions();
+    let detail = match (left, prepared.iter().filter(|info| info.database == database).count()) {
+        (0, 0) => return Ok(()),
+        (0, 1) => "There is 1 prepared transaction using the database.".to_string(),
+        (0, many) => format!("There are {many} prepared transactions using the database."),
+        (1, _) => "There is 1 other session using the database.".to_string(),
+        (many, _) => format!("There are {many} other sessions using the database."),
+    };
+    Err(PgError::new(code::OBJECT_IN_USE, message()).detail(detail))
+}
+
+/// DROP DATABASE.
+pub fn drop_database(
+    tx: Transaction<'_>,
+    others: &dyn OtherSessions,
+    name: &Ident,
+    if_exists: bool,
+    force: bool,
+) -> PgResult<()> {
+    tx.check_outside("DROP DATABASE")?;
+    tx.ensure_transaction()?;
+    let Some(row) = lock_database(tx, name.as_str(), LockMode::AccessExclusive)? else {
+        if !if_exists {
+            return Err(no_database(name.as_str()));
+        }
+        let message = format!("database \"{}\" does not exist, skipping", name.name);
+        tx.note(code::SUCCESSFUL_COMPLETION, message);
+        return Ok(());
+    };
+    {
+        let scope = StatementScope::current(tx)?;
+        check_database_owner(&scope, &row)?;
+    }
+    if row.datistemplate {
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot drop a template database"));
+    }
+    if row.oid == tx.facts.database {
+        return Err(PgError::new(code::OBJECT_IN_USE, "cannot drop the currently open database"));
+    }
+    if StatementScope::current(tx)?
+        .catalog()
+        .scan::<redoubt_catalog::rows::PgSubscription>()?
+        .iter()
+        .any(|other| other.subdbid == row.oid)
+    {
+        let message = format!("database \"{}\" is being used by logical replication subscription", name.name);
+        return Err(PgError::new(code::OBJECT_IN_USE, message));
+    }
+    if force {
+        others.terminate(row.oid)?;
+    }
+    wait_until_left(tx, others, row.oid, || {
+        format!("database \"{}\" is being accessed by other users", name.name)
+    })?;
+    tx.facts.backend.depend_on(tx.facts.shared.engine.txns().last_commit());
+    let scope = StatementScope::current(tx)?;
+    let txns = scope.engine().txns();
+    for slot in txns.slots().iter().filter(|slot| slot.definition.database == row.oid) {
+        txns.hold_slot(&slot.definition.name, tx.facts.backend.pid())?.remove()?;
+    }
+    Ddl::new(scope.store(), &scope.path).drop_database(row.oid)?;
+    redoubt_buffer::blocking(|| drop_database_storage(scope.store(), row.oid))
+}
+
+/// ALTER DATABASE ... with options.
+pub fn alter_database(tx: Transaction<'_>, name: &Ident, options: &[DefElem]) -> PgResult<()> {
+    let options = DatabaseOptions::read(options)?;
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let row = scope.catalog().database_by_name(name.as_str())?;
+    let row = row.ok_or_else(|| no_database(name.as_str()))?;
+    check_database_owner(&scope, &row)?;
+    if row.oid == tx.facts.database && options.allow_connections == Some(false) {
+        let message = "cannot disallow connections for current database";
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+    }
+    Ddl::new(scope.store(), &scope.path).change_database(row.oid, |row| {
+        row.datistemplate = options.is_template.unwrap_or(row.datistemplate);
+        row.datallowconn = options.allow_connections.unwrap_or(row.datallowconn);
+        row.datconnlimit = options.connection_limit.unwrap_or(row.datconnlimit);
+    })
+}
+
+/// ALTER DATABASE ... RENAME TO.
+pub fn rename_database(
+    tx: Transaction<'_>,
+    others: &dyn OtherSessions,
+    name: &Ident,
+    new_name: &Ident,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let row = lock_database(tx, name.as_str(), LockMode::AccessExclusive)?;
+    let row = row.ok_or_else(|| no_database(name.as_str()))?;
+    let scope = StatementScope::current(tx)?;
+    check_database_owner(&scope, &row)?;
+    if !may_create_databases(&scope)? {
+        return Err(denied("permission denied to rename database".into()));
+    }
+    if scope.catalog().database_by_name(new_name.as_str())?.is_some() {
+        let message = format!("database \"{}\" already exists", new_name.name);
+        return Err(PgError::new(code::DUPLICATE_DATABASE, message));
+    }
+    if row.oid == tx.facts.database {
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
+    }
+    wait_until_left(tx, others, row.oid, || {
+        format!("database \"{}\" is being accessed by other users", name.name)
+    })?;
+    Ddl::new(scope.store(), &scope.path).rename_database(row.oid, new_name.as_str())
+}
+
+/// ALTER DATABASE ... OWNER TO.
+pub fn alter_database_owner(tx: Transaction<'_>, name: &Ident, owner: &RoleSpec) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let owner = role_oid(&scope, owner)?;
+    let row = scope.catalog().database_by_name(name.as_str())?;
+    let row = row.ok_or_else(|| no_database(name.as_str()))?;
+    if row.datdba == owner {
+        return Ok(());
+    }
+    check_database_owner(&scope, &row)?;
+    crate::ddl::objects::move_object::check_may_become(&scope, owner)?;
+    if !may_create_databases(&scope)? {
+        return Err(denied("permission denied to change owner of database".into()));
+    }
+    Ddl::new(scope.store(), &scope.path).change_database_owner(row.oid, owner)
+}
+
+pub(crate) fn check_database_owner(scope: &StatementScope<'_>, row: &PgDatabase) -> PgResult<()> {
+    if scope.facts().superuser() || scope.catalog().has_privileges_of(scope.facts().user_oid(), row.datdba)? {
+        return Ok(());
+    }
+    Err(denied(format!("must be owner of database {}", row.datname)))
+}
+
+/// Whether the current role is a superuser or has CREATEDB.
+fn may_create_databases(scope: &StatementScope<'_>) -> PgResult<bool> {
+    let row = scope.catalog().role_by_oid(scope.facts().user_oid())?;
+    Ok(row.is_some_and(|row| row.rolsuper || row.rolcreatedb))
+}

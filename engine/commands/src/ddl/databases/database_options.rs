@@ -1,0 +1,247 @@
+//! The options of CREATE and ALTER DATABASE.
+
+use crate::ddl::data_types::collation::{check_rules, provider_named, standard_locale};
+use crate::options::option_boolean;
+use redoubt_catalog::rows::PgDatabase;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Encoding;
+use redoubt_functions::collation::Collation;
+use redoubt_sql::tree::{DefElem, DefValue};
+use redoubt_statement::scope::StatementScope;
+use redoubt_version::Behavior;
+use std::sync::Arc;
+
+/// What both statements can say.
+#[derive(Debug, Default)]
+pub(crate) struct DatabaseOptions {
+    pub is_template: Option<bool>,
+    pub allow_connections: Option<bool>,
+    pub connection_limit: Option<i32>,
+}
+
+/// What CREATE DATABASE can say.
+#[derive(Debug, Default)]
+pub(crate) struct NewDatabaseOptions {
+    pub changes: DatabaseOptions,
+    pub owner: Option<String>,
+    pub template: Option<String>,
+    /// `LC_COLLATE` and `LC_CTYPE`.
+    collate: Option<String>,
+    ctype: Option<String>,
+    /// `datlocprovider`.
+    provider: Option<char>,
+    icu_locale: Option<String>,
+    icu_rules: Option<String>,
+    builtin_locale: Option<String>,
+    /// LOCALE, where it stands for those of the providers too.
+    locale: Option<String>,
+    version: Option<String>,
+}
+
+fn not_recognized(option: &DefElem) -> PgError {
+    let message = format!("option \"{}\" not recognized", option.name.name);
+    PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos))
+}
+
+fn check_once(options: &[DefElem]) -> PgResult<()> {
+    for (at, option) in options.iter().enumerate() {
+        if options[..at].iter().any(|other| other.name.name == option.name.name) {
+            let message = "conflicting or redundant options";
+            return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos)));
+        }
+    }
+    Ok(())
+}
+
+impl DatabaseOptions {
+    /// ALTER DATABASE's.
+    pub(crate) fn read(options: &[DefElem]) -> PgResult<Self> {
+        check_once(options)?;
+        let mut read = DatabaseOptions::default();
+        for option in options {
+            if option.name.as_str() == "tablespace" {
+                return Err(PgError::unsupported("tablespaces"));
+            }
+            if !read.take(option)? {
+                return Err(not_recognized(option));
+            }
+        }
+        Ok(read)
+    }
+
+    /// Takes an option; false for one that is not among them. DEFAULT is what is so without the option.
+    fn take(&mut self, option: &DefElem) -> PgResult<bool> {
+        let said = option.value.is_some();
+        match option.name.as_str() {
+            "is_template" if said => self.is_template = Some(option_boolean(option)?),
+            "allow_connections" if said => self.allow_connections = Some(option_boolean(option)?),
+            "connection_limit" if said => {
+                let Some(DefValue::Integer(limit)) = option.value else {
+                    let message = format!("{} requires an integer value", option.name.as_str());
+                    return Err(PgError::new(code::SYNTAX_ERROR, message));
+                };
+                if limit < -1 {
+                    let message = format!("invalid connection limit: {limit}");
+                    return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+                }
+                self.connection_limit = Some(limit);
+            }
+            "is_template" => self.is_template = Some(false),
+            "allow_connections" => self.allow_connections = Some(true),
+            "connection_limit" => self.connection_limit = Some(-1),
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+}
+
+impl NewDatabaseOptions {
+    /// CREATE DATABASE's.
+    pub(crate) fn read(options: &[DefElem]) -> PgResult<Self> {
+        check_once(options)?;
+        let mut read = NewDatabaseOptions::default();
+        for option in options {
+            if read.changes.take(option)? {
+                continue;
+            }
+            let text = option.string();
+            match option.name.as_str() {
+                "owner" => read.owner = text,
+                "template" => read.template = text,
+                "encoding" => check_encoding(text.as_deref()).map_err(|error| error.at(Some(option.pos)))?,
+                "locale" => {
+                    read.locale = text.clone().filter(|_| Behavior::ExtendedCollations.is_on());
+                    read.collate = read.collate.or(text.clone());
+                    read.ctype = read.ctype.or(text);
+                }
+                "lc_collate" => read.collate = text.or(read.collate),
+                "lc_ctype" => read.ctype = text.or(read.ctype),
+                "locale_provider" => {
+                    read.provider = text.map(|name| provider_named(&name, "locale")).transpose()?
+                }
+                "tablespace" => match text.as_deref() {
+                    None | Some("pg_default") => {}
+                    Some(_) => return Err(PgError::unsupported("tablespaces")),
+                },
+                "strategy" => check_strategy(text.as_deref())?,
+                "icu_locale" => read.icu_locale = text,
+                "icu_rules" if Behavior::ExtendedCollations.is_on() => read.icu_rules = text,
+                "builtin_locale" if Behavior::ExtendedCollations.is_on() => read.builtin_locale = text,
+                "collation_version" => read.version = text,
+                "oid" => return Err(PgError::unsupported("CREATE DATABASE with an OID")),
+                _ => return Err(not_recognized(option)),
+            }
+        }
+        Ok(read)
+    }
+
+    /// The template's row with the new database's locale. Another one than the template's could put its indexes out of
+    /// order, so that is for copies of a template that `is_empty`.
+    pub(crate) fn locale(
+        &self,
+        scope: &StatementScope<'_>,
+        template: &PgDatabase,
+        is_empty: bool,
+    ) -> PgResult<PgDatabase> {
+        let choose = |said: &Option<String>, own: &Arc<str>, what: &str| {
+            let name = match said.as_deref() {
+                None => return Ok(own.clone()),
+                Some("C" | "POSIX") => "C",
+                Some(name) => name,
+            };
+            if is_empty || name == &**own {
+                return Ok(name.into());
+            }
+            let message = format!(
+                "new {what} ({name}) is incompatible with the {what} of the template database ({own})"
+            );
+            Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).hint(format!(
+                "Use the same {what} as in the template database, or use template0 as template."
+            )))
+        };
+        let mut row = template.clone();
+        row.datcollate = choose(&self.collate, &template.datcollate, "collation")?;
+        row.datctype = choose(&self.ctype, &template.datctype, "LC_CTYPE")?;
+        Collation::libc(&row.datcollate, &row.datctype)
+            .map_err(|error| PgError::new(code::WRONG_OBJECT_TYPE, error.message().to_string()))?;
+        let word = |provider| match provider {
+            'i' => "icu",
+            'b' => "builtin",
+            _ => "libc",
+        };
+        row.datlocprovider = self.provider.unwrap_or(template.datlocprovider);
+        choose(
+            &Some(word(row.datlocprovider).into()),
+            &word(template.datlocprovider).into(),
+            "locale provider",
+        )?;
+        row.datlocale = self.provider_locale(scope, row.datlocprovider, template)?;
+        let what = if row.datlocprovider == 'i' { "ICU locale" } else { "builtin locale" };
+        choose(
+            &row.datlocale.as_deref().map(String::from),
+            &template.datlocale.clone().unwrap_or_default(),
+            what,
+        )?;
+        // Copied indexes are of the template's version.
+        let version = if is_empty { row.collation()?.version() } else { row.datcollversion };
+        row.datcollversion = self.version.as_deref().map(Arc::from).or(version);
+        Ok(row)
+    }
+
+    /// `datlocale`.
+    fn provider_locale(
+        &self,
+        scope: &StatementScope<'_>,
+        provider: char,
+        template: &PgDatabase,
+    ) -> PgResult<Option<Arc<str>>> {
+        let invalid = |message| Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+        if self.builtin_locale.is_some() && provider != 'b' {
+            return invalid("BUILTIN_LOCALE cannot be specified unless locale provider is builtin");
+        }
+        if self.icu_locale.is_some() && provider != 'i' {
+            return invalid("ICU locale cannot be specified unless locale provider is ICU");
+        }
+        check_rules(provider, self.icu_rules.as_deref())?;
+        match self.icu_locale.as_ref().or(self.builtin_locale.as_ref()).or(self.locale.as_ref()) {
+            _ if provider == 'c' => Ok(None),
+            Some(name) => standard_locale(scope, provider, name).map(Some),
+            None if provider == template.datlocprovider => Ok(template.datlocale.clone()),
+            None if Behavior::ExtendedCollations.is_on() => {
+                let option = if provider == 'i' { "ICU_LOCALE" } else { "BUILTIN_LOCALE" };
+                Err(PgError::new(
+                    code::INVALID_PARAMETER_VALUE,
+                    format!("LOCALE or {option} must be specified"),
+                ))
+            }
+            None => invalid("ICU locale must be specified"),
+        }
+    }
+}
+
+/// All is UTF-8; by name or by its number.
+fn check_encoding(said: Option<&str>) -> PgResult<()> {
+    let Some(name) = said else { return Ok(()) };
+    let known = Encoding::named(name).map(Encoding::number);
+    const UTF8: i32 = 6;
+    match (name.parse::<i32>(), known) {
+        (Ok(UTF8), _) | (_, Some(UTF8)) => Ok(()),
+        (Err(_), None) => {
+            Err(PgError::new(code::UNDEFINED_OBJECT, format!("{name} is not a valid encoding name")))
+        }
+        _ => Err(PgError::unsupported(format!("encoding {name}"))),
+    }
+}
+
+/// Pages are always copied through the log.
+fn check_strategy(said: Option<&str>) -> PgResult<()> {
+    match said.map(str::to_ascii_lowercase).as_deref() {
+        None | Some("wal_log") => Ok(()),
+        Some("file_copy") => Err(PgError::unsupported("STRATEGY FILE_COPY")),
+        Some(_) => {
+            let message = format!("invalid create database strategy \"{}\"", said.unwrap_or_default());
+            Err(PgError::new(code::INVALID_PARAMETER_VALUE, message)
+                .hint("Valid strategies are \"wal_log\" and \"file_copy\"."))
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! ALTER DATABASE and ALTER ROLE ... SET and RESET: what a session starts with (PostgreSQL's `pg_db_role_setting.c`).
+
+use super::database::{check_database_owner, lock_database, no_database};
+use crate::ddl::roles::role::{denied, may_create_roles, role_oid};
+use crate::options::setting_text;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::PgDbRoleSetting;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::tree::{Ident, RoleSpec, SetAction, SetStatement};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::{Parameter, Source};
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// ALTER DATABASE ... SET and RESET.
+pub fn alter_database_set(tx: Transaction<'_>, name: &Ident, setting: &SetStatement) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    // Held against those who drop the database meanwhile.
+    let row = lock_database(tx, name.as_str(), LockMode::AccessShare)?;
+    let row = row.ok_or_else(|| no_database(name.as_str()))?;
+    let scope = StatementScope::current(tx)?;
+    check_database_owner(&scope, &row)?;
+    keep_setting(&scope, row.oid, 0, setting)
+}
+
+/// ALTER ROLE ... SET and RESET.
+pub fn alter_role_set(
+    tx: Transaction<'_>,
+    role: Option<&RoleSpec>,
+    database: Option<&Ident>,
+    setting: &SetStatement,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let role = {
+        let scope = StatementScope::current(tx)?;
+        let oid = role.map(|role| role_oid(&scope, role)).transpose()?;
+        if let Some(oid) = oid {
+            check_may_set_for_role(&scope, oid)?;
+        }
+        oid
+    };
+    let database = match database {
+        None => None,
+        Some(name) => {
+            let row = lock_database(tx, name.as_str(), LockMode::AccessShare)?;
+            Some(row.ok_or_else(|| no_database(name.as_str()))?)
+        }
+    };
+    let scope = StatementScope::current(tx)?;
+    if role.is_none() {
+        match &database {
+            Some(row) => check_database_owner(&scope, row)?,
+            None if !tx.facts.superuser() => {
+                return Err(denied("must be superuser to alter settings globally".into()));
+            }
+            None => {}
+        }
+    }
+    keep_setting(&scope, database.map_or(0, |row| row.oid), role.unwrap_or(0), setting)
+}
+
+fn check_may_set_for_role(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
+    let row = scope.tx.role_row(scope, role)?;
+    if role != scope.facts().user_oid() {
+        crate::ddl::roles::role_authority::check_may_manage(scope, &row, "alter")?;
+    }
+    if row.rolsuper {
+        return match scope.facts().superuser() {
+            true => Ok(()),
+            false => Err(denied("must be superuser to alter superusers".into())),
+        };
+    }
+    if !may_create_roles(scope)? && role != scope.facts().user_oid() {
+        return Err(denied("permission denied".into()));
+    }
+    Ok(())
+}
+
+/// Changes the list of `name=value` kept for a database and a role (0 for all).
+fn keep_setting(
+    scope: &StatementScope<'_>,
+    database: Oid,
+    role: Oid,
+    setting: &SetStatement,
+) -> PgResult<()> {
+    let key = [Datum::Oid(database), Datum::Oid(role)];
+    let rows: Vec<PgDbRoleSetting> = scope.catalog().probe(index::DB_ROLE_SETTING, &key)?;
+    let kept = rows.into_iter().find_map(|row| row.setconfig).unwrap_or_default();
+    let kept = changed_settings_list(scope.tx, kept, setting)?;
+    Ddl::new(scope.store(), &scope.path).set_settings(database, role, &kept)
+}
+
+/// A list of `name=value` after SET or RESET, as `pg_db_role_setting` and `pg_proc.proconfig` keep them.
+pub(crate) fn changed_settings_list(
+    tx: Transaction<'_>,
+    mut list: Vec<Arc<str>>,
+    setting: &SetStatement,
+) -> PgResult<Vec<Arc<str>>> {
+    let (name, value) = match &setting.action {
+        SetAction::Value { name, values } => (name, Some(setting_text(tx, name, values)?)),
+        SetAction::FromCurrent { name } => (name, Some(tx.settings.show(name)?)),
+        SetAction::Default { name } | SetAction::Reset { name } => (name, None),
+        SetAction::ResetAll => {
+            // What only a superuser may set only a superuser may take away.
+            let stays = |assignment: &Arc<str>| {
+                let name = assignment.split_once('=').map_or(&**assignment, |(name, _)| name);
+                tx.may_set_restricted(name).and_then(|may| tx.settings.check_may_set(name, may)).is_err()
+            };
+            list.retain(stays);
+            return Ok(list);
+        }
+        SetAction::Transaction(_) => {
+            return Err(PgError::unsupported("SET TRANSACTION for later sessions"));
+        }
+        SetAction::SessionCharacteristics(_) => {
+            return Err(PgError::unsupported("SET SESSION CHARACTERISTICS for later sessions"));
+        }
+        SetAction::TransactionSnapshot(_) => {
+            let message = "SET TRANSACTION SNAPSHOT cannot be kept";
+            return Err(PgError::new(code::SYNTAX_ERROR, message));
+        }
+    };
+    tx.settings.check_may_set(name, tx.may_set_restricted(name)?)?;
+    let known = Parameter::by_name(name);
+    if matches!(known, Some(Parameter::Role | Parameter::SessionAuthorization)) {
+        return Err(PgError::unsupported(format!("keeping the setting {name}")));
+    }
+    if let Some(value) = &value {
+        tx.settings.borrow().clone().set_base(name, value, Source::Database)?;
+    }
+    let name = known.map_or(name.as_str(), |parameter| parameter.definition().name);
+    let is_it = |assignment: &Arc<str>| {
+        // It may be stored under the name that it had before an upgrade.
+        assignment.split_once('=').is_some_and(|(stored, _)| {
+            stored.eq_ignore_ascii_case(name) || known.is_some() && Parameter::by_name(stored) == known
+        })
+    };
+    let at = list.iter().position(is_it);
+    match (at, value) {
+        (Some(at), Some(value)) => list[at] = format!("{name}={value}").into(),
+        (None, Some(value)) => list.push(format!("{name}={value}").into()),
+        (Some(at), None) => drop(list.remove(at)),
+        (None, None) => {}
+    }
+    Ok(list)
+}

@@ -1,0 +1,197 @@
+//! Tablespaces. They are names with owners and privileges: all pages are on the one volume.
+
+use crate::ddl::objects::named_object::{bare, check_may_use, check_superuser, is_free, row_named, skipping};
+use crate::ddl::roles::role::role_oid;
+use crate::ddl::tables::storage_options::{tablespace_options, without};
+use crate::ddl::text_search::lock_own;
+use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::{PgClass, PgShdepend, PgTablespace};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::tree::{DefElem, Ident, ObjectType, RoleSpec};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use redoubt_txn::{LockOutcome, LockTag, LockWait};
+
+const PG_DEFAULT: Oid = 1663;
+const PG_GLOBAL: Oid = 1664;
+
+pub(crate) fn create(
+    tx: Transaction<'_>,
+    name: &Ident,
+    owner: Option<&RoleSpec>,
+    location: &str,
+    options: &[DefElem],
+) -> PgResult<()> {
+    tx.check_outside("CREATE TABLESPACE")?;
+    check_superuser(tx, "create", "a tablespace", name)?;
+    // An empty one is what pg_dumpall gets from here.
+    if !location.is_empty() && !location.starts_with('/') {
+        return Err(PgError::new(
+            code::INVALID_OBJECT_DEFINITION,
+            "tablespace location must be an absolute path",
+        ));
+    }
+    check_name(name.as_str())?;
+    let scope = StatementScope::current(tx)?;
+    let owner = owner.map_or(Ok(tx.facts.user_oid()), |role| role_oid(&scope, role))?;
+    is_free(&scope, class::TABLESPACE, None, name, false)?;
+    let (ddl, spcoptions) = (Ddl::new(scope.store(), &scope.path), tablespace_options(None, options)?);
+    let row = PgTablespace {
+        oid: ddl.allocate_oid()?,
+        spcname: name.name.clone(),
+        spcowner: owner,
+        spcacl: None,
+        spcoptions,
+    };
+    if !location.is_empty() {
+        tx.note(
+            code::SUCCESSFUL_COMPLETION,
+            format!("location \"{location}\" is not used: all tablespaces are on the cluster's volume"),
+        );
+    }
+    ddl.create_object(&row, row.oid, &ObjectTies { owner, ..Default::default() })
+}
+
+pub(crate) fn check_name(name: &str) -> PgResult<()> {
+    if !name.starts_with("pg_") {
+        return Ok(());
+    }
+    Err(PgError::new(code::RESERVED_NAME, format!("unacceptable tablespace name \"{name}\""))
+        .detail("The prefix \"pg_\" is reserved for system tablespaces."))
+}
+
+pub(crate) fn set_options(
+    tx: Transaction<'_>,
+    name: &Ident,
+    options: &[DefElem],
+    reset: bool,
+) -> PgResult<()> {
+    let (scope, address) = lock_own(tx, ObjectType::Tablespace, &bare(name))?;
+    if reset && options.iter().any(|option| option.value.is_some()) {
+        return Err(PgError::new(code::SYNTAX_ERROR, "RESET must not include values for parameters"));
+    }
+    let before = scope.catalog().row_by_oid::<PgTablespace>(address.object)?.spcoptions;
+    let after = if reset {
+        without(before.as_deref(), options)
+    } else {
+        tablespace_options(before.as_deref(), options)?
+    };
+    Ddl::new(scope.store(), &scope.path).change::<PgTablespace>(
+        index::TABLESPACE_OID,
+        address.object,
+        |row| row.spcoptions = after,
+    )
+}
+
+pub(crate) fn remove(tx: Transaction<'_>, name: &Ident, if_exists: bool) -> PgResult<()> {
+    tx.check_outside("DROP TABLESPACE")?;
+    let removed = lock_own(tx, ObjectType::Tablespace, &bare(name)).and_then(|(scope, address)| {
+        let key = [address.class, address.object].map(Datum::Oid);
+        if !scope.catalog().probe::<PgShdepend>(index::SHDEPEND_REFERENCE, &key)?.is_empty() {
+            let message = format!("tablespace \"{}\" is not empty", name.name);
+            return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        ddl.set_comment(address, None)?;
+        ddl.drop_objects(&[address], Behavior::Restrict).map(drop)
+    });
+    skipping(tx, if_exists, removed)
+}
+
+/// Puts a relation where a statement says; a new one, where its partitioned table is or `default_tablespace` says.
+pub(crate) fn place(tx: Transaction<'_>, relation: Oid, said: Option<&Ident>) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(relation)?;
+    let parent =
+        relation.parents.first().filter(|_| relation.class.relispartition).map(|oid| scope.relation(*oid));
+    let inherited = parent.transpose()?.map_or(0, |parent| parent.class.reltablespace);
+    let chosen = match said {
+        Some(name) => row_named::<PgTablespace>(&scope, name)?.oid,
+        None if inherited != 0 || relation.persistence == 't' => inherited,
+        None => scope
+            .catalog()
+            .tablespace_by_name(&tx.settings.text(Parameter::DefaultTablespace))?
+            .map_or(0, |row| row.oid),
+    };
+    let stored = stored(chosen)?;
+    if stored == relation.class.reltablespace {
+        return Ok(());
+    }
+    if stored != 0 {
+        check_may_use(&scope, tx.facts.user_oid(), class::TABLESPACE, stored)?;
+    }
+    Ddl::new(scope.store(), &scope.path).set_tablespace(relation.oid, stored)
+}
+
+/// The clause that puts another index where this one is.
+pub(crate) fn clause_of(scope: &StatementScope<'_>, index: Oid) -> PgResult<Option<Ident>> {
+    let oid = Some(scope.relation(index)?.class.reltablespace).filter(|oid| *oid != 0).unwrap_or(PG_DEFAULT);
+    Ok(scope.catalog().tablespace_by_oid(oid)?.map(|row| Ident { name: row.spcname.clone(), pos: 0 }))
+}
+
+pub(crate) fn move_all(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    [from, to]: [&Ident; 2],
+    owners: &[RoleSpec],
+    nowait: bool,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let owners = owners.iter().map(|role| role_oid(&scope, role)).collect::<PgResult<Vec<_>>>()?;
+    let [source, target] = [from, to].map(|name| stored(row_named::<PgTablespace>(&scope, name)?.oid));
+    let (source, word) = (target.and(source)?, object.tag_words().to_lowercase());
+    let mut rows = scope.catalog().scan::<PgClass>()?;
+    rows.retain(|row| {
+        let is_users = row.oid >= redoubt_catalog::memory::FIRST_NORMAL_OID && row.relpersistence != 't';
+        is_users
+            && row.reltablespace == source
+            && redoubt_statement::object_names::kind_word(row.relkind) == word
+            && (owners.is_empty() || owners.contains(&row.relowner))
+    });
+    if rows.is_empty() {
+        tx.note(code::NO_DATA_FOUND, format!("no matching relations in tablespace \"{}\" found", from.name));
+    }
+    for row in rows {
+        crate::ddl::roles::owner::check_object_owner(&scope, ObjectAddress::relation(row.oid), false)?;
+        let tag = LockTag::Relation { database: tx.facts.database, relation: row.oid };
+        if tx.txn().lock(
+            tag,
+            LockMode::AccessExclusive,
+            if nowait { LockWait::NoWait } else { LockWait::Block },
+        )? == LockOutcome::NotAvailable
+        {
+            let message = format!("aborting because lock on relation \"{}\" is not available", row.relname);
+            return Err(PgError::new(code::OBJECT_IN_USE, message));
+        }
+        if scope.catalog().relation_by_oid(row.oid)?.is_some() {
+            place(tx, row.oid, Some(to))?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the current role may move relations into a tablespace.
+pub(crate) fn check_may_place(tx: Transaction<'_>, name: &Ident) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    match stored(row_named::<PgTablespace>(&scope, name)?.oid)? {
+        0 => Ok(()),
+        other => check_may_use(&scope, tx.facts.user_oid(), class::TABLESPACE, other),
+    }
+}
+
+/// `pg_class.reltablespace`.
+fn stored(tablespace: Oid) -> PgResult<Oid> {
+    match tablespace {
+        PG_DEFAULT => Ok(0),
+        PG_GLOBAL => Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            "only shared relations can be placed in pg_global tablespace",
+        )),
+        other => Ok(other),
+    }
+}

@@ -1,0 +1,8 @@
+//! Filling indexes from their tables.
+
+pub(crate) mod index_build;
+pub(crate) mod index_gaps;
+pub(crate) mod index_nearest;
+pub(crate) mod index_pair;
+pub(crate) mod index_postings;
+pub mod summarize;

@@ -1,0 +1,577 @@
+//! Filling a new index from its table's rows.
+//!
+//! The caller's lock keeps writers out. All rows that any snapshot may see get an entry: the root of
+//! their chain of versions under the newest version's key. Where an older version that somebody may see has
+//! another key, the index says so (`indcheckxmin`), and transactions with an older snapshot do not read through it.
+
+use super::index_gaps::fill_gaps;
+use super::index_nearest::fill_nearest;
+use super::index_pair::Pair;
+use super::index_postings::Postings;
+use crate::maintenance::{memory_for, workers_for};
+use crate::vacuum::SCANNING_HEAP;
+use redoubt_access::{
+    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, LongKey, Nearest,
+    RowChain, RowVersions, Tid, TupleRef, deform, gist_position,
+};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{
+    ExecContext, ExternalSort, OpenTable, Relations, RowEvaluator, encode_key, encode_payload, find_rival,
+};
+use redoubt_functions::{Datum, Oid, TupleDesc, io};
+use redoubt_plan::facts::{IndexFacts, IndexForm, PlannerContext, PlannerSettings};
+use redoubt_plan::{CatalogFacts, PlanCatalog, plan_row};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::progress::{Command, Param, Progress, Shown};
+use std::sync::Arc;
+
+/// How full leaves of a GiST index are made, in percent, as in PostgreSQL.
+const GIST_FILL: u8 = 90;
+const PAGE_BYTES: usize = 8192;
+
+/// How many rows are read between two looks at whether the statement was cancelled.
+const ROWS_PER_CHECK: u64 = 1024;
+
+/// Commands of `pg_stat_progress_create_index`.
+#[derive(Clone, Copy)]
+pub(crate) enum Build {
+    Create = 1,
+    CreateConcurrently,
+    Reindex,
+    ReindexConcurrently,
+}
+
+/// Its phases.
+pub(crate) const WAITING_FOR_WRITERS: u32 = 1;
+const BUILDING: u32 = 2;
+pub(crate) const WAITING_TO_MARK_DEAD: u32 = 8;
+pub(crate) const WAITING_TO_DROP: u32 = 9;
+
+pub(crate) fn show_build(tx: Transaction<'_>, build: Build, table: Oid, index: Oid) -> Shown {
+    let first = [(Param::INDEX_COMMAND, build as u32), (Param::INDEX_RELID, index)];
+    tx.facts.backend.show_progress(Command::CreateIndex, table, &first)
+}
+
+/// Counts a row of the scan that an index is built by, or a table is clustered by.
+pub(crate) fn report_scanned(progress: &Progress, row: &RowChain<'_>) {
+    progress.set(Param::INDEX_BLOCKS_DONE, row.root.block + 1);
+    if progress.get(Param::CLUSTER_PHASE) == i64::from(SCANNING_HEAP) {
+        progress.set(Param::CLUSTER_HEAP_BLKS_SCANNED, row.root.block + 1);
+        progress.add(Param::CLUSTER_HEAP_TUPLES_SCANNED, row.versions.len());
+    }
+}
+
+/// The entries that an index is to have, in its order.
+pub(crate) struct SortedKeys {
+    pub(crate) facts: Arc<IndexFacts>,
+    maker: KeyMaker,
+    pub(crate) pairs: ExternalSort<Pair>,
+    counted: Counted,
+}
+
+impl SortedKeys {
+    /// The root of the next row.
+    pub(crate) fn next_row(&mut self) -> PgResult<Option<Tid>> {
+        Ok(self.pairs.next(&mut Pair::key_order)?.map(|pair| pair.tid))
+    }
+}
+
+/// Fills an index that [`Ddl::create_index`] has made. The transaction holds the table's lock.
+///
+/// # Errors
+/// `23505` when a unique index would have duplicates; those of the index's expressions.
+pub(crate) fn build_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+    fill_index(tx, table, index, Fill::Whole)
+}
+
+/// The same for an index that may have some of its entries.
+pub(crate) fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResult<()> {
+    tx.as_owner_of(table, || redoubt_buffer::blocking(|| make_entries(tx, table, index, fill)))
+}
+
+fn make_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let heap = scope.open(table)?.heap;
+    let _shown = show_build(tx, Build::Create, table, index);
+    tx.facts.backend.progress.set(Param::INDEX_PHASE, BUILDING);
+    tx.facts.backend.progress.set(Param::INDEX_BLOCKS_TOTAL, heap.nblocks());
+    let rows = match fill {
+        Fill::Whole => RowVersions::new(heap.clone(), tx.txn()),
+        Fill::Missing => RowVersions::seen_by(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?),
+        Fill::MissingForAll => RowVersions::made_before(heap.clone(), tx.txn(), tx.txn().latest_snapshot()?),
+    };
+    let catalog_index = scope.catalog().index_by_oid(index)?;
+    let catalog_index = catalog_index.ok_or_else(|| PgError::internal("the new index has gone"))?;
+    let option = |name: &str| {
+        catalog_index.options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
+    };
+    let fillfactor = option("fillfactor").and_then(|text| text.parse().ok());
+    with_sorted_keys(&scope, &relation, index, rows, Some(fill), |ctx, keys| {
+        let (pages, entries) = match &keys.facts.clone().form {
+            IndexForm::Searched(columns) => {
+                let tree = scope.engine().gist(catalog_index.node)?;
+                let entries = fill_searched(tx, (&tree, columns), fillfactor, fill, keys)?;
+                (tree.nblocks(), entries)
+            }
+            &IndexForm::Nearest { method, class, .. } => {
+                let tree = scope.engine().btree(catalog_index.node)?;
+                let index = Nearest::new(tree.clone(), method, class, memory_for(tx));
+                let entries = fill_nearest(tx, index, method, fill, keys)?;
+                (tree.nblocks(), entries)
+            }
+            IndexForm::Summarized(layout) => {
+                let (brin, mut entries) =
+                    (Brin { tree: scope.engine().btree(catalog_index.node)?, layout: layout.clone() }, 0);
+                brin.settle(&brin.range_of(0), &layout.empty())?;
+                while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+                    brin.settle(&brin.range_of(pair.tid.block), pair.payload())?;
+                    count_entry(tx, &mut entries)?;
+                }
+                (brin.tree.nblocks(), entries)
+            }
+            _ => {
+                let tree = scope.engine().btree(catalog_index.node)?;
+                tree.set_deduplication(keys.facts.deduplicates);
+                let entries = match fill {
+                    Fill::Whole => fill_tree(tx, &tree, fillfactor, keys),
+                    Fill::Missing | Fill::MissingForAll => fill_gaps(tx, &heap, &tree, keys),
+                };
+                let entries = entries?.map_err(|tid| duplicate(ctx, &scope, &relation, keys, tid));
+                (tree.nblocks(), entries?)
+            }
+        };
+        if !keys.facts.exclusion.is_empty() {
+            let table = scope.open(keys.maker.table)?;
+            let rows = RowVersions::new(table.heap.clone(), tx.txn());
+            check_exclusion(ctx, &table, rows, &mut keys.maker)?;
+        }
+        note_built(&scope, (table, heap.nblocks()), (index, pages, entries), &keys.counted)
+    })
+}
+
+/// Makes the keys that an index has for rows, and hands them over in the index's order. Equal keys come by place
+/// if they are to `fill` the index.
+///
+/// # Errors
+/// Those of the index's expressions, and of `with`.
+pub(crate) fn with_sorted_keys<R>(
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    index: Oid,
+    rows: RowVersions<'_>,
+    fill: Option<Fill>,
+    with: impl FnOnce(&ExecContext<'_>, &mut SortedKeys) -> PgResult<R>,
+) -> PgResult<R> {
+    let env = scope.env();
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let wanted = facts.indexes(relation.oid)?.into_iter().find(|facts| facts.oid == index);
+    let index_facts =
+        wanted.ok_or_else(|| PgError::internal(format!("table {} has no index {index}", relation.oid)))?;
+    if fill.is_none()
+        && matches!(&index_facts.form, IndexForm::Searched(columns) if columns[0].curve().is_none())
+    {
+        return Err(PgError::unsupported("CLUSTER by a GiST index"));
+    }
+    let settings = PlannerSettings::default();
+    let planner =
+        PlannerContext { catalog: &facts, env: &env, settings: &settings, params: None, tuple_fraction: 0.0 };
+    let storage = scope.storage();
+    scope.check_may_compute(&index_facts.predicate)?;
+    let mut maker = KeyMaker::new(index_facts.clone(), relation, &planner)?;
+    let ctx = ExecContext { env: &env, storage: &storage };
+    let (mut pairs, workers) =
+        (ExternalSort::new(&storage.work, memory_for(scope.tx)), workers_for(scope.tx));
+    if fill.is_some() {
+        pairs.sort_runs_by(Box::new(move |run: &mut [Pair]| workers.sort(run, Pair::total_order)));
+    }
+    let counted = collect_keys(scope, &ctx, rows, fill, &mut maker, &mut pairs)?;
+    if fill.is_some() {
+        pairs.finish(&mut Pair::order)?;
+    } else {
+        pairs.finish(&mut Pair::key_order)?;
+    }
+    with(&ctx, &mut SortedKeys { facts: index_facts, maker, pairs, counted })
+}
+
+/// Fills a GiST index, and says how many entries it has.
+fn fill_searched(
+    tx: Transaction<'_>,
+    (tree, columns): (&Arc<Gist>, &Arc<GistColumns>),
+    fillfactor: Option<u8>,
+    fill: Fill,
+    keys: &mut SortedKeys,
+) -> PgResult<u64> {
+    // Beside writers, those whom the snapshot sees have made their entries by now.
+    let mut search = GistSearch::new(tree.clone(), columns.clone(), Vec::new());
+    let mut entered = std::iter::from_fn(|| search.next_tid().transpose()).collect::<PgResult<Vec<_>>>()?;
+    entered.sort_unstable();
+    let spare = PAGE_BYTES * usize::from(100 - fillfactor.unwrap_or(GIST_FILL).clamp(10, 100)) / 100;
+    let mut entries = 0_u64;
+    let has_curve = columns[0].curve().is_some();
+    let mut builder = (has_curve && fill == Fill::Whole).then(|| GistBuilder::new(tree, columns, spare));
+    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+        match &mut builder {
+            Some(builder) => builder.add(pair.payload(), pair.tid)?,
+            None if entered.binary_search(&pair.tid).is_ok() => {}
+            None if has_curve => tree.insert(columns, pair.payload(), pair.tid, spare)?,
+            None => tree.insert(columns, &[pair.key(), pair.payload()].concat(), pair.tid, spare)?,
+        }
+        count_entry(tx, &mut entries)?;
+    }
+    builder.map(GistBuilder::finish).transpose()?;
+    Ok(entries)
+}
+
+/// Fills an empty B-tree from its leaves up, and says how many entries it has, or which row is a duplicate.
+fn fill_tree(
+    tx: Transaction<'_>,
+    tree: &Arc<BTree>,
+    fillfactor: Option<u8>,
+    keys: &mut SortedKeys,
+) -> PgResult<Result<u64, Tid>> {
+    let mut builder = BulkBuilder::new(tree.clone(), fillfactor)?;
+    let mut unique = keys.facts.unique.then(|| Duplicates::new(keys.facts.nulls_not_distinct));
+    let mut entries = 0_u64;
+    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+        if unique.as_mut().is_some_and(|unique| unique.is_duplicate(pair)) {
+            return Ok(Err(pair.tid));
+        }
+        for (tid, payload) in pair.entries(matches!(keys.facts.form, IndexForm::Inverted(_))) {
+            builder.add(pair.key(), tid, payload)?;
+            if !LongKey::is_auxiliary(pair.key()) {
+                count_entry(tx, &mut entries)?;
+            }
+        }
+    }
+    builder.finish()?;
+    Ok(Ok(entries))
+}
+
+pub(crate) fn count_entry(tx: Transaction<'_>, entries: &mut u64) -> PgResult<()> {
+    *entries += 1;
+    tx.facts.backend.progress.set(Param::INDEX_TUPLES_DONE, *entries);
+    if entries.is_multiple_of(ROWS_PER_CHECK) { tx.facts.backend.check_for_interrupts() } else { Ok(()) }
+}
+
+/// `23505` for a row that has another's key, or what came in the way of telling.
+fn duplicate(
+    ctx: &ExecContext<'_>,
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    keys: &mut SortedKeys,
+    tid: Tid,
+) -> PgError {
+    let mut tell = || {
+        let table = scope.open(relation.oid)?;
+        let mut buf = FetchBuf::default();
+        table.heap.fetch_from_index(tid, &scope.tx.txn().latest_snapshot()?, &mut buf)?;
+        let text = keys.maker.key_text(ctx, buf.tuple())?;
+        Ok(duplicated(&keys.facts.name, &text).table(&*table.schema, &*relation.name))
+    };
+    let told: PgResult<PgError> = tell();
+    told.unwrap_or_else(|error| error)
+}
+
+/// Tells the catalogs how large the table and its new index are.
+fn note_built(
+    scope: &StatementScope<'_>,
+    (table, pages): (Oid, u32),
+    (index, index_pages, entries): (Oid, u32, u64),
+    counted: &Counted,
+) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    if counted.broken {
+        ddl.change_index(index, |row| row.indcheckxmin = true)?;
+    }
+    ddl.change_relation(index, |row| {
+        row.relpages = index_pages as i32;
+        row.reltuples = entries as f32;
+    })?;
+    ddl.note_in_relation(table, |row| {
+        row.relpages = pages as i32;
+        // An empty table that has never been counted may be about to be filled.
+        if counted.live > 0 || row.reltuples >= 0.0 {
+            row.reltuples = counted.live as f32;
+        }
+    })
+}
+
+fn collect_keys(
+    scope: &StatementScope<'_>,
+    ctx: &ExecContext<'_>,
+    mut rows: RowVersions<'_>,
+    fill: Option<Fill>,
+    maker: &mut KeyMaker,
+    keys: &mut ExternalSort<Pair>,
+) -> PgResult<Counted> {
+    let (tx, mut counted) = (scope.tx, Counted { live: 0, broken: false });
+    let (mut seen, progress) = (0_u64, &tx.facts.backend.progress);
+    // Of a block range index: the summary of the range that is being read.
+    let mut range: Option<Pair> = None;
+    let mut postings = match &maker.index.form {
+        IndexForm::Inverted(classes) => Some(Postings::new(classes.clone(), workers_for(tx), memory_for(tx))),
+        _ => None,
+    };
+    let (mut newest, mut older, mut payload) = (Vec::new(), Vec::new(), Vec::new());
+    while let Some(row) = rows.next_row()? {
+        if seen == 0 {
+            scope.check_may_compute(redoubt_statement::privileges::index_expressions(&maker.index))?;
+        }
+        seen += 1;
+        if seen.is_multiple_of(ROWS_PER_CHECK) {
+            tx.facts.backend.check_for_interrupts()?;
+        }
+        counted.live += u64::from(row.live);
+        report_scanned(progress, &row);
+        let (last, before) = row.versions.split_last().expect("a row has a version");
+        // Workers extract the keys of an inverted index.
+        let needs_key = postings.is_none() || !before.is_empty();
+        let made = if needs_key { maker.key(ctx, tuple_of(last)?, &mut newest)? } else { None };
+        if postings.is_none() {
+            maker.payload(&newest, &mut payload)?;
+        }
+        for version in before {
+            let other = maker.key(ctx, tuple_of(version)?, &mut older)?;
+            counted.broken |= (other, &older) != (made, &newest);
+        }
+        if let Some(postings) = &mut postings {
+            if let Some(values) = maker.values(ctx, tuple_of(last)?)? {
+                progress.add(Param::INDEX_TUPLES_TOTAL, postings.add(row.root, values, last.len(), keys)?);
+            }
+            continue;
+        }
+        let Some(has_null) = made else { continue };
+        match &maker.index.form {
+            IndexForm::Summarized(layout) => {
+                let pages = layout.pages_per_range;
+                match range.take() {
+                    Some(same) if same.tid.block / pages == row.root.block / pages => {
+                        newest = layout.unite(same.payload(), &newest, false)?
+                    }
+                    Some(ended) => keys.push(ended, &mut Pair::order)?,
+                    None => {}
+                }
+                range = Some(Pair::new(&[], &newest, row.root, (true, false)));
+            }
+            _ => {
+                progress.add(Param::INDEX_TUPLES_TOTAL, 1);
+                if let IndexForm::Searched(columns) = &maker.index.form
+                    && let Some(position) = gist_position(columns, &newest)
+                {
+                    // The whole entry goes behind its position.
+                    payload.splice(..0, newest.drain(..));
+                    newest.extend(position.to_be_bytes());
+                }
+                let pair = Pair::new(&newest, &payload, row.root, (row.live, has_null));
+                pair.sort_into(keys, fill == Some(Fill::Whole) && maker.index.is_ordered())?;
+            }
+        }
+    }
+    progress.add(Param::INDEX_TUPLES_TOTAL, postings.map_or(Ok(0), |mut rest| rest.flush(keys))?);
+    range.map(|last| keys.push(last, &mut Pair::order)).transpose()?;
+    Ok(counted)
+}
+
+/// What there is in the index before.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fill {
+    /// Nothing; and nobody writes.
+    Whole,
+    /// What writers have made since the index was there for them. It gets the rows that a new snapshot sees.
+    Missing,
+    /// The same, but it also gets the rows that only older snapshots see.
+    MissingForAll,
+}
+
+struct Counted {
+    /// Rows that are alive.
+    live: u64,
+    /// Some chain of versions has several keys.
+    broken: bool,
+}
+
+pub(crate) fn tuple_of(bytes: &[u8]) -> PgResult<TupleRef<'_>> {
+    TupleRef::new(bytes).ok_or_else(|| PgError::internal("a row version without a header"))
+}
+
+/// Makes keys of one index from rows.
+pub(crate) struct KeyMaker {
+    table: Oid,
+    index: Arc<IndexFacts>,
+    desc: TupleDesc,
+    /// So many of the table's columns are read: those behind the last one that is needed are not.
+    read_columns: usize,
+    predicate: Option<RowEvaluator>,
+    /// Expression columns. They may fail for a row that the predicate leaves out.
+    evaluator: Option<RowEvaluator>,
+    row: Vec<Datum>,
+}
+
+impl KeyMaker {
+    pub(crate) fn new(
+        index: Arc<IndexFacts>,
+        table: &Relation,
+        planner: &PlannerContext<'_>,
+    ) -> PgResult<KeyMaker> {
+        let exprs: Vec<_> = index.columns.iter().filter_map(|column| column.expr.clone()).collect();
+        let [evaluator, predicate] = [&exprs[..], index.predicate.as_slice()].map(|exprs| {
+            (!exprs.is_empty()).then(|| plan_row(exprs, &table.desc, planner).map(RowEvaluator::new))
+        });
+        let (evaluator, predicate) = (evaluator.transpose()?, predicate.transpose()?);
+        let last = index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
+        let read_columns = if evaluator.is_some() || predicate.is_some() { table.desc.len() } else { last };
+        let desc = table.desc.clone();
+        Ok(KeyMaker { table: table.oid, index, desc, read_columns, predicate, evaluator, row: Vec::new() })
+    }
+
+    /// Makes the key of a row, and says whether a column of it is NULL; `None` if the index leaves the row out.
+    pub(crate) fn key(
+        &mut self,
+        ctx: &ExecContext<'_>,
+        tuple: TupleRef<'_>,
+        out: &mut Vec<u8>,
+    ) -> PgResult<Option<bool>> {
+        out.clear();
+        if !self.load(ctx, tuple)? {
+            return Ok(None);
+        }
+        let KeyMaker { index, evaluator, row, .. } = self;
+        encode_key(index, ctx.env, column_values(index, evaluator.as_ref(), row), out)
+    }
+
+    /// Makes what is stored along with the key that was made last.
+    pub(crate) fn payload(&self, key: &[u8], out: &mut Vec<u8>) -> PgResult<()> {
+        let values = column_values(&self.index, self.evaluator.as_ref(), &self.row);
+        encode_payload(&self.index, values, key, out)
+    }
+
+    /// Reads a row and computes what the index is over; false if the index leaves it out.
+    fn load(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<bool> {
+        self.row.clear();
+        deform(tuple, &self.desc, self.read_columns, &mut self.row)?;
+        if let Some(predicate) = &mut self.predicate {
+            predicate.evaluate(ctx, &self.row)?;
+            if !matches!(predicate.output(0), Datum::Bool(true)) {
+                return Ok(false);
+            }
+        }
+        let Some(evaluator) = &mut self.evaluator else { return Ok(true) };
+        evaluator.evaluate(ctx, &self.row).map(|_| true)
+    }
+
+    /// What the index is over in a row that it has.
+    pub(crate) fn values(
+        &mut self,
+        ctx: &ExecContext<'_>,
+        tuple: TupleRef<'_>,
+    ) -> PgResult<Option<Vec<Datum>>> {
+        if !self.load(ctx, tuple)? {
+            return Ok(None);
+        }
+        Ok(Some(column_values(&self.index, self.evaluator.as_ref(), &self.row).cloned().collect()))
+    }
+
+    /// `(a, b)=(1, 2)`.
+    fn key_text(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<String> {
+        self.load(ctx, tuple)?;
+        let KeyMaker { index, evaluator, row, desc, .. } = self;
+        let (mut names, mut texts) = (Vec::new(), Vec::new());
+        let columns = index.columns[..index.key_columns].iter();
+        for (column, value) in columns.zip(column_values(index, evaluator.as_ref(), row)) {
+            names.push(match &column.text {
+                Some(text) => text.to_string(),
+                None => redoubt_catalog::names::quote_identifier(&desc.attrs[column.attno as usize - 1].name),
+            });
+            texts.push(match value {
+                Datum::Null => "null".to_string(),
+                value => io::output_string(value, redoubt_exec::value_type(column, desc), ctx.env)?,
+            });
+        }
+        Ok(format!("({})=({})", names.join(", "), texts.join(", ")))
+    }
+}
+
+fn column_values<'v>(
+    index: &'v IndexFacts,
+    evaluator: Option<&'v RowEvaluator>,
+    row: &'v [Datum],
+) -> impl Iterator<Item = &'v Datum> {
+    let mut expressions = 0..;
+    index.columns.iter().map(move |column| match &column.expr {
+        None => &row[column.attno as usize - 1],
+        Some(_) => {
+            let at = expressions.next().expect("the range has no end");
+            evaluator.expect("an index over expressions computes them").output(at)
+        }
+    })
+}
+
+/// Looks for two living rows that exclude each other, once all rows are in the index.
+fn check_exclusion(
+    ctx: &ExecContext<'_>,
+    table: &OpenTable,
+    mut rows: RowVersions<'_>,
+    maker: &mut KeyMaker,
+) -> PgResult<()> {
+    let index = maker.index.clone();
+    while let Some(row) = rows.next_row()? {
+        ctx.storage.txn.backend().check_for_interrupts()?;
+        let newest = tuple_of(row.versions.last().expect("a row has a version"))?;
+        if !row.live {
+            continue;
+        }
+        let Some(values) = maker.values(ctx, newest)? else { continue };
+        let rival = find_rival(ctx, &index, &table.heap, &values, row.root, &mut |tuple| {
+            let found = maker.values(ctx, tuple)?;
+            found.ok_or_else(|| PgError::internal("a partial index has a row that its condition leaves out"))
+        })?;
+        let Some(rival) = rival else { continue };
+        let mut buf = FetchBuf::default();
+        table.heap.fetch_any(rival.tid, &mut buf)?;
+        let (new, old) = (maker.key_text(ctx, newest)?, maker.key_text(ctx, buf.tuple())?);
+        let message = format!("could not create exclusion constraint \"{}\"", index.name);
+        return Err(PgError::new(code::EXCLUSION_VIOLATION, message)
+            .detail(format!("Key {new} conflicts with key {old}."))
+            .table(&*table.schema, &*table.name)
+            .constraint(&*index.name));
+    }
+    Ok(())
+}
+
+/// `23505`, but for the table.
+fn duplicated(index: &str, key: &str) -> PgError {
+    PgError::new(code::UNIQUE_VIOLATION, format!("could not create unique index \"{index}\""))
+        .detail(format!("Key {key} is duplicated."))
+        .constraint(index)
+}
+
+/// Looks for two living rows with one key among pairs that come in order.
+pub(crate) struct Duplicates {
+    nulls_not_distinct: bool,
+    /// The last living row's key.
+    before: Option<Vec<u8>>,
+}
+
+impl Duplicates {
+    pub(crate) fn new(nulls_not_distinct: bool) -> Self {
+        Duplicates { nulls_not_distinct, before: None }
+    }
+
+    /// Whether a row before has the same key. NULLs are no duplicates unless the index says so.
+    pub(crate) fn is_duplicate(&mut self, pair: &Pair) -> bool {
+        if !pair.live || pair.has_null && !self.nulls_not_distinct {
+            return false;
+        }
+        let before = self.before.get_or_insert_with(Vec::new);
+        if !before.is_empty() && before == pair.key() {
+            return true;
+        }
+        before.clear();
+        before.extend_from_slice(pair.key());
+        false
+    }
+}

@@ -1,0 +1,103 @@
+//! Filling and vacuuming HNSW and IVFFlat indexes.
+
+use super::index_build::{Fill, SortedKeys, count_entry};
+use super::index_pair::Pair;
+use crate::maintenance::workers_for;
+use redoubt_access::{GraphBuilder, Nearest};
+use redoubt_analyze::query::ColumnType;
+use redoubt_buffer::RelNode;
+use redoubt_catalog::rows::PgOpclass;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::{self, Code, NearestMethod};
+use redoubt_functions::{Oid, types};
+use redoubt_plan::facts::IndexForm;
+use redoubt_plan::{CatalogFacts, PlanCatalog};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// All values of an indexed column have the same number of dimensions, which their operator class limits.
+pub(crate) fn check_dimensions(
+    scope: &StatementScope<'_>,
+    method: &str,
+    class: &PgOpclass,
+    column: ColumnType,
+) -> PgResult<()> {
+    let catalog = scope.catalog();
+    let support = catalog.family_proc(class.opcfamily, class.opcintype, class.opcintype, 1)?;
+    let most = match catalog.proc_by_oid(support)?.and_then(|row| extension::code(&row.prosrc)) {
+        Some(Code::Vector(class)) if column.type_oid != types::VARBIT => class.format.max_dimensions,
+        _ => {
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                format!("type not supported for {method} index"),
+            ));
+        }
+    };
+    match column.typmod {
+        ..1 => Err(PgError::new(code::INVALID_PARAMETER_VALUE, "column does not have dimensions")),
+        count if count <= most => Ok(()),
+        _ => Err(PgError::new(
+            code::PROGRAM_LIMIT_EXCEEDED,
+            format!("column cannot have more than {most} dimensions for {method} index"),
+        )),
+    }
+}
+
+/// Fills an index, and says how many rows it has.
+pub(crate) fn fill_nearest(
+    tx: Transaction<'_>,
+    mut index: Nearest,
+    method: NearestMethod,
+    fill: Fill,
+    keys: &mut SortedKeys,
+) -> PgResult<u64> {
+    let mut entries = 0_u64;
+    match method {
+        NearestMethod::Hnsw { m, ef_construction } if ef_construction < 2 * m => {
+            return Err(PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                "ef_construction must be greater than or equal to 2 * m",
+            ));
+        }
+        NearestMethod::Hnsw { m, ef_construction } if fill == Fill::Whole => {
+            let mut graph = GraphBuilder::new(&index, m, ef_construction);
+            while !graph.is_full()
+                && let Some(pair) = keys.pairs.next(&mut Pair::order)?
+            {
+                graph.add(pair.key(), pair.tid);
+                count_entry(tx, &mut entries)?;
+            }
+            graph.finish(workers_for(tx))?;
+        }
+        NearestMethod::Hnsw { .. } => {}
+        NearestMethod::IvfFlat { lists } => {
+            let next =
+                || Some(keys.pairs.next(&mut Pair::order).transpose()?.map(|pair| pair.key().to_vec()));
+            index.train(lists, std::iter::from_fn(next))?;
+            keys.pairs.rewind(&mut Pair::order)?;
+        }
+    }
+    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+        index.insert(pair.key(), pair.tid)?;
+        count_entry(tx, &mut entries)?;
+    }
+    Ok(entries)
+}
+
+/// Removes the nodes without rows from the graphs of a table that has just been vacuumed.
+pub(crate) fn vacuum_graphs(tx: Transaction<'_>, table: Oid, memory_bytes: usize) -> PgResult<()> {
+    let indexes = tx.as_owner_of(table, || {
+        let scope = StatementScope::current(tx)?;
+        let env = scope.env();
+        CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: &scope }.indexes(table)
+    })?;
+    for facts in indexes {
+        if let IndexForm::Nearest { method, class, .. } = facts.form {
+            let tree = tx.facts.shared.engine.btree(RelNode(facts.storage))?;
+            redoubt_buffer::blocking(|| {
+                Nearest::new(tree, method, class, memory_bytes).remove_unused_nodes()
+            })?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,156 @@
+//! Index entries on their way from the table to a new index: sorted in files where memory does not hold them.
+
+use redoubt_access::{BTree, LongKey, Tid};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExternalSort, Sortable};
+use smallvec::SmallVec;
+use std::cmp::Ordering;
+
+/// A row's key, what is stored along, and its place.
+#[derive(Clone)]
+pub(crate) struct Pair {
+    /// The key's first bytes, big-endian: most comparisons end here.
+    prefix: u64,
+    bytes: SmallVec<[u8; 16]>,
+    key_bytes: u32,
+    pub tid: Tid,
+    pub live: bool,
+    /// A key column is NULL.
+    pub has_null: bool,
+}
+
+/// In a file: the place, two flags, the length of the key.
+const HEADER_BYTES: usize = 12;
+
+impl Pair {
+    pub(crate) fn new(key: &[u8], payload: &[u8], tid: Tid, (live, has_null): (bool, bool)) -> Self {
+        let mut bytes = SmallVec::with_capacity(key.len() + payload.len());
+        bytes.extend_from_slice(key);
+        bytes.extend_from_slice(payload);
+        Self::of(bytes, key.len(), tid, (live, has_null))
+    }
+
+    /// Hands it to a sort, with `as_stored` a long key as its several entries. Only the digest can be a duplicate then.
+    pub(crate) fn sort_into(self, sort: &mut ExternalSort<Pair>, as_stored: bool) -> PgResult<()> {
+        let Some(long) = LongKey::new(self.key()).filter(|_| as_stored) else {
+            return sort.push(self, &mut Pair::order);
+        };
+        for (key, payload) in long.parts(self.tid) {
+            sort.push(Pair::new(&key, &payload, self.tid, (false, false)), &mut Pair::order)?;
+        }
+        sort.push(Pair::new(&long.digest(), &[], self.tid, (self.live, self.has_null)), &mut Pair::order)
+    }
+
+    /// Rows with one key of an inverted index. Those behind the first take the place of a payload.
+    pub(crate) fn list(key: &[u8], first: Tid, further: &[Tid]) -> Self {
+        let mut places = Vec::with_capacity(6 * further.len());
+        for tid in further {
+            places.extend(tid.block.to_le_bytes());
+            places.extend(tid.slot.to_le_bytes());
+        }
+        Self::new(key, &places, first, (true, false))
+    }
+
+    /// Place and payload of each of its entries; `is_list` if [`Pair::list`] has made it.
+    pub(crate) fn entries(&self, is_list: bool) -> impl Iterator<Item = (Tid, &[u8])> {
+        let (places, payload) = self.payload().split_at(if is_list { self.payload().len() } else { 0 });
+        let tid = |&[a, b, c, d, e, f]: &[u8; 6]| {
+            Tid::new(u32::from_le_bytes([a, b, c, d]), u16::from_le_bytes([e, f]))
+        };
+        std::iter::once(self.tid).chain(places.as_chunks().0.iter().map(tid)).map(move |tid| (tid, payload))
+    }
+
+    fn of(bytes: SmallVec<[u8; 16]>, key_bytes: usize, tid: Tid, (live, has_null): (bool, bool)) -> Self {
+        let mut first = [0; 8];
+        let shared = key_bytes.min(8);
+        first[..shared].copy_from_slice(&bytes[..shared]);
+        // Longer keys have been refused.
+        Pair { prefix: u64::from_be_bytes(first), bytes, key_bytes: key_bytes as u32, tid, live, has_null }
+    }
+
+    pub(crate) fn key(&self) -> &[u8] {
+        &self.bytes[..self.key_bytes as usize]
+    }
+
+    pub(crate) fn payload(&self) -> &[u8] {
+        &self.bytes[self.key_bytes as usize..]
+    }
+
+    /// The tree's order: by key, then by place.
+    pub(crate) fn order(a: &Pair, b: &Pair) -> PgResult<Ordering> {
+        Ok(Pair::total_order(a, b))
+    }
+
+    #[inline]
+    pub(crate) fn total_order(a: &Pair, b: &Pair) -> Ordering {
+        // Short keys with equal prefixes differ at most in trailing zeros.
+        let rest = || {
+            if a.key_bytes.max(b.key_bytes) <= 8 {
+                a.key_bytes.cmp(&b.key_bytes)
+            } else {
+                a.key().cmp(b.key())
+            }
+        };
+        a.prefix.cmp(&b.prefix).then_with(|| rest().then(a.tid.cmp(&b.tid)))
+    }
+
+    pub(crate) fn key_order(a: &Pair, b: &Pair) -> PgResult<Ordering> {
+        Ok(a.prefix.cmp(&b.prefix).then_with(|| a.key().cmp(b.key())))
+    }
+}
+
+impl super::index_build::SortedKeys {
+    /// The first row that has the key of another.
+    pub(crate) fn first_duplicate(&mut self, nulls_not_distinct: bool) -> PgResult<Option<Tid>> {
+        let mut seen = super::index_build::Duplicates::new(nulls_not_distinct);
+        while let Some(pair) = self.pairs.next(&mut Pair::order)? {
+            redoubt_functions::interrupts::check()?;
+            if seen.is_duplicate(pair) {
+                return Ok(Some(pair.tid));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first row whose entry a B-tree lacks.
+    pub(crate) fn first_missing_in(&mut self, tree: &BTree) -> PgResult<Option<Tid>> {
+        while let Some(pair) = self.pairs.next(&mut Pair::order)? {
+            redoubt_functions::interrupts::check()?;
+            if !tree.contains(pair.key(), pair.tid)? {
+                return Ok(Some(pair.tid));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Sortable for Pair {
+    type Format = ();
+
+    fn write(&self, (): &mut (), out: &mut Vec<u8>) -> PgResult<()> {
+        out.extend(self.tid.block.to_le_bytes());
+        out.extend(self.tid.slot.to_le_bytes());
+        out.extend([u8::from(self.live), u8::from(self.has_null)]);
+        out.extend(self.key_bytes.to_le_bytes());
+        out.extend_from_slice(&self.bytes);
+        Ok(())
+    }
+
+    fn read((): &(), bytes: &[u8]) -> PgResult<Self> {
+        let damaged = || PgError::new(code::DATA_CORRUPTED, "an index entry in a temporary file is damaged");
+        let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or_else(damaged)?;
+        let [b0, b1, b2, b3, s0, s1, live, has_null, k0, k1, k2, k3] = *header;
+        let tid = Tid::new(u32::from_le_bytes([b0, b1, b2, b3]), u16::from_le_bytes([s0, s1]));
+        let key_bytes = u32::from_le_bytes([k0, k1, k2, k3]) as usize;
+        if key_bytes > rest.len() {
+            return Err(damaged());
+        }
+        Ok(Self::of(SmallVec::from_slice(rest), key_bytes, tid, (live != 0, has_null != 0)))
+    }
+
+    fn bytes(&self) -> usize {
+        /// What the allocator needs.
+        const ALLOCATION: usize = 16;
+        if self.bytes.spilled() { ALLOCATION + self.bytes.len() } else { 0 }
+    }
+}

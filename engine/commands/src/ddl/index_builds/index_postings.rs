@@ -1,0 +1,73 @@
+//! Gathering the rows of each key while an inverted index is built, so that lists are sorted instead of entries.
+
+use super::index_pair::Pair;
+use redoubt_access::{Tid, Workers, gin_entries, gin_keys};
+use redoubt_error::PgResult;
+use redoubt_exec::ExternalSort;
+use redoubt_functions::{Datum, GinClass, interrupts};
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+
+/// Stored bytes of the rows that one thread takes at a time, at most.
+const TASK_BYTES: usize = 2 << 20;
+/// Values and their keys take about so many times a row's stored size.
+const EXPANSION: usize = 16;
+
+/// Rows, in the order of their places, whose keys have not been extracted yet.
+pub(crate) struct Postings {
+    classes: Arc<[&'static dyn GinClass]>,
+    workers: Workers,
+    rows: Vec<(Tid, Vec<Datum>)>,
+    bytes: usize,
+    limit_bytes: usize,
+}
+
+impl Postings {
+    pub(crate) fn new(classes: Arc<[&'static dyn GinClass]>, workers: Workers, memory_bytes: usize) -> Self {
+        let limit_bytes = (memory_bytes / EXPANSION).min(TASK_BYTES * (workers.0 + 1));
+        Self { classes, workers, rows: Vec::new(), bytes: 0, limit_bytes }
+    }
+
+    /// Takes a row, and flushes when there are enough.
+    pub(crate) fn add(
+        &mut self,
+        row: Tid,
+        values: Vec<Datum>,
+        stored_bytes: usize,
+        sort: &mut ExternalSort<Pair>,
+    ) -> PgResult<usize> {
+        self.rows.push((row, values));
+        self.bytes += stored_bytes;
+        if self.bytes >= self.limit_bytes { self.flush(sort) } else { Ok(0) }
+    }
+
+    /// Hands the rows' keys to the sort, and says how many entries they are. Each thread takes consecutive rows, so the
+    /// lists of one key do not overlap.
+    pub(crate) fn flush(&mut self, sort: &mut ExternalSort<Pair>) -> PgResult<usize> {
+        let tasks = self.rows.chunks(self.rows.len().div_ceil(self.workers.0 + 1).max(1));
+        let mut entries = 0;
+        for pair in self.workers.map(tasks, |rows| lists_of(&self.classes, rows))?.into_iter().flatten() {
+            entries += pair.entries(true).count();
+            sort.push(pair, &mut Pair::order)?;
+        }
+        self.rows.clear();
+        self.bytes = 0;
+        Ok(entries)
+    }
+}
+
+fn lists_of(classes: &[&dyn GinClass], rows: &[(Tid, Vec<Datum>)]) -> PgResult<Vec<Pair>> {
+    let (mut lists, mut keys) = (FxHashMap::<Vec<u8>, (Tid, Vec<Tid>)>::default(), Vec::new());
+    for (row, values) in rows {
+        interrupts::check()?;
+        keys.clear();
+        gin_keys(classes, values.iter(), &mut keys)?;
+        for key in gin_entries(&keys) {
+            match lists.get_mut(key) {
+                Some((_, further)) => further.push(*row),
+                None => drop(lists.insert(key.to_vec(), (*row, Vec::new()))),
+            }
+        }
+    }
+    Ok(lists.into_iter().map(|(key, (first, further))| Pair::list(&key, first, &further)).collect())
+}

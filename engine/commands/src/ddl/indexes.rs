@@ -1,0 +1,9 @@
+//! Definitions of indexes, their access methods and operator classes.
+
+pub(crate) mod access_method;
+pub(crate) mod concurrent_index;
+pub(crate) mod create_index;
+pub(crate) mod index_columns;
+pub(crate) mod index_states;
+pub(crate) mod operator_class;
+pub(crate) mod reindex;

@@ -1,0 +1,110 @@
+//! Access methods of users' making: other names for the heap and for GiST.
+
+use crate::ddl::objects::named_object::{check_superuser, is_free, row_named};
+use crate::ddl::routines::handler::{self, find_function};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_catalog::rows::PgAm;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, types};
+use redoubt_sql::tree::{Ident, ObjectName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
+
+pub(crate) fn create(
+    tx: Transaction<'_>,
+    name: &Ident,
+    for_tables: bool,
+    handler: &ObjectName,
+) -> PgResult<()> {
+    check_superuser(tx, "create", "an access method", name)?;
+    let scope = StatementScope::current(tx)?;
+    is_free(&scope, class::ACCESS_METHOD, None, name, false)?;
+    let function = find_function(&scope, handler, &[types::INTERNAL])?;
+    let (amtype, result) = if for_tables { ('t', "table_am_handler") } else { ('i', "index_am_handler") };
+    if *scope.catalog().type_must(function.prorettype)?.typname != *result {
+        return Err(PgError::new(
+            code::WRONG_OBJECT_TYPE,
+            format!("function {} must return type {result}", function.proname),
+        ));
+    }
+    if &*function.prosrc != if for_tables { "heap_tableam_handler" } else { "gisthandler" } {
+        return Err(PgError::unsupported(format!("an access method with the handler {}", function.proname)));
+    }
+    handler::create(&scope, (0, 0), &[function.oid], |oid| PgAm {
+        oid,
+        amname: name.name.clone(),
+        amhandler: function.oid,
+        amtype,
+    })
+}
+
+/// The method that is named, or else the session's default.
+pub(crate) fn for_table(scope: &StatementScope<'_>, said: Option<&Ident>) -> PgResult<Oid> {
+    let default =
+        Ident { name: (*scope.tx.settings.text(Parameter::DefaultTableAccessMethod)).into(), pos: 0 };
+    let row: PgAm = row_named(scope, said.unwrap_or(&default))?;
+    if row.amtype == 't' {
+        return Ok(row.oid);
+    }
+    Err(PgError::new(
+        code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("access method \"{}\" is not of type TABLE", row.amname),
+    ))
+}
+
+/// SET ACCESS METHOD. All methods of tables are the heap, so the rows stay where they are.
+pub(crate) fn set(tx: Transaction<'_>, table: Oid, name: Option<&Ident>) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let (ddl, method, address) = (
+        Ddl::new(scope.store(), &scope.path),
+        for_kind(&scope, scope.relation(table)?.kind, name, None)?,
+        ObjectAddress::relation(table),
+    );
+    ddl.forget_dependencies(address, None, Some(class::ACCESS_METHOD))?;
+    ddl.record_dependency(address, ObjectAddress::new(class::ACCESS_METHOD, method), DependencyKind::Normal)?;
+    ddl.change_relation(table, |row| row.relam = method)
+}
+
+/// Checks a new value of `default_table_access_method`.
+///
+/// # Errors
+/// It names no method of tables.
+pub fn check_default_table_method(tx: Transaction<'_>, name: &str) -> PgResult<()> {
+    if ["", "heap"].contains(&name) {
+        return Ok(());
+    }
+    tx.ensure_transaction()?;
+    for_table(&StatementScope::latest(tx)?, Some(&Ident { name: name.into(), pos: 0 })).map(drop).map_err(
+        |error| {
+            if error.code() != code::UNDEFINED_OBJECT {
+                return error;
+            }
+            let message = format!("invalid value for parameter \"default_table_access_method\": \"{name}\"");
+            PgError::new(code::INVALID_PARAMETER_VALUE, message)
+                .detail(format!("Table access method \"{name}\" does not exist."))
+        },
+    )
+}
+
+/// The method of any kind of table. The first release lets a partitioned one say `heap`.
+pub(crate) fn for_kind(
+    scope: &StatementScope<'_>,
+    kind: char,
+    said: Option<&Ident>,
+    parent: Option<&Relation>,
+) -> PgResult<Oid> {
+    let inherited = parent.map_or(0, |parent| parent.class.relam);
+    match said.map(Ident::as_str) {
+        None if inherited != 0 && kind != 'f' => Ok(inherited),
+        _ if matches!(kind, 'r' | 'm') => for_table(scope, said),
+        Some(_) if kind == 'p' && Behavior::ExtendedPartitioning.is_on() => for_table(scope, said),
+        None | Some("heap") => Ok(0),
+        Some(_) => Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "specifying a table access method is not supported on a partitioned table",
+        )),
+    }
+}

@@ -1,0 +1,234 @@
+//! CREATE INDEX, DROP INDEX and REINDEX with CONCURRENTLY: nobody who reads or writes the table waits.
+//!
+//! This finds and checks what the statements name. `index_states.rs` has the steps.
+
+use super::create_index::{make_index, make_replacement_index};
+use super::index_states::{Operation, TableHeld, mark_index};
+use super::reindex::tables_to_reindex;
+use crate::ddl::columns::recreate::{copied_index, name_of};
+use crate::ddl::index_builds::index_build::{Build, show_build};
+use crate::ddl::objects::drop::{check_may_drop, drop_objects};
+use crate::ddl::objects::find_object::find_object;
+use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
+use crate::ddl::tables::rewrite::rebuild_index;
+use crate::ddl::tables::row_check::schema_of;
+use crate::steps::Steps;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{CreateIndex, Drop as DropStatement, DropBehavior, Ident, ObjectName, ReindexKind};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+
+/// CREATE INDEX CONCURRENTLY.
+pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) -> PgResult<()> {
+    steps.tx().check_outside("CREATE INDEX CONCURRENTLY")?;
+    steps.tx().ensure_transaction()?;
+    let table = lock_existing(steps.tx(), &create.relation.name, LockMode::ShareUpdateExclusive)?;
+    if table.kind == 'p' {
+        let message = format!("cannot create index on partitioned table \"{}\" concurrently", table.name);
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    if table.class.relpersistence == 't' {
+        // Nobody else can see it.
+        return make_index(steps.tx(), &CreateIndex { concurrently: false, ..create.clone() }).map(drop);
+    }
+
+    let Some(index) = make_index(steps.tx(), create)? else { return Ok(()) };
+    let _shown = show_build(steps.tx(), Build::CreateConcurrently, table.oid, index);
+    let held = TableHeld::by(steps.tx(), &table)?;
+    held.run(steps, index, Operation::Create)
+}
+
+/// DROP INDEX CONCURRENTLY.
+pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement) -> PgResult<()> {
+    steps.tx().check_outside("DROP INDEX CONCURRENTLY")?;
+    let refuse = |what: &str| {
+        let message = format!("DROP INDEX CONCURRENTLY does not support {what}");
+        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+    };
+    let [target] = &statement.targets[..] else { return refuse("dropping multiple objects") };
+    if statement.behavior == DropBehavior::Cascade {
+        return refuse("CASCADE");
+    }
+    steps.tx().ensure_transaction()?;
+    let scope = StatementScope::current(steps.tx())?;
+    let found = match find_object(&scope, statement.object, target) {
+        Ok(address) => scope.catalog().index_by_oid(address.object)?,
+        Err(_) => None,
+    };
+    let Some(index) = found else {
+        // What is not there is told in the same words, and may be no error.
+        return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
+    };
+    let (address, table) = (ObjectAddress::relation(index.oid), scope.relation(index.table)?);
+    if table.kind == 'p' && table.persistence != 't' {
+        let message = format!("cannot drop partitioned index \"{}\" concurrently", index.name);
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    if table.class.relpersistence == 't' {
+        drop(scope);
+        return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
+    }
+    check_may_drop(&scope, address)?;
+    drop(scope);
+    let held = TableHeld::by(steps.tx(), &table)?;
+    if StatementScope::current(steps.tx())?.catalog().index_by_oid(index.oid)?.is_none() {
+        // Somebody was faster.
+        return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
+    }
+    check_droppable(steps.tx(), address)?;
+    held.run(steps, index.oid, Operation::Drop)
+}
+
+/// REINDEX INDEX CONCURRENTLY and REINDEX TABLE CONCURRENTLY.
+pub fn reindex_concurrently(
+    steps: &mut dyn Steps,
+    kind: ReindexKind,
+    name: Option<&ObjectName>,
+    options: &[redoubt_sql::tree::DefElem],
+) -> PgResult<()> {
+    let name = &super::reindex::or_database(steps.tx(), name);
+    let options = &crate::ddl::ReindexOptions::read(options)?;
+    // A failure after the build would leave an index behind.
+    options
+        .tablespace
+        .iter()
+        .try_for_each(|name| crate::ddl::databases::tablespace::check_may_place(steps.tx(), name))?;
+    steps.tx().check_outside("REINDEX CONCURRENTLY")?;
+    steps.tx().ensure_transaction()?;
+    if matches!(kind, ReindexKind::Schema | ReindexKind::Database) {
+        return reindex_all_concurrently(steps, kind, name, options);
+    }
+    let of_catalogs =
+        || PgError::new(code::FEATURE_NOT_SUPPORTED, "cannot reindex system catalogs concurrently");
+    if kind == ReindexKind::System {
+        return Err(of_catalogs());
+    }
+    let scope = StatementScope::current(steps.tx())?;
+    let found = scope.relation_named(name)?;
+    let indexes = match kind {
+        ReindexKind::Index if found.kind == 'i' => vec![found.oid],
+        ReindexKind::Table if matches!(found.kind, 'r' | 'm') => found.indexes.to_vec(),
+        _ if matches!((kind, found.kind), (ReindexKind::Index, 'I') | (ReindexKind::Table, 'p')) => {
+            let mut leaves = Vec::new();
+            for (oid, _) in scope.catalog().tree_of(found.oid)? {
+                let part = scope.relation(oid)?;
+                match part.kind {
+                    'i' => leaves.push(oid),
+                    'r' => leaves.extend(&part.indexes),
+                    _ => {}
+                }
+            }
+            leaves
+        }
+        _ => {
+            let what = if kind == ReindexKind::Index { "an index" } else { "a table or materialized view" };
+            let message = format!("\"{}\" is not {what}", found.name);
+            return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+        }
+    };
+    check_may_maintain(&scope, &found)?;
+    if redoubt_catalog::is_system_relation(found.oid) {
+        return Err(of_catalogs());
+    }
+    drop(scope);
+    let indexes = if kind == ReindexKind::Table { replaceable(steps.tx(), &indexes)? } else { indexes };
+    for (at, index) in indexes.into_iter().enumerate() {
+        if at > 0 {
+            steps.commit()?;
+            steps.tx().ensure_transaction()?;
+        }
+        replace_index(steps, index)?;
+        options.finish(steps.tx(), index)?;
+    }
+    Ok(())
+}
+
+/// A schema or a database: table by table; who has gone when it is his turn is passed over.
+fn reindex_all_concurrently(
+    steps: &mut dyn Steps,
+    kind: ReindexKind,
+    name: &ObjectName,
+    options: &crate::ddl::ReindexOptions,
+) -> PgResult<()> {
+    let tables = tables_to_reindex(steps.tx(), kind, name)?;
+    if tables.iter().any(|oid| *oid < FIRST_NORMAL_OID) {
+        let message = "cannot reindex system catalogs concurrently, skipping all";
+        steps.tx().warn(code::FEATURE_NOT_SUPPORTED, message.to_string());
+    }
+    for oid in tables.into_iter().filter(|oid| *oid >= FIRST_NORMAL_OID) {
+        let table = StatementScope::current(steps.tx())?.catalog().relation_by_oid(oid)?;
+        let indexes = table.map_or_else(Vec::new, |table| table.indexes.to_vec());
+        for index in replaceable(steps.tx(), &indexes)? {
+            replace_index(steps, index)?;
+            options.finish(steps.tx(), index)?;
+            steps.commit()?;
+            steps.tx().ensure_transaction()?;
+        }
+    }
+    Ok(())
+}
+
+/// Those of a table's indexes that are made anew without being named; the client hears of the others.
+fn replaceable(tx: Transaction<'_>, indexes: &[Oid]) -> PgResult<Vec<Oid>> {
+    let (scope, mut chosen) = (StatementScope::current(tx)?, Vec::new());
+    for oid in indexes {
+        let Some(index) = scope.catalog().index_by_oid(*oid)? else { continue };
+        let table = scope.relation(index.table)?;
+        if index.row.indisvalid && !index.row.indisexclusion || table.persistence == 't' {
+            chosen.push(*oid);
+            continue;
+        }
+        let kind = if index.row.indisvalid { "exclusion constraint" } else { "invalid" };
+        let name = format!("{}.{}", schema_of(tx, &table)?, index.name);
+        tx.warn(
+            code::FEATURE_NOT_SUPPORTED,
+            format!("cannot reindex {kind} index \"{name}\" concurrently, skipping"),
+        );
+    }
+    Ok(chosen)
+}
+
+/// Makes an index anew beside the old one. When both are complete, they change trees, and the old tree goes.
+fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
+    let scope = StatementScope::current(steps.tx())?;
+    let Some(old) = scope.catalog().index_by_oid(index)? else { return Ok(()) };
+    let held = TableHeld::by(steps.tx(), &*scope.relation(old.table)?)?;
+    drop(scope);
+    let scope = StatementScope::current(steps.tx())?;
+    // It may have gone while the lock was waited for.
+    let Some(old) = scope.catalog().index_by_oid(index)? else { return Ok(()) };
+    let table = scope.relation(old.table)?;
+    if table.class.relpersistence == 't' {
+        drop(scope);
+        return rebuild_index(steps.tx(), table.oid, index);
+    }
+    if old.row.indisexclusion {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "concurrent index creation for exclusion constraints is not supported",
+        ));
+    }
+
+    let mut create = copied_index(&scope, &old)?;
+    (create.concurrently, create.if_not_exists) = (true, false);
+    let name = scope.catalog().choose_relation_name(&old.name, None, "ccnew", table.namespace, false)?;
+    create.name = Some(Ident { name: name.into(), pos: 0 });
+    create.relation.name = name_of(&schema_of(steps.tx(), &table)?, &table.name);
+    drop(scope);
+    let made = make_replacement_index(steps.tx(), &create)?;
+    let new = made.ok_or_else(|| PgError::internal("no index was made in the place of another"))?;
+    let _shown = show_build(steps.tx(), Build::ReindexConcurrently, table.oid, new);
+    // Who defers a check does so in both.
+    mark_index(steps.tx(), new, |row| row.indimmediate = old.row.indimmediate)?;
+    held.run(steps, new, Operation::Replace(&old))
+}
+
+/// Fails if something needs the object, before anything is done to it.
+fn check_droppable(tx: Transaction<'_>, index: ObjectAddress) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    Ddl::new(scope.store(), &scope.path).check_droppable(index)
+}

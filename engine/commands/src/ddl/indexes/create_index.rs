@@ -1,0 +1,170 @@
+//! CREATE INDEX.
+
+use super::index_columns::IndexColumns;
+use crate::ddl::objects::lookup::{check_owner, lock_existing};
+use crate::ddl::partitions::partition_index::{check_key_covers_partitions, fill_new_index};
+use crate::ddl::tables::storage_options::index_options;
+use crate::ddl::tables::truncate::check_not_in_use;
+use redoubt_catalog::ddl::{Ddl, NewIndex};
+use redoubt_catalog::{IndexMethod, Relation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::CreateIndex;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::{Transaction, not_from_inside};
+use redoubt_txn::LockMode;
+
+/// The most columns an index may have (PostgreSQL's `INDEX_MAX_KEYS`).
+const MAX_INDEX_COLUMNS: usize = 32;
+
+/// Makes an index, and fills it before anybody can see it.
+pub fn create_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<()> {
+    if create.concurrently {
+        // The client's own statements do not come here (`concurrent_index.rs`).
+        return Err(not_from_inside("CREATE INDEX CONCURRENTLY"));
+    }
+    tx.ensure_transaction()?;
+    let table = lock_existing(tx, &create.relation.name, LockMode::Share)?;
+    check_not_in_use(tx, &table, "CREATE INDEX")?;
+    make_index(tx, create).map(|_| ())
+}
+
+/// Makes an index in a transaction that runs, and gives its OID; none if IF NOT EXISTS found one. One that is made
+/// concurrently is empty, and nobody maintains it yet.
+pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<Option<Oid>> {
+    // Readers go on; writers wait until the index is there for all, unless they are to help with it.
+    let mode = if create.concurrently { LockMode::ShareUpdateExclusive } else { LockMode::Share };
+    let table = lock_existing(tx, &create.relation.name, mode)?;
+    let scope = StatementScope::current(tx)?;
+    check_indexable(&table)?;
+    check_owner(&scope, &table)?;
+    define_index(tx, table, create)
+}
+
+/// The same for REINDEX CONCURRENTLY, which has checked privileges of its own.
+pub(crate) fn make_replacement_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<Option<Oid>> {
+    define_index(tx, lock_existing(tx, &create.relation.name, LockMode::ShareUpdateExclusive)?, create)
+}
+
+fn define_index(
+    tx: Transaction<'_>,
+    table: std::sync::Arc<Relation>,
+    create: &CreateIndex,
+) -> PgResult<Option<Oid>> {
+    let scope = StatementScope::current(tx)?;
+    check_column_count(create.columns.len() + create.include.len())?;
+    let method = &method_of(&scope, create)?;
+    let columns = IndexColumns::resolve(&scope, &table, method, create)?;
+    columns.refuse_virtual(&table, "indexes")?;
+    let name = match &create.name {
+        Some(name) => name.name.to_string(),
+        None => {
+            let addition = columns.name_addition();
+            let catalog = scope.catalog();
+            catalog.choose_relation_name(&table.name, Some(&addition), "idx", table.namespace, false)?
+        }
+    };
+    if create.if_not_exists && scope.catalog().relation_oid(table.namespace, &name)?.is_some() {
+        tx.note(code::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
+        return Ok(None);
+    }
+    let new = NewIndex {
+        unique: create.unique,
+        nulls_not_distinct: create.nulls_not_distinct,
+        method: method.oid,
+        options: index_options(method.oid, None, &create.options)?,
+        valid: !create.concurrently,
+        ready: !create.concurrently,
+        ..new_index(name, table.oid, columns)
+    };
+    if create.unique {
+        check_key_covers_partitions(&scope, &table, &new, None, "UNIQUE")?;
+    }
+    let oid = Ddl::new(scope.store(), &scope.path).create_index(&new, None)?;
+    crate::ddl::databases::tablespace::place(tx, oid, create.tablespace.as_ref())?;
+    if !create.concurrently {
+        fill_new_index(tx, &table, oid, create.relation.inherit)?;
+    }
+    Ok(Some(oid))
+}
+
+/// The access method of an index to be made, which can do what is asked of it.
+pub(crate) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgResult<IndexMethod> {
+    // `rtree` was another name of GiST once.
+    let name = match create.method.as_ref().map_or("btree", |method| method.as_str()) {
+        "rtree" => {
+            let message = "substituting access method \"gist\" for obsolete method \"rtree\"";
+            scope.tx.note(code::SUCCESSFUL_COMPLETION, message.into());
+            "gist"
+        }
+        name => name,
+    };
+    let row = scope.catalog().access_method_by_name(name)?;
+    let method = row
+        .as_ref()
+        .filter(|row| row.amtype == 'i')
+        .and_then(|row| Some(IndexMethod { oid: row.oid, ..*IndexMethod::by_oid(row.oid)? }));
+    let Some(method) = method else {
+        let (code, message) = match row {
+            Some(row) if row.amtype != 'i' => {
+                (code::WRONG_OBJECT_TYPE, format!("access method \"{name}\" is not of type INDEX"))
+            }
+            _ => (code::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist")),
+        };
+        return Err(PgError::new(code, message));
+    };
+    let lacks = [
+        (create.unique && !method.can_be_unique, "unique indexes"),
+        (!create.include.is_empty() && !method.can_include, "included columns"),
+        (create.columns.len() > 1 && !method.can_have_columns, "multicolumn indexes"),
+    ];
+    if let Some((_, what)) = lacks.iter().find(|(lacks, _)| *lacks) {
+        return Err(method_lacks(name, what));
+    }
+    match method.kind() {
+        None => Err(PgError::unsupported(format!("index access method \"{name}\""))),
+
+        Some(_) => Ok(method),
+    }
+}
+
+/// `0A000` in PostgreSQL's words.
+pub(crate) fn method_lacks(name: &str, what: &str) -> PgError {
+    PgError::new(code::FEATURE_NOT_SUPPORTED, format!("access method \"{name}\" does not support {what}"))
+}
+
+/// A plain index over resolved columns, a B-tree unless the caller says otherwise.
+pub(crate) fn new_index(name: String, table: Oid, columns: IndexColumns) -> NewIndex {
+    NewIndex {
+        key_columns: columns.key_columns,
+        predicate: columns.predicate,
+        expression_columns: columns.references.columns,
+        referenced: columns.references.objects,
+        ..NewIndex::btree(name, table, columns.columns)
+    }
+}
+
+/// Which kinds of relation have indexes.
+pub(crate) fn check_indexable(table: &Relation) -> PgResult<()> {
+    let what = match table.kind {
+        'r' | 'm' | 'p' => return Ok(()),
+        'v' => "views",
+        'i' | 'I' => "indexes",
+        'S' => "sequences",
+        'c' => "composite types",
+        'f' => "foreign tables",
+        _ => "TOAST tables",
+    };
+    let message = format!("cannot create index on relation \"{}\"", table.name);
+    Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
+        .detail(format!("This operation is not supported for {what}.")))
+}
+
+/// The limit on columns.
+pub(crate) fn check_column_count(all: usize) -> PgResult<()> {
+    if all <= MAX_INDEX_COLUMNS {
+        return Ok(());
+    }
+    let message = format!("cannot use more than {MAX_INDEX_COLUMNS} columns in an index");
+    Err(PgError::new(code::TOO_MANY_COLUMNS, message))
+}

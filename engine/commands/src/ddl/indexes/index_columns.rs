@@ -1,0 +1,399 @@
+//! What an index is over: columns and expressions with their collations, operator classes and order
+//! (PostgreSQL's `ComputeIndexAttrs`).
+
+use super::create_index::method_lacks;
+use redoubt_analyze::query::{ColumnType, Expr};
+use redoubt_analyze::{
+    References, analyze_index_expression, analyze_index_predicate, index_column_name, references_of,
+    resolve_collation,
+};
+use redoubt_catalog::ddl::NewIndexColumn;
+use redoubt_catalog::rows::PgOpclass;
+use redoubt_catalog::{HNSW, IVFFLAT, IndexMethod, Relation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::collation;
+use redoubt_functions::{Oid, types};
+use redoubt_sql::tree::{self as ast, CreateIndex, IndexElement, ObjectName, SortDirection};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
+use std::sync::Arc;
+
+/// `pg_namespace.oid` of `pg_catalog`.
+const PG_CATALOG: Oid = 11;
+
+/// Columns of an index, resolved.
+#[derive(Default)]
+pub(crate) struct IndexColumns {
+    /// Key columns, then included ones.
+    pub columns: Vec<NewIndexColumn>,
+    /// How many are key columns.
+    pub key_columns: usize,
+    /// What expressions and the condition refer to.
+    pub references: References,
+    /// The condition of a partial index, as canonical text.
+    pub predicate: Option<Arc<str>>,
+}
+
+/// What a key column is over: a column, or an expression as canonical text under the attribute number 0.
+struct KeySource {
+    name: Arc<str>,
+    attnum: i16,
+    expression: Option<Arc<str>>,
+    ty: ColumnType,
+}
+
+impl IndexColumns {
+    /// Resolves the columns of CREATE INDEX.
+    pub(crate) fn resolve(
+        scope: &StatementScope<'_>,
+        table: &Relation,
+        method: &IndexMethod,
+        create: &CreateIndex,
+    ) -> PgResult<IndexColumns> {
+        let mut index = IndexColumns { key_columns: create.columns.len(), ..IndexColumns::default() };
+        if let Some(condition) = &create.where_clause {
+            let shape = shape_of(table);
+            let expr = with_analysis(scope, |context| analyze_index_predicate(condition, &shape, context))?;
+            scope.check_expression_types(condition, &expr)?;
+            index.references.add(references_of(&expr));
+            index.predicate = Some(store_expression(scope, &expr)?);
+        }
+        for element in &create.columns {
+            index.add_key(scope, table, method, element)?;
+        }
+        for element in &create.include {
+            index.add_included(table, element)?;
+        }
+        Ok(index)
+    }
+
+    /// Key columns by name, in the default order: a constraint's.
+    pub(crate) fn of_constraint(
+        scope: &StatementScope<'_>,
+        table: &Relation,
+        method: Oid,
+        keys: &[Arc<str>],
+        include: &[Arc<str>],
+    ) -> PgResult<IndexColumns> {
+        let mut index = IndexColumns { key_columns: keys.len(), ..IndexColumns::default() };
+        for name in keys {
+            let attnum = column_number(table, name)?;
+            let ty = redoubt_plan::facts::column_type(&table.desc, attnum);
+            let class = class_of(scope, method, None, ty.type_oid)?;
+            index.columns.push(NewIndexColumn {
+                name: name.clone(),
+                attnum,
+                expression: None,
+                opclass: class.oid,
+                collation: ty.collation,
+                descending: false,
+                nulls_first: false,
+                options: None,
+            });
+        }
+        for name in include {
+            index.columns.push(included(name.clone(), column_number(table, name)?));
+        }
+        index.name_columns();
+        Ok(index)
+    }
+
+    fn add_key(
+        &mut self,
+        scope: &StatementScope<'_>,
+        table: &Relation,
+        method: &IndexMethod,
+        element: &IndexElement,
+    ) -> PgResult<()> {
+        let KeySource { name, attnum, expression, ty } = self.key_source(scope, table, element)?;
+        let collation = key_collation(scope, element, ty)?;
+        let class = match class_of(scope, method.oid, element.opclass.as_ref(), ty.type_oid) {
+            Ok(class) => class,
+            Err(error) => {
+                return self.add_key(
+                    scope,
+                    table,
+                    method,
+                    &as_text(scope, method, element, ty)?.ok_or(error)?,
+                );
+            }
+        };
+        if matches!(method.oid, HNSW | IVFFLAT) {
+            crate::ddl::index_builds::index_nearest::check_dimensions(
+                scope,
+                &method_name(scope, method.oid)?,
+                &class,
+                ty,
+            )?;
+        }
+        crate::ddl::data_types::collation::check_class_serves(scope, &class, collation)?;
+        if !method.can_order {
+            check_no_order(scope, method, element)?;
+        }
+        let descending = element.direction == SortDirection::Desc;
+        self.columns.push(NewIndexColumn {
+            name: unused_name(&self.columns, &name),
+            attnum,
+            expression: expression.map(|text| (text, ty.type_oid, ty.typmod)),
+            opclass: class.oid,
+            collation,
+            descending,
+            nulls_first: element.nulls_first.unwrap_or(descending),
+            options: crate::ddl::tables::storage_options::class_options(&class, &element.opclass_options)?,
+        });
+        Ok(())
+    }
+
+    /// What a key column is over.
+    fn key_source(
+        &mut self,
+        scope: &StatementScope<'_>,
+        table: &Relation,
+        element: &IndexElement,
+    ) -> PgResult<KeySource> {
+        if let Some(name) = plain_column(&element.expr) {
+            let attnum = column_number(table, name)?;
+            let ty = redoubt_plan::facts::column_type(&table.desc, attnum);
+            return Ok(KeySource { name: name.into(), attnum, expression: None, ty });
+        }
+        let shape = shape_of(table);
+        let expr = with_analysis(scope, |context| analyze_index_expression(&element.expr, &shape, context))?;
+        let (ty, mut expr) = (expr.ty(), expr);
+        while let Expr::Collate { arg, .. } = expr {
+            expr = *arg;
+        }
+        // A column in parentheses is a column.
+        if let Expr::Var(var) = &expr
+            && var.attno > 0
+        {
+            let name = table.desc.attrs[var.attno as usize - 1].name.clone();
+            return Ok(KeySource { name, attnum: var.attno, expression: None, ty });
+        }
+        scope.check_expression_types(&element.expr, &expr)?;
+        self.references.add(references_of(&expr));
+        let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
+        let expression = Some(store_expression(scope, &expr)?);
+        Ok(KeySource { name, attnum: 0, expression, ty })
+    }
+
+    fn add_included(&mut self, table: &Relation, element: &IndexElement) -> PgResult<()> {
+        let unsupported = |what: &str| {
+            let message = format!("including column does not support {what}");
+            Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message))
+        };
+        if element.collation.is_some() {
+            return unsupported("a collation");
+        }
+        if element.opclass.is_some() {
+            return unsupported("an operator class");
+        }
+        if element.direction == SortDirection::Desc || element.direction == SortDirection::Asc {
+            return unsupported("ASC/DESC options");
+        }
+        if element.nulls_first.is_some() {
+            return unsupported("NULLS FIRST/LAST options");
+        }
+        let Some(name) = plain_column(&element.expr) else {
+            let message = "expressions are not supported in included columns";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        };
+        let attnum = column_number(table, name)?;
+        let name = unused_name(&self.columns, name);
+        self.columns.push(included(name, attnum));
+        Ok(())
+    }
+
+    /// No two columns of an index have one name.
+    fn name_columns(&mut self) {
+        let mut named: Vec<NewIndexColumn> = Vec::with_capacity(self.columns.len());
+        for column in std::mem::take(&mut self.columns) {
+            let name = unused_name(&named, &column.name);
+            named.push(NewIndexColumn { name, ..column });
+        }
+        self.columns = named;
+    }
+
+    /// What the names of the key columns add to the name of an index (`ChooseIndexNameAddition`).
+    pub(crate) fn name_addition(&self) -> String {
+        let mut name = String::new();
+        for column in &self.columns {
+            if !name.is_empty() {
+                name.push('_');
+            }
+            name.push_str(&column.name);
+            if name.len() >= 64 {
+                break;
+            }
+        }
+        name
+    }
+}
+
+/// The element cast to `text`, if it is a `citext` and the class takes `text`. PostgreSQL needs no cast, as it stores
+/// both types alike.
+fn as_text(
+    scope: &StatementScope<'_>,
+    method: &IndexMethod,
+    element: &IndexElement,
+    ty: ColumnType,
+) -> PgResult<Option<IndexElement>> {
+    let info = scope.catalog().type_info_must(scope.catalog().base_type(ty.type_oid, -1)?.0)?;
+    if info.extension.is_none()
+        || info.category != 'S'
+        || class_of(scope, method.oid, element.opclass.as_ref(), types::TEXT).is_err()
+    {
+        return Ok(None);
+    }
+    let type_name = Box::new(redoubt_sql::parse_type_name("pg_catalog.text")?);
+    let expr = ast::Expr::Cast { arg: Box::new(element.expr.clone()), type_name, pos: element.pos };
+    Ok(Some(IndexElement { expr, ..element.clone() }))
+}
+
+fn included(name: Arc<str>, attnum: i16) -> NewIndexColumn {
+    NewIndexColumn {
+        name,
+        attnum,
+        expression: None,
+        opclass: 0,
+        collation: 0,
+        descending: false,
+        nulls_first: false,
+        options: None,
+    }
+}
+
+/// The name of a column, if the expression is no more than that.
+pub(crate) fn plain_column(expr: &ast::Expr) -> Option<&str> {
+    match expr {
+        ast::Expr::Column(column) if column.parts.len() == 1 && !column.star => {
+            Some(column.parts[0].as_str())
+        }
+        _ => None,
+    }
+}
+
+/// The number of a column that an index may be over.
+pub(crate) fn column_number(table: &Relation, name: &str) -> PgResult<i16> {
+    match table.desc.position(name) {
+        Some(at) => Ok(at as i16 + 1),
+        None if redoubt_catalog::ddl::system_column(name).is_some() => Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "index creation on system columns is not supported",
+        )),
+        None => Err(PgError::new(code::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))),
+    }
+}
+
+/// A name that no column has yet: the one wanted, or that with a number (`ChooseIndexColumnNames`).
+fn unused_name(columns: &[NewIndexColumn], wanted: &str) -> Arc<str> {
+    let is_free = |name: &str| columns.iter().all(|column| &*column.name != name);
+    if is_free(wanted) {
+        return wanted.into();
+    }
+    let numbered = (1..).map(|number: u32| {
+        let digits = number.to_string();
+        let mut end = wanted.len().min(redoubt_catalog::ddl::MAX_NAME_BYTES - digits.len());
+        while !wanted.is_char_boundary(end) {
+            end -= 1;
+        }
+        format!("{}{digits}", &wanted[..end])
+    });
+    numbered.into_iter().find(|name| is_free(name)).expect("numbers do not end").into()
+}
+
+pub(crate) fn key_collation(
+    scope: &StatementScope<'_>,
+    element: &IndexElement,
+    ty: ColumnType,
+) -> PgResult<Oid> {
+    let info = scope.catalog().type_info_must(ty.type_oid)?;
+    let collatable = info.collation != 0;
+    if let Some(name) = &element.collation {
+        if !collatable {
+            let name = scope.catalog().format_type(ty.type_oid, None, &scope.path)?;
+            let message = format!("collations are not supported by type {name}");
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+        }
+        return with_analysis(scope, |context| resolve_collation(name, context));
+    }
+    if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE) {
+        let message = "could not determine which collation to use for index expression";
+        return Err(PgError::new(code::INDETERMINATE_COLLATION, message)
+            .hint("Use the COLLATE clause to set the collation explicitly."));
+    }
+    Ok(if collatable { ty.collation } else { 0 })
+}
+
+fn method_name(scope: &StatementScope<'_>, method: Oid) -> PgResult<Arc<str>> {
+    let row = scope.catalog().access_method_by_oid(method)?;
+    row.map(|row| row.amname.clone()).ok_or_else(|| PgError::internal(format!("no access method {method}")))
+}
+
+/// An order is nothing that an index without one could have.
+fn check_no_order(scope: &StatementScope<'_>, method: &IndexMethod, element: &IndexElement) -> PgResult<()> {
+    let refuse = |what| Err(method_lacks(&method_name(scope, method.oid)?, what));
+    if element.direction != SortDirection::Default {
+        return refuse("ASC/DESC options");
+    }
+    if element.nulls_first.is_some() {
+        return refuse("NULLS FIRST/LAST options");
+    }
+    Ok(())
+}
+
+/// The operator class of a key column (`ResolveOpClass`).
+pub(crate) fn class_of(
+    scope: &StatementScope<'_>,
+    method: Oid,
+    name: Option<&ObjectName>,
+    type_oid: Oid,
+) -> PgResult<Arc<PgOpclass>> {
+    let catalog = scope.catalog();
+    let type_name = || catalog.format_type(type_oid, None, &scope.path);
+    let Some(name) = name else {
+        let Some(class) = catalog.default_opclass(method, type_oid)? else {
+            let message = format!(
+                "data type {} has no default operator class for access method \"{}\"",
+                type_name()?,
+                method_name(scope, method)?
+            );
+            return Err(PgError::new(code::UNDEFINED_OBJECT, message).hint(
+                "You must specify an operator class for the index or define a default operator class for the \
+                 data type.",
+            ));
+        };
+        return Ok(class);
+    };
+    let wanted = name.last().as_str();
+    let schemas: Vec<Oid> = match name.schema() {
+        None => scope.path.clone(),
+        Some(schema) => match catalog.namespace_by_name(schema.as_str())? {
+            Some(namespace) => vec![namespace.oid],
+            None => {
+                let message = format!("schema \"{}\" does not exist", schema.name);
+                return Err(PgError::new(code::INVALID_SCHEMA_NAME, message));
+            }
+        },
+    };
+    let classes = catalog.opclasses_of(method)?;
+    let found = schemas.iter().find_map(|schema| {
+        classes.iter().find(|class| class.opcnamespace == *schema && &*class.opcname == wanted)
+    });
+    let Some(class) = found else {
+        let (class, method) = (name.dotted(), method_name(scope, method)?);
+        let message = format!("operator class \"{class}\" does not exist for access method \"{method}\"");
+        return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+    };
+    if !catalog.is_binary_coercible(type_oid, class.opcintype)? {
+        let message = format!("operator class \"{wanted}\" does not accept data type {}", type_name()?);
+        return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+    }
+    // Keys are ordered as the type's default class orders values; the pattern classes order by code point.
+    let default = catalog.default_opclass(method, type_oid)?;
+    let same = default.is_some_and(|default| default.oid == class.oid) || wanted.ends_with("_pattern_ops");
+    if !same && class.opcnamespace == PG_CATALOG && wanted.ends_with("image_ops") {
+        return Err(PgError::unsupported(format!("operator class \"{wanted}\" of indexes")));
+    }
+    super::operator_class::check_makes_keys(scope, class)?;
+    Ok(class.clone())
+}

@@ -1,0 +1,252 @@
+//! Operator classes and families.
+//!
+//! B-tree keys, sorts and groups follow a type's built-in order and equality, not a support function. What would
+//! need another order there is refused.
+
+mod members;
+
+use crate::ddl::data_types::collation;
+use crate::ddl::place_for;
+use crate::ddl::routines::function_parameters::type_of;
+use members::Family;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::{PgOpclass, PgOpfamily};
+use redoubt_catalog::{BTREE, HASH, IndexMethod};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{CreateOperatorClass, ObjectName, ObjectRef, OrderingStatement, Persistence};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// Carries out a statement about a collation, an operator class or an operator family.
+pub fn define_ordering(tx: Transaction<'_>, statement: &OrderingStatement) -> PgResult<()> {
+    use OrderingStatement as S;
+    tx.ensure_transaction()?;
+    let scope = &StatementScope::current(tx)?;
+    match statement {
+        S::CreateCollation { name, if_not_exists, options } => {
+            collation::create(scope, name, *if_not_exists, options)
+        }
+        S::RefreshCollation(name) => collation::refresh(scope, name),
+        S::RefreshDatabase(name) => collation::refresh_database(scope, name.as_str()),
+        S::CreateClass(create) => create_class(scope, create),
+        S::CreateFamily(target) => {
+            let (namespace, method) = (
+                place_for(scope, &target.name, Persistence::Permanent)?.namespace,
+                method_of(scope, target)?,
+            );
+            check_superuser(scope, "create an operator family")?;
+            check_unused(scope, class::OPFAMILY, method, namespace, &target.name)?;
+            create_family(scope, method, namespace, &target.name).map(drop)
+        }
+        S::AddToFamily(target, members) => to_alter(scope, target)?.add(members),
+        S::DropFromFamily(target, members) => to_alter(scope, target)?.remove(members),
+    }
+}
+
+/// The class or family that a statement names; `catalog` says which.
+pub(crate) fn find(scope: &StatementScope<'_>, catalog: Oid, target: &ObjectRef) -> PgResult<ObjectAddress> {
+    named(scope, catalog, method_of(scope, target)?, &target.name).map(|oid| ObjectAddress::new(catalog, oid))
+}
+
+/// A user's B-tree class makes keys only if it compares with the function of the type's built-in class.
+pub(crate) fn check_makes_keys(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<()> {
+    if class.oid < FIRST_NORMAL_OID || class.opcmethod != BTREE || is_native(scope, class)? {
+        return Ok(());
+    }
+    Err(PgError::unsupported(format!("a key in the order of operator class \"{}\"", class.opcname))
+        .hint("Use an expression whose values have the order that you want."))
+}
+
+#[derive(Clone, Copy)]
+struct Method<'a> {
+    oid: Oid,
+    name: &'a str,
+}
+
+fn method_of<'a>(scope: &StatementScope<'_>, target: &'a ObjectRef) -> PgResult<Method<'a>> {
+    let name = target.of.as_ref().map_or("", |method| method.last().as_str());
+    let row = scope
+        .catalog()
+        .access_method_by_name(name)?
+        .filter(|row| row.amtype == 'i' && IndexMethod::by_oid(row.oid).is_some());
+    row.map(|row| Method { oid: row.oid, name }).ok_or_else(|| {
+        PgError::new(code::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist"))
+    })
+}
+
+fn word(catalog: Oid) -> &'static str {
+    if catalog == class::OPCLASS { "operator class" } else { "operator family" }
+}
+
+fn in_schemas(
+    scope: &StatementScope<'_>,
+    catalog: Oid,
+    method: Method<'_>,
+    schemas: &[Oid],
+    name: &ObjectName,
+) -> PgResult<Option<Oid>> {
+    let name = &name.last().name;
+    let found: Vec<(Oid, Oid)> = if catalog == class::OPCLASS {
+        let classes = scope.catalog().opclasses_of(method.oid)?;
+        classes.iter().filter(|row| row.opcname == *name).map(|row| (row.opcnamespace, row.oid)).collect()
+    } else {
+        let families = scope.catalog().scan::<PgOpfamily>()?.into_iter();
+        families
+            .filter(|row| row.opfmethod == method.oid && row.opfname == *name)
+            .map(|row| (row.opfnamespace, row.oid))
+            .collect()
+    };
+    Ok(schemas.iter().find_map(|schema| found.iter().find(|(own, _)| own == schema)).map(|(_, oid)| *oid))
+}
+
+fn named(scope: &StatementScope<'_>, catalog: Oid, method: Method<'_>, name: &ObjectName) -> PgResult<Oid> {
+    let schemas = match name.schema() {
+        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+        None => scope.path.clone(),
+    };
+    in_schemas(scope, catalog, method, &schemas, name)?.ok_or_else(|| {
+        let message = format!(
+            "{} \"{}\" does not exist for access method \"{}\"",
+            word(catalog),
+            name.dotted(),
+            method.name
+        );
+        PgError::new(code::UNDEFINED_OBJECT, message)
+    })
+}
+
+fn check_unused(
+    scope: &StatementScope<'_>,
+    catalog: Oid,
+    method: Method<'_>,
+    schema: Oid,
+    name: &ObjectName,
+) -> PgResult<()> {
+    if in_schemas(scope, catalog, method, &[schema], name)?.is_none() {
+        return Ok(());
+    }
+    let message = format!(
+        "{} \"{}\" for access method \"{}\" already exists",
+        word(catalog),
+        name.last().name,
+        method.name
+    );
+    Err(PgError::new(code::DUPLICATE_OBJECT, message))
+}
+
+pub(crate) fn check_superuser(scope: &StatementScope<'_>, action: &str) -> PgResult<()> {
+    if scope.facts().superuser() {
+        Ok(())
+    } else {
+        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to {action}")))
+    }
+}
+
+fn to_alter<'a, 's>(scope: &'a StatementScope<'s>, target: &'a ObjectRef) -> PgResult<Family<'a, 's>> {
+    let method = method_of(scope, target)?;
+    if let Some(schema) = target.name.schema() {
+        scope.check_schema_usage(scope.schema_named(schema.as_str())?)?;
+    }
+    let oid = named(scope, class::OPFAMILY, method, &target.name)?;
+    check_superuser(scope, "alter an operator family")?;
+    Ok(Family { scope, oid, name: &target.name, method, class: None })
+}
+
+fn create_family(
+    scope: &StatementScope<'_>,
+    method: Method<'_>,
+    namespace: Oid,
+    name: &ObjectName,
+) -> PgResult<Oid> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let (oid, owner) = (ddl.allocate_oid()?, scope.facts().user_oid());
+    let row = PgOpfamily {
+        oid,
+        opfmethod: method.oid,
+        opfname: name.last().name.clone(),
+        opfnamespace: namespace,
+        opfowner: owner,
+    };
+    let goes_with = &[ObjectAddress::new(class::ACCESS_METHOD, method.oid)];
+    ddl.create_object(&row, oid, &ObjectTies { namespace, owner, goes_with, ..ObjectTies::default() })?;
+    Ok(oid)
+}
+
+fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgResult<()> {
+    let name = &create.class.name;
+    let (namespace, method) =
+        (place_for(scope, name, Persistence::Permanent)?.namespace, method_of(scope, &create.class)?);
+    check_superuser(scope, "create an operator class")?;
+    check_unused(scope, class::OPCLASS, method, namespace, name)?;
+    let input = type_of(&create.input, scope)?;
+    let stored =
+        create.storage.as_ref().map(|name| type_of(name, scope)).transpose()?.filter(|oid| *oid != input);
+    if stored.is_some() && matches!(method.oid, BTREE | HASH) {
+        let message =
+            format!("storage type cannot be different from data type for access method \"{}\"", method.name);
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
+    let classes = scope.catalog().opclasses_of(method.oid)?;
+    if let Some(other) =
+        classes.iter().find(|row| create.is_default && row.opcdefault && row.opcintype == input)
+    {
+        let message = format!(
+            "could not make operator class \"{}\" be default for type {}",
+            name.last().name,
+            create.input.name.dotted()
+        );
+        return Err(PgError::new(code::DUPLICATE_OBJECT, message)
+            .detail(format!("Operator class \"{}\" already is the default.", other.opcname)));
+    }
+    let family = match (&create.family, in_schemas(scope, class::OPFAMILY, method, &[namespace], name)?) {
+        (Some(family), _) => named(scope, class::OPFAMILY, method, family)?,
+        (None, Some(namesake)) => namesake,
+        (None, None) => create_family(scope, method, namespace, name)?,
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let (oid, owner) = (ddl.allocate_oid()?, scope.facts().user_oid());
+    let row = PgOpclass {
+        oid,
+        opcmethod: method.oid,
+        opcname: name.last().name.clone(),
+        opcnamespace: namespace,
+        opcowner: owner,
+        opcfamily: family,
+        opcintype: input,
+        opcdefault: create.is_default,
+        opckeytype: stored.unwrap_or(0),
+    };
+    let (needs, goes_with) =
+        (&[input, row.opckeytype].map(ObjectAddress::type_), &[ObjectAddress::new(class::OPFAMILY, family)]);
+    ddl.create_object(&row, oid, &ObjectTies { namespace, owner, needs, goes_with, part_of: None })?;
+    Family { scope, oid: family, name: create.family.as_ref().unwrap_or(name), method, class: Some(&row) }
+        .add(&create.members)?;
+    // A domain is sorted and hashed by the class of its base type, so its own default is never consulted.
+    let is_consulted = create.is_default && scope.catalog().base_type(input, -1)?.0 == input;
+    if is_consulted && matches!(method.oid, BTREE | HASH) && !is_native(scope, &row)? {
+        return Err(PgError::unsupported(format!(
+            "a default {} operator class with a function of its own",
+            method.name
+        )));
+    }
+    Ok(())
+}
+
+/// Whether a B-tree or hash class has the first support function that the type's values are built to agree with.
+fn is_native(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
+    let catalog = scope.catalog();
+    let symbol = |class: &PgOpclass| -> PgResult<_> {
+        let function = catalog.family_proc(class.opcfamily, class.opcintype, class.opcintype, 1)?;
+        Ok(catalog.proc_by_oid(function)?.map(|row| row.prosrc.clone()))
+    };
+    let info = catalog.type_info_must(class.opcintype)?;
+    if info.extension.is_some() {
+        return Ok(symbol(class)?.is_some_and(|symbol| redoubt_functions::extension::code(&symbol).is_some()));
+    }
+    match catalog.default_opclass(class.opcmethod, if info.alike == 0 { info.oid } else { info.alike })? {
+        Some(built_in) if built_in.oid < FIRST_NORMAL_OID => Ok(symbol(&built_in)? == symbol(class)?),
+        _ => Ok(false),
+    }
+}

@@ -1,0 +1,302 @@
+//! The operators and support functions of an operator family.
+
+use super::{Method, named};
+use crate::ddl::objects::find_object::find_object;
+use crate::ddl::routines::function_parameters::type_of;
+use crate::ddl::routines::operator::operator_between;
+use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgProc};
+use redoubt_catalog::{BLOOM, BRIN, BTREE, GIN, GIST, HASH, IndexMethod, SPGIST};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, types};
+use redoubt_plan::partition::FORMAT_4_HASH;
+use redoubt_sql::tree::{FamilyMember, ObjectName, ObjectRef, ObjectType, OpName};
+use redoubt_statement::scope::StatementScope;
+use std::sync::Arc;
+
+/// A family that is being changed.
+pub(super) struct Family<'a, 's> {
+    pub scope: &'a StatementScope<'s>,
+    pub oid: Oid,
+    pub name: &'a ObjectName,
+    pub method: Method<'a>,
+    /// The class that the new members come with.
+    pub class: Option<&'a PgOpclass>,
+}
+
+/// The place of a member in its family.
+#[derive(Clone, Copy, PartialEq)]
+struct Slot {
+    is_operator: bool,
+    number: i16,
+    operands: [Oid; 2],
+}
+
+impl Family<'_, '_> {
+    pub(super) fn add(&self, members: &[FamilyMember]) -> PgResult<()> {
+        let mut found: Vec<(Slot, Oid)> = Vec::new();
+        for (member, object) in members.iter().filter_map(|member| Some((member, member.object.as_ref()?))) {
+            let number = self.number(member)?;
+            let (oid, operands) = if member.is_operator {
+                self.operator(member, object)?
+            } else {
+                self.function(member, object)?
+            };
+            let slot = Slot { is_operator: member.is_operator, number, operands };
+            if found.iter().any(|(known, _)| *known == slot) {
+                let (word, operands) = (word(slot.is_operator), self.shown(operands)?);
+                return Err(invalid(format!("{word} number {number} for {operands} appears more than once")));
+            }
+            found.push((slot, oid));
+        }
+        found.into_iter().zip(members).try_for_each(|((slot, oid), member)| self.store(slot, oid, member))
+    }
+
+    pub(super) fn remove(&self, members: &[FamilyMember]) -> PgResult<()> {
+        let mut addresses = Vec::new();
+        for member in members {
+            let slot = Slot {
+                is_operator: member.is_operator,
+                number: self.number(member)?,
+                operands: self.operands(member)?.unwrap_or_default(),
+            };
+            match self.occupant(slot)? {
+                Some(address) => addresses.push(address),
+                None => {
+                    return Err(PgError::new(code::UNDEFINED_OBJECT, self.about(slot, "does not exist")?));
+                }
+            }
+        }
+        Ddl::new(self.scope.store(), &self.scope.path).drop_objects(&addresses, Behavior::Restrict).map(drop)
+    }
+
+    fn number(&self, member: &FamilyMember) -> PgResult<i16> {
+        let most = match (IndexMethod::behind(self.method.oid), member.is_operator) {
+            (BTREE, false) if redoubt_version::Behavior::SkipSupportFunctions.is_on() => 6,
+            (BTREE, _) => 5,
+            (HASH | BLOOM, true) => 1,
+            (_, true) => i16::MAX,
+            (GIST, false) => 11,
+            (GIN | SPGIST, false) => 7,
+            (BRIN, false) => 15,
+            (_, false) => 3,
+        };
+        i16::try_from(member.number).ok().filter(|number| (1..=most).contains(number)).ok_or_else(|| {
+            invalid(format!(
+                "invalid {} number {}, must be between 1 and {most}",
+                word(member.is_operator),
+                member.number
+            ))
+        })
+    }
+
+    fn operands(&self, member: &FamilyMember) -> PgResult<Option<[Oid; 2]>> {
+        match &member.types[..] {
+            [] => Ok(None),
+            [both] => Ok(Some([type_of(both, self.scope)?; 2])),
+            [left, right] => Ok(Some([type_of(left, self.scope)?, type_of(right, self.scope)?])),
+            _ => Err(PgError::new(code::SYNTAX_ERROR, "one or two argument types must be specified")),
+        }
+    }
+
+    fn operator(&self, member: &FamilyMember, object: &ObjectRef) -> PgResult<(Oid, [Oid; 2])> {
+        let Some([left, right]) = self.operands(member)?.or(self.class.map(|class| [class.opcintype; 2]))
+        else {
+            let message = "operator argument types must be specified in ALTER OPERATOR FAMILY";
+            return Err(PgError::new(code::SYNTAX_ERROR, message));
+        };
+        let (symbol, schema) = object.name.parts.split_last().expect("a name has parts");
+        let row = operator_between(
+            self.scope,
+            &OpName { schema: schema.to_vec(), symbol: symbol.name.clone() },
+            left,
+            right,
+        )?;
+        if member.sort_family.is_none() && row.oprresult != types::BOOL {
+            return Err(invalid("index search operators must return boolean"));
+        }
+        if member.sort_family.is_some()
+            && !IndexMethod::by_oid(self.method.oid).is_some_and(|method| method.can_order_by_operator)
+        {
+            return Err(invalid(format!(
+                "access method \"{}\" does not support ordering operators",
+                self.method.name
+            )));
+        }
+        // The family's indexes would answer for the operator without calling it.
+        if self.oid < FIRST_NORMAL_OID
+            && redoubt_functions::builtin(&self.proc(row.oprcode)?.prosrc).is_none()
+        {
+            return Err(PgError::unsupported("an operator with a function of its own in a built-in family"));
+        }
+        Ok((row.oid, [left, right]))
+    }
+
+    fn function(&self, member: &FamilyMember, object: &ObjectRef) -> PgResult<(Oid, [Oid; 2])> {
+        let row = self.proc(find_object(self.scope, ObjectType::Function, object)?.object)?;
+        let said = self.operands(member)?;
+        check_signature(
+            self.method.oid,
+            member.number,
+            &row,
+            said.is_some_and(|[left, right]| left != right),
+        )?;
+        let implied = match (self.method.oid, member.number, &row.proargtypes[..]) {
+            (BTREE, 1, &[left, right]) | (BTREE, 3, &[left, _, right, ..]) => Some([left, right]),
+            (HASH, 1 | 2, &[both, ..]) => Some([both; 2]),
+            _ => self.class.map(|class| [class.opcintype; 2]),
+        };
+        let message = "associated data types must be specified for index support function";
+        Ok((row.oid, said.or(implied).ok_or_else(|| invalid(message))?))
+    }
+
+    fn store(&self, slot: Slot, object: Oid, member: &FamilyMember) -> PgResult<()> {
+        let ddl = Ddl::new(self.scope.store(), &self.scope.path);
+        if let Some(occupant) = self.occupant(slot)? {
+            if !self.has_only_new_class()? {
+                return Err(PgError::new(code::DUPLICATE_OBJECT, self.about(slot, "already exists")?));
+            }
+            // A dropped class has left it behind. Unlike in PostgreSQL, the class can be made again.
+            ddl.drop_objects(&[occupant], Behavior::Restrict)?;
+        }
+        let btree = Method { oid: BTREE, name: "btree" };
+        let sort_family = member
+            .sort_family
+            .as_ref()
+            .map(|name| named(self.scope, class::OPFAMILY, btree, name))
+            .transpose()?;
+        let used = [
+            ObjectAddress::new(if slot.is_operator { class::OPERATOR } else { class::PROC }, object),
+            ObjectAddress::new(class::OPFAMILY, sort_family.unwrap_or(0)),
+            ObjectAddress::new(class::OPFAMILY, self.oid),
+        ];
+        let ties = match self.class {
+            Some(whole) if self.is_required(whole, slot, object)? => ObjectTies {
+                needs: &used[..2],
+                part_of: Some(ObjectAddress::new(class::OPCLASS, whole.oid)),
+                ..ObjectTies::default()
+            },
+            _ => ObjectTies { goes_with: &used, ..ObjectTies::default() },
+        };
+        let (oid, [left, right]) = (ddl.allocate_oid()?, slot.operands);
+        if !slot.is_operator {
+            let row = PgAmproc {
+                oid,
+                amprocfamily: self.oid,
+                amproclefttype: left,
+                amprocrighttype: right,
+                amprocnum: slot.number,
+                amproc: object,
+            };
+            return ddl.create_object(&row, oid, &ties);
+        }
+        let row = PgAmop {
+            oid,
+            amopfamily: self.oid,
+            amoplefttype: left,
+            amoprighttype: right,
+            amopstrategy: slot.number,
+            amoppurpose: if sort_family.is_some() { 'o' } else { 's' },
+            amopopr: object,
+            amopmethod: self.method.oid,
+            amopsortfamily: sort_family.unwrap_or(0),
+        };
+        ddl.create_object(&row, oid, &ties)
+    }
+
+    /// Whether a class cannot do without a member. The others belong to the family, and can be dropped from it.
+    fn is_required(&self, class: &PgOpclass, slot: Slot, object: Oid) -> PgResult<bool> {
+        let is_own_type = slot.operands == [class.opcintype; 2];
+        Ok(match (IndexMethod::behind(self.method.oid), slot.is_operator) {
+            (HASH, false) if slot.number == 2 => &*self.proc(object)?.prosrc == FORMAT_4_HASH,
+            (BTREE | HASH, is_operator) => is_own_type && (is_operator || slot.number == 1),
+            (GIST | GIN | SPGIST, true) => false,
+            (GIST, false) => matches!(slot.number, 1 | 2 | 5..=7),
+            (GIN, false) => matches!(slot.number, 2 | 3),
+            (SPGIST, false) => slot.number <= 5,
+            _ => true,
+        })
+    }
+
+    /// Whether a class is being made, and no other of the family is for its type.
+    fn has_only_new_class(&self) -> PgResult<bool> {
+        let Some(new) = self.class.filter(|_| self.oid >= FIRST_NORMAL_OID) else { return Ok(false) };
+        let classes = self.scope.catalog().opclasses_of(self.method.oid)?;
+        Ok(classes
+            .iter()
+            .all(|row| row.oid == new.oid || (row.opcfamily, row.opcintype) != (self.oid, new.opcintype)))
+    }
+
+    fn occupant(&self, slot: Slot) -> PgResult<Option<ObjectAddress>> {
+        let (catalog, place) = (self.scope.catalog(), (slot.number, slot.operands));
+        Ok(if slot.is_operator {
+            let rows = catalog.operators_of_family(self.oid)?;
+            let found =
+                rows.iter().find(|row| (row.amopstrategy, [row.amoplefttype, row.amoprighttype]) == place);
+            found.map(|row| ObjectAddress::new(class::AMOP, row.oid))
+        } else {
+            let rows = catalog.procs_of_family(self.oid)?;
+            let found =
+                rows.iter().find(|row| (row.amprocnum, [row.amproclefttype, row.amprocrighttype]) == place);
+            found.map(|row| ObjectAddress::new(class::AMPROC, row.oid))
+        })
+    }
+
+    fn proc(&self, oid: Oid) -> PgResult<Arc<PgProc>> {
+        self.scope.catalog().proc_by_oid(oid)?.ok_or_else(|| invalid("index operators must not be shells"))
+    }
+
+    fn shown(&self, operands: [Oid; 2]) -> PgResult<String> {
+        let [left, right] = operands.map(|oid| self.scope.catalog().format_type(oid, None, &self.scope.path));
+        Ok(format!("({},{})", left?, right?))
+    }
+
+    fn about(&self, slot: Slot, fact: &str) -> PgResult<String> {
+        let (word, operands) = (word(slot.is_operator), self.shown(slot.operands)?);
+        Ok(format!("{word} {}{operands} {fact} in operator family \"{}\"", slot.number, self.name.dotted()))
+    }
+}
+
+fn check_signature(method: Oid, number: i32, row: &PgProc, is_cross_type: bool) -> PgResult<()> {
+    let btree = redoubt_version::Behavior::SkipSupportFunctions.choose("ordering ", "btree ");
+    let kind = if method == BTREE && number < 6 { btree } else { "" };
+    let (what, (count, takes), (result, gives)) = match (method, number) {
+        (BTREE, 1) => ("comparison functions", (2, "two arguments"), (types::INT4, "integer")),
+        (BTREE, 2) => ("sort support functions", (1, "one argument"), (types::VOID, "void")),
+        (BTREE, 3) => ("in_range functions", (5, "five arguments"), (types::BOOL, "boolean")),
+        (BTREE, 4) if is_cross_type => {
+            return Err(invalid(format!("{kind}equal image functions must not be cross-type")));
+        }
+        (BTREE, 4) => ("equal image functions", (1, "one argument"), (types::BOOL, "boolean")),
+        (BTREE, 6) if is_cross_type => {
+            return Err(invalid("btree skip support functions must not be cross-type"));
+        }
+        (BTREE, 6) => ("btree skip support functions", (1, "one argument"), (types::VOID, "void")),
+        (HASH, 1) => ("hash function 1", (1, "one argument"), (types::INT4, "integer")),
+        (HASH, 2) => ("hash function 2", (2, "two arguments"), (types::INT8, "bigint")),
+        (BTREE | HASH, _) if is_cross_type => {
+            return Err(invalid(
+                "left and right associated data types for operator class options parsing functions must match",
+            ));
+        }
+        (BTREE | HASH, _) if row.prorettype != types::VOID || row.proargtypes != [types::INTERNAL] => {
+            return Err(invalid("invalid operator class options parsing function").hint(
+                "Valid signature of operator class options parsing function is (internal) RETURNS void.",
+            ));
+        }
+        _ => return Ok(()),
+    };
+    if row.pronargs != count {
+        return Err(invalid(format!("{kind}{what} must have {takes}")));
+    }
+    if row.prorettype == result { Ok(()) } else { Err(invalid(format!("{kind}{what} must return {gives}"))) }
+}
+
+fn word(is_operator: bool) -> &'static str {
+    if is_operator { "operator" } else { "function" }
+}
+
+fn invalid(message: impl Into<String>) -> PgError {
+    PgError::new(code::INVALID_OBJECT_DEFINITION, message)
+}

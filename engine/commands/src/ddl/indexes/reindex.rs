@@ -1,0 +1,256 @@
+//! REINDEX: indexes are made again from their tables, and take their own places when the transaction commits.
+
+use crate::ddl::index_builds::index_build::{Build, Fill, fill_index, show_build};
+use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
+use crate::ddl::roles::owner::check_object_owner;
+use crate::ddl::tables::rewrite::rebuild_index;
+use crate::ddl::tables::truncate::check_not_in_use;
+use crate::options::option_boolean;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::PgClass;
+use redoubt_catalog::{Relation, is_system_relation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{DefElem, ObjectName, ReindexKind};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+
+/// REINDEX INDEX, TABLE, SCHEMA, SYSTEM and DATABASE. The last leaves the system catalogs' indexes as they are.
+pub fn reindex(
+    tx: Transaction<'_>,
+    kind: ReindexKind,
+    options: &[DefElem],
+    name: Option<&ObjectName>,
+) -> PgResult<()> {
+    let options = &ReindexOptions::read(options)?;
+    if options.concurrently {
+        return Err(redoubt_statement::transaction::not_from_inside("REINDEX CONCURRENTLY"));
+    }
+    let name = &or_database(tx, name);
+    match kind {
+        ReindexKind::Index => {
+            tx.ensure_transaction()?;
+            reindex_index(tx, options, name)
+        }
+        ReindexKind::Table => {
+            tx.ensure_transaction()?;
+            let table = lock_for_reindex(tx, name)?;
+            if !matches!(table.kind, 'r' | 'm' | 'p') {
+                let message = format!("\"{}\" is not a table or materialized view", table.name);
+                return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+            }
+            let scope = StatementScope::current(tx)?;
+            check_may_maintain(&scope, &table)?;
+            if table.kind == 'p' {
+                tx.check_outside("REINDEX TABLE")?;
+                return reindex_each(
+                    tx,
+                    options,
+                    scope.catalog().tree_of(table.oid)?.into_iter().map(|(oid, _)| oid),
+                );
+            }
+            reindex_table(tx, options, &table)
+        }
+        ReindexKind::Schema | ReindexKind::Database | ReindexKind::System => {
+            tx.check_outside(match kind {
+                ReindexKind::Schema => "REINDEX SCHEMA",
+                ReindexKind::System => "REINDEX SYSTEM",
+                _ => "REINDEX DATABASE",
+            })?;
+            tx.ensure_transaction()?;
+            reindex_each(tx, options, tables_to_reindex(tx, kind, name)?)
+        }
+    }
+}
+
+/// Takes the final lock at once: two that had to raise theirs would deadlock.
+fn lock_for_reindex(tx: Transaction<'_>, name: &ObjectName) -> PgResult<std::sync::Arc<Relation>> {
+    let scope = StatementScope::current(tx)?;
+    let seen = scope.relation_named(name)?;
+    if !matches!(seen.kind, 'r' | 'm') {
+        return lock_existing(tx, name, LockMode::Share);
+    }
+    check_may_maintain(&scope, &seen)?;
+    lock_existing(tx, name, lock_for(seen.oid))
+}
+
+/// What REINDEX names; without a name, the current database.
+pub(crate) fn or_database(tx: Transaction<'_>, name: Option<&ObjectName>) -> ObjectName {
+    let database = redoubt_sql::tree::Ident { name: tx.facts.database_name.clone(), pos: 0 };
+    name.cloned().unwrap_or_else(|| ObjectName { parts: vec![database] })
+}
+
+fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectName) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let seen = scope.relation_named(name)?;
+    let Some(index) = scope.catalog().index_by_oid(seen.oid)? else {
+        let message = format!("\"{}\" is not an index", seen.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    };
+    check_may_maintain(&scope, &seen)?;
+    if seen.kind == 'I' {
+        tx.check_outside("REINDEX INDEX")?;
+        tx.lock_relation(&scope, index.table, LockMode::Share)?;
+        for (oid, _) in scope.catalog().tree_of(index.oid)? {
+            if let Some(part) = scope.catalog().index_by_oid(oid)?
+                && scope.relation(oid)?.kind == 'i'
+            {
+                tx.lock_relation(&scope, part.table, LockMode::AccessExclusive)?;
+                options.rebuild(tx, part.table, oid)?;
+            }
+        }
+        return Ok(());
+    }
+    // Whoever uses an index has locked its table alone.
+    tx.lock_relation(&scope, index.table, lock_for(index.table))?;
+    if lock_existing(tx, name, LockMode::AccessExclusive)?.oid != seen.oid {
+        return reindex_index(tx, options, name);
+    }
+    if tx.is_writing_to(index.table) {
+        return Err(crate::ddl::tables::truncate::in_use("REINDEX INDEX", &seen.name));
+    }
+    options.rebuild(tx, index.table, index.oid)
+}
+
+fn reindex_table(tx: Transaction<'_>, options: &ReindexOptions, table: &Relation) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    // The trees that readers are in are about to go.
+    tx.lock_relation(&scope, table.oid, lock_for(table.oid))?;
+    check_not_in_use(tx, table, "REINDEX")?;
+    let table = StatementScope::current(tx)?.relation(table.oid)?;
+    if table.indexes.is_empty() {
+        tx.note(code::SUCCESSFUL_COMPLETION, format!("table \"{}\" has no indexes to reindex", table.name));
+        return Ok(());
+    }
+    table.indexes.iter().try_for_each(|index| options.rebuild(tx, table.oid, *index))
+}
+
+/// Each table in a transaction of its own, so that one is locked at a time. Those that have gone are passed over.
+fn reindex_each(
+    tx: Transaction<'_>,
+    options: &ReindexOptions,
+    tables: impl IntoIterator<Item = Oid>,
+) -> PgResult<()> {
+    for oid in tables {
+        tx.lock_relation(&StatementScope::current(tx)?, oid, lock_for(oid))?;
+        let table = StatementScope::current(tx)?.catalog().relation_by_oid(oid)?;
+        if let Some(table) = table.filter(|table| table.has_storage() && !table.indexes.is_empty()) {
+            reindex_table(tx, options, &table)?;
+        }
+        tx.host.end_in_procedure(true, false)?;
+    }
+    Ok(())
+}
+
+/// The tables of a schema or of the database, if the user owns that.
+pub(crate) fn tables_to_reindex(
+    tx: Transaction<'_>,
+    kind: ReindexKind,
+    name: &ObjectName,
+) -> PgResult<Vec<Oid>> {
+    let (scope, name) = (StatementScope::current(tx)?, name.last().as_str());
+    let mut classes = scope.catalog().scan::<PgClass>()?;
+    let whole = if kind == ReindexKind::Schema {
+        let schema = scope.schema_named(name)?;
+        classes.retain(|class| class.relnamespace == schema);
+        ObjectAddress::new(class::NAMESPACE, schema)
+    } else if name == scope.database_name() {
+        classes.retain(|class| (class.oid < FIRST_NORMAL_OID) == (kind == ReindexKind::System));
+        ObjectAddress::new(class::DATABASE, tx.facts.database)
+    } else {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "can only reindex the currently open database",
+        ));
+    };
+    let may_all = tx.facts.superuser() || scope.catalog().maintains_everything(tx.facts.user_oid())?;
+    if !may_all {
+        check_object_owner(&scope, whole, false)?;
+    }
+    classes.retain(|class| {
+        matches!(class.relkind, 'r' | 'm')
+            && (!class.relisshared || may_all)
+            && (class.relpersistence != 't' || scope.own_temporary_schema() == Some(class.relnamespace))
+    });
+    classes.sort_by_key(|class| class.oid);
+    Ok(classes.into_iter().map(|class| class.oid).collect())
+}
+
+/// The trees of a catalog stay in place, so its readers need not be kept out.
+fn lock_for(table: Oid) -> LockMode {
+    if is_system_relation(table) { LockMode::Share } else { LockMode::AccessExclusive }
+}
+
+/// The options of REINDEX.
+#[derive(Default)]
+pub struct ReindexOptions {
+    /// CONCURRENTLY
+    pub concurrently: bool,
+    verbose: bool,
+    pub(crate) tablespace: Option<redoubt_sql::tree::Ident>,
+}
+
+impl ReindexOptions {
+    /// Reads the list.
+    ///
+    /// # Errors
+    /// 42601 for an unknown option or a wrong value.
+    pub fn read(list: &[DefElem]) -> PgResult<Self> {
+        let mut options = Self::default();
+        for option in list {
+            match option.name.as_str() {
+                "concurrently" => options.concurrently = option_boolean(option)?,
+                "verbose" => options.verbose = option_boolean(option)?,
+                "tablespace" => {
+                    options.tablespace =
+                        Some(crate::ddl::objects::definition::function_name(option)?.last().clone())
+                }
+                other => {
+                    return Err(PgError::new(
+                        code::SYNTAX_ERROR,
+                        format!("unrecognized REINDEX option \"{other}\""),
+                    )
+                    .at(Some(option.pos)));
+                }
+            }
+        }
+        Ok(options)
+    }
+
+    fn rebuild(&self, tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+        let _shown = show_build(tx, Build::Reindex, table, index);
+        if !is_system_relation(table) {
+            rebuild_index(tx, table, index)?;
+        } else if self.tablespace.is_some() {
+            let name = &StatementScope::current(tx)?.relation(index)?.name;
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                format!("cannot move system relation \"{name}\""),
+            ));
+        } else {
+            // Its storage is found by number, before there is a catalog to look into, and cannot be replaced.
+            fill_index(tx, table, index, Fill::Missing)?;
+        }
+        let scope = StatementScope::current(tx)?;
+        Ddl::new(scope.store(), &scope.path).change_index(index, |row| {
+            (row.indisvalid, row.indisready, row.indislive) = (true, true, true)
+        })?;
+        self.finish(tx, index)
+    }
+
+    pub(crate) fn finish(&self, tx: Transaction<'_>, index: Oid) -> PgResult<()> {
+        let Some(found) = StatementScope::current(tx)?.catalog().index_by_oid(index)? else { return Ok(()) };
+        if let Some(journal) = &mut *tx.catalog.journal().lock() {
+            journal.reindexed.push(ObjectAddress::relation(index));
+        }
+        self.tablespace
+            .iter()
+            .try_for_each(|name| crate::ddl::databases::tablespace::place(tx, index, Some(name)))?;
+        if self.verbose {
+            crate::vacuum::inform(tx, format!("index \"{}\" was reindexed", found.name));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,254 @@
+//! COMMENT ON.
+
+use super::find_object::find_object;
+use super::lookup::lock_existing;
+use crate::ddl::data_types::cast::cast_between;
+use crate::ddl::roles::owner::{check_object_owner, owner_of};
+use crate::ddl::roles::role::{may_create_roles, role_named};
+use redoubt_analyze::resolve_type_name;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{CommentTarget, ObjectName, ObjectRef, ObjectType, TypeName};
+use redoubt_statement::object_names::{not_for, relation_words};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
+use std::sync::Arc;
+
+/// Sets the comment on an object, or takes it away.
+pub fn comment_on(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    target: &CommentTarget,
+    text: Option<&str>,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let address = match target {
+        CommentTarget::Object(named) if object == ObjectType::Database => {
+            let name = named.name.last().as_str();
+            let Some(row) = scope.catalog().database_by_name(name)? else {
+                // A dump may name a database that is called otherwise where it is restored.
+                let message = format!("database \"{name}\" does not exist");
+                let warning = PgError::report(Severity::Warning, code::INVALID_CATALOG_NAME, message);
+                tx.notice(warning);
+                return Ok(());
+            };
+            ObjectAddress::new(class::DATABASE, row.oid)
+        }
+        _ => address_of(&scope, object, target)?,
+    };
+    check_may_comment(&scope, address)?;
+    if address.class != class::RELATION
+        && super::lookup::lock_object(tx, address, LockMode::ShareUpdateExclusive)?
+    {
+        return comment_on(tx, object, target, text);
+    }
+    Ddl::new(scope.store(), &scope.path).set_comment(address, text)
+}
+
+/// The object that COMMENT or ALTER EXTENSION names.
+pub(crate) fn address_of(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    target: &CommentTarget,
+) -> PgResult<ObjectAddress> {
+    Ok(match target {
+        CommentTarget::Object(named) => commented(scope, object, named)?,
+        CommentTarget::Type(name) => commented_type(scope, object, name)?,
+        CommentTarget::Cast { source, target } => {
+            let of = |name| with_analysis(scope, |context| resolve_type_name(name, context));
+            let (from, to) = (of(source)?.0, of(target)?.0);
+            cast_between(scope, from, to)?
+        }
+        CommentTarget::DomainConstraint { constraint, domain } => {
+            let domain = commented_type(scope, ObjectType::Domain, domain)?;
+            check_object_owner(scope, domain, false)?;
+            let ddl = Ddl::new(scope.store(), &scope.path);
+            let found = ddl.find_constraint(0, domain.object, constraint.as_str())?;
+            let row = found.ok_or_else(|| {
+                let shown = scope.catalog().format_type(domain.object, None, &scope.path);
+                let message = format!(
+                    "constraint \"{}\" for domain {} does not exist",
+                    constraint.name,
+                    shown.unwrap_or_default()
+                );
+                PgError::new(code::UNDEFINED_OBJECT, message)
+            })?;
+            ObjectAddress::new(class::CONSTRAINT, row.oid)
+        }
+        CommentTarget::LargeObject(number) => super::named_object::find_large_object(scope, number)?,
+    })
+}
+
+fn commented_type(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    name: &TypeName,
+) -> PgResult<ObjectAddress> {
+    let oid = crate::ddl::routines::function_parameters::type_of(name, scope)?;
+    if object == ObjectType::Domain && !crate::ddl::is_domain(scope, oid)? {
+        let shown = scope.catalog().format_type(oid, None, &scope.path)?;
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not a domain")));
+    }
+    Ok(ObjectAddress::type_(oid))
+}
+
+fn commented(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectRef) -> PgResult<ObjectAddress> {
+    use ObjectType as O;
+    let name = &target.name;
+    Ok(match object {
+        O::Table | O::Index | O::Sequence | O::View | O::MaterializedView | O::ForeignTable => {
+            ObjectAddress::relation(commented_relation(scope.tx, object, name)?.oid)
+        }
+        O::Column => commented_column(scope.tx, name)?,
+        O::TableConstraint | O::Rule | O::Trigger | O::Policy => commented_part(scope, object, target)?,
+        O::Role => ObjectAddress::new(class::ROLE, role_named(scope, name.last().as_str())?),
+        O::Extension => commented_by_name(scope, class::EXTENSION, name)?,
+        other => find_object(scope, other, target)?,
+    })
+}
+
+fn commented_relation(tx: Transaction<'_>, object: ObjectType, name: &ObjectName) -> PgResult<Arc<Relation>> {
+    let relation = lock_existing(tx, name, LockMode::ShareUpdateExclusive)?;
+    let (what, kinds) = match object {
+        ObjectType::Table => ("a table", "rp"),
+        ObjectType::Index => ("an index", "iI"),
+        ObjectType::Sequence => ("a sequence", "S"),
+        ObjectType::View => ("a view", "v"),
+        ObjectType::MaterializedView => ("a materialized view", "m"),
+        _ => ("a foreign table", "f"),
+    };
+    if kinds.contains(relation.kind) {
+        return Ok(relation);
+    }
+    let message = format!("\"{}\" is not {what}", relation.name);
+    Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
+}
+
+fn commented_column(tx: Transaction<'_>, name: &ObjectName) -> PgResult<ObjectAddress> {
+    let [qualifiers @ .., column] = name.parts.as_slice() else {
+        return Err(PgError::internal("a name has at least one part"));
+    };
+    if qualifiers.is_empty() {
+        let message = "column name must be qualified";
+        return Err(PgError::new(code::SYNTAX_ERROR, message));
+    }
+    let table = ObjectName { parts: qualifiers.to_vec() };
+    let relation = lock_existing(tx, &table, LockMode::ShareUpdateExclusive)?;
+    let found = relation.attributes.iter().find(|row| !row.attisdropped && *row.attname == *column.name);
+    let system = redoubt_catalog::ddl::system_column(column.as_str()).filter(|_| relation.kind == 'r');
+    let attnum = found.map(|row| row.attnum).or(system.map(|(attnum, _)| attnum)).ok_or_else(|| {
+        let message = format!("column \"{}\" of relation \"{}\" does not exist", column.name, relation.name);
+        PgError::new(code::UNDEFINED_COLUMN, message)
+    })?;
+    if !matches!(relation.kind, 'r' | 'v' | 'm' | 'c' | 'f' | 'p') {
+        let message = format!("cannot set comment on relation \"{}\"", relation.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(relation.kind)));
+    }
+    Ok(ObjectAddress::column(relation.oid, attnum))
+}
+
+/// A constraint, rule, trigger or policy of a relation.
+fn commented_part(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+) -> PgResult<ObjectAddress> {
+    let of = target.of.as_ref().ok_or_else(|| PgError::internal("a part of a relation names it"))?;
+    let relation = lock_existing(scope.tx, of, LockMode::AccessShare)?;
+    let name = target.name.last().as_str();
+    let (class, word, whose, oid) = match object {
+        ObjectType::Rule => {
+            let found = relation.rules.iter().find(|row| *row.rulename == *name);
+            (class::REWRITE, "rule", "relation", found.map(|row| row.oid))
+        }
+        ObjectType::Trigger => {
+            let found = relation.triggers.iter().find(|row| *row.tgname == *name);
+            (class::TRIGGER, "trigger", "table", found.map(|row| row.oid))
+        }
+        ObjectType::Policy => {
+            let found = relation.policies.iter().find(|row| *row.polname == *name);
+            (class::POLICY, "policy", "table", found.map(|row| row.oid))
+        }
+        _ => {
+            let found = relation.constraints.iter().find(|row| *row.conname == *name);
+            (class::CONSTRAINT, "constraint", "table", found.map(|row| row.oid))
+        }
+    };
+    let oid = oid.ok_or_else(|| {
+        let message = format!("{word} \"{name}\" for {whose} \"{}\" does not exist", relation.name);
+        PgError::new(code::UNDEFINED_OBJECT, message)
+    })?;
+    if !scope.facts().superuser()
+        && !scope.catalog().has_privileges_of(scope.facts().user_oid(), relation.owner)?
+    {
+        return Err(PgError::new(
+            code::INSUFFICIENT_PRIVILEGE,
+            format!("must be owner of relation {}", relation.name),
+        ));
+    }
+    Ok(ObjectAddress::new(class, oid))
+}
+
+pub(crate) fn commented_by_name(
+    scope: &StatementScope<'_>,
+    class: Oid,
+    name: &ObjectName,
+) -> PgResult<ObjectAddress> {
+    let schema = name.schema().map(|schema| scope.schema_named(schema.as_str())).transpose()?;
+    let found = scope.catalog().object_named(class, schema, &scope.path, name.last().as_str())?;
+    let (oid, word) = found;
+    let shown = relation_words(name);
+    let message = match class {
+        class::COLLATION => format!("collation \"{shown}\" for encoding \"UTF8\" does not exist"),
+        _ => format!("{word} \"{shown}\" does not exist"),
+    };
+    let oid = oid.ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, message))?;
+    Ok(ObjectAddress::new(class, oid))
+}
+
+/// Who owns an object may comment on it; on what nobody owns, superusers.
+pub(crate) fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddress) -> PgResult<()> {
+    if scope.facts().superuser() {
+        return Ok(());
+    }
+    match object.class {
+        class::ROLE if Behavior::MembershipsByGrantor.is_on() => {
+            let role = scope.tx.role_row(scope, object.object)?;
+            let needed = if role.rolsuper {
+                "SUPERUSER attribute".into()
+            } else if !may_create_roles(scope)? {
+                "CREATEROLE attribute".into()
+            } else if !scope.catalog().is_admin_of(scope.facts().user_oid(), role.oid)? {
+                format!("ADMIN option on role \"{}\"", role.rolname)
+            } else {
+                return Ok(());
+            };
+            Err(crate::ddl::roles::role::denied("permission denied".into())
+                .detail(format!("The current user must have the {needed}.")))
+        }
+        class::ROLE if may_create_roles(scope)? => Ok(()),
+        class::ROLE => {
+            let message = "must have CREATEROLE privilege";
+            Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+        }
+        class::CONSTRAINT | class::REWRITE | class::TRIGGER | class::POLICY => Ok(()),
+        _ if owner_of(scope, object)?.is_some() => check_object_owner(scope, object, false),
+        _ => {
+            let described = scope.catalog().describe_object(object, &scope.path)?;
+            let owner = scope.catalog().object_owner(object)?;
+            if let Some(owner) = owner
+                && scope.catalog().has_privileges_of(scope.facts().user_oid(), owner)?
+            {
+                return Ok(());
+            }
+            let message = format!("must be owner of {described}");
+            Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Definitions of types, aggregates and operators: `(name = value, ...)`.
+
+use crate::ddl::routines::function_parameters::type_of;
+use crate::options::option_boolean;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{DefElem, DefValue, Ident, ObjectName, OpName, TypeName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// The parts of a definition by their names.
+pub(crate) struct Definition<'a>(Vec<(&'static str, &'a DefElem)>);
+
+impl<'a> Definition<'a> {
+    /// Reads the parts. `known` has their names, and the one that each stands for. What is none of them is ignored,
+    /// loudly. `what` is defined: of a type nothing may be said twice, of others the last word counts.
+    pub(crate) fn read(
+        tx: Transaction<'_>,
+        options: &'a [DefElem],
+        what: &str,
+        known: &[(&str, &'static str)],
+    ) -> PgResult<Definition<'a>> {
+        let is_type = what == "type";
+        let mut read = Definition(Vec::new());
+        for option in options {
+            let Some((_, name)) = known.iter().find(|(name, _)| *name == option.name.as_str()) else {
+                let message = format!("{what} attribute \"{}\" not recognized", option.name.name);
+                let warning = PgError::report(Severity::Warning, code::SYNTAX_ERROR, message);
+                tx.notice(warning.at(is_type.then_some(option.pos)));
+                continue;
+            };
+            if read.get(name).is_some() {
+                if is_type {
+                    let message = "conflicting or redundant options";
+                    return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos)));
+                }
+                read.0.retain(|(known, _)| known != name);
+            }
+            read.0.push((name, option));
+        }
+        Ok(read)
+    }
+
+    /// A part as it was written.
+    pub(crate) fn get(&self, name: &str) -> Option<&'a DefElem> {
+        self.0.iter().find(|(known, _)| *known == name).map(|(_, option)| *option)
+    }
+
+    pub(crate) fn text(&self, name: &str) -> PgResult<Option<String>> {
+        let Some(option) = self.get(name) else { return Ok(None) };
+        option.string().map(Some).ok_or_else(|| needs(option, "a parameter"))
+    }
+
+    pub(crate) fn boolean(&self, name: &str) -> PgResult<bool> {
+        Ok(self.get(name).map(option_boolean).transpose()?.unwrap_or(false))
+    }
+
+    pub(crate) fn integer(&self, name: &str) -> PgResult<i32> {
+        match self.get(name).map(|option| (option, &option.value)) {
+            None => Ok(0),
+            Some((_, Some(DefValue::Integer(value)))) => Ok(*value),
+            Some((option, _)) => Err(needs(option, "an integer value")),
+        }
+    }
+
+    pub(crate) fn type_name(&self, name: &str, scope: &StatementScope<'_>) -> PgResult<Option<Oid>> {
+        let Some(option) = self.get(name) else { return Ok(None) };
+        match &option.value {
+            Some(DefValue::Type(like)) if name == "like" => type_of(like, scope)
+                .map(Some)
+                .map_err(|error| crate::ddl::revised_position(error.at(Some(like.pos)))),
+            Some(DefValue::Type(name)) => type_of(name, scope).map(Some),
+            Some(DefValue::String(text)) => {
+                type_of(&TypeName::plain(plain(text, option.pos), Vec::new()), scope).map(Some)
+            }
+            None => Err(needs(option, "a parameter")),
+            Some(_) => {
+                let message = format!("argument of {} must be a type name", option.name.name);
+                Err(PgError::new(code::SYNTAX_ERROR, message))
+            }
+        }
+    }
+
+    /// The name of a function.
+    pub(crate) fn function(&self, name: &str) -> PgResult<Option<ObjectName>> {
+        self.get(name).map(function_name).transpose()
+    }
+
+    /// The name of an operator.
+    pub(crate) fn operator(&self, name: &str) -> PgResult<Option<OpName>> {
+        let Some(option) = self.get(name) else { return Ok(None) };
+        match &option.value {
+            None => Err(needs(option, "a parameter")),
+            Some(DefValue::Operator(name)) => Ok(Some(name.clone())),
+            Some(other) => Ok(Some(OpName::bare(&other.text()))),
+        }
+    }
+}
+
+/// A part without the value that it needs.
+pub(crate) fn needs(option: &DefElem, what: &str) -> PgError {
+    PgError::new(code::SYNTAX_ERROR, format!("{} requires {what}", option.name.name))
+}
+
+/// The name of a function (`defGetQualifiedName`).
+pub(crate) fn function_name(option: &DefElem) -> PgResult<ObjectName> {
+    match &option.value {
+        None => Err(needs(option, "a parameter")),
+        Some(DefValue::Type(name)) => Ok(name.name.clone()),
+        Some(DefValue::String(text)) => Ok(plain(text, option.pos)),
+        Some(_) => {
+            let message = format!("argument of {} must be a name", option.name.name);
+            Err(PgError::new(code::SYNTAX_ERROR, message))
+        }
+    }
+}
+
+fn plain(text: &str, pos: usize) -> ObjectName {
+    ObjectName { parts: vec![Ident { name: text.into(), pos }] }
+}

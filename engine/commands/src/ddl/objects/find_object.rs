@@ -1,0 +1,201 @@
+//! The object that a statement names: DROP, ALTER, COMMENT, GRANT.
+
+use super::comment::commented_by_name;
+use crate::ddl::routines::operator::operator_named;
+use crate::ddl::tables::trigger::find_trigger;
+use redoubt_catalog::Type;
+use redoubt_catalog::ddl::{ObjectAddress, class};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{ObjectName, ObjectRef, ObjectType, ParameterMode};
+use redoubt_statement::object_names::kind_word;
+use redoubt_statement::scope::StatementScope;
+use std::sync::Arc;
+
+/// The object that a statement names, of the kind that it says.
+///
+/// # Errors
+/// The kind's "does not exist", `42809` when the object is of another kind.
+pub(crate) fn find_object(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+) -> PgResult<ObjectAddress> {
+    use ObjectType as O;
+    match object {
+        O::Table | O::Index | O::Sequence | O::View | O::MaterializedView | O::ForeignTable => {
+            find_relation_object(scope, object, &target.name)
+        }
+        O::Schema => {
+            let oid = scope.schema_named(target.name.last().as_str())?;
+            Ok(ObjectAddress::new(class::NAMESPACE, oid))
+        }
+        O::Type | O::Domain => find_type_object(scope, object, &target.name),
+        O::Function | O::Procedure | O::Routine | O::Aggregate => find_function_object(scope, object, target),
+        O::Collation => commented_by_name(scope, class::COLLATION, &target.name),
+        O::OperatorClass => crate::ddl::indexes::operator_class::find(scope, class::OPCLASS, target),
+        O::OperatorFamily => crate::ddl::indexes::operator_class::find(scope, class::OPFAMILY, target),
+        O::Operator => operator_named(scope, target),
+        O::TextSearchConfiguration => commented_by_name(scope, class::TS_CONFIG, &target.name),
+        O::TextSearchDictionary => commented_by_name(scope, class::TS_DICT, &target.name),
+        O::Policy => crate::ddl::tables::policy::find_policy(scope, target),
+        O::Trigger => find_trigger(scope, target),
+        O::Extension => crate::ddl::extension::find_extension(scope, target.name.last().as_str()),
+        O::Rule => crate::ddl::views::rule::find(scope, target),
+        other => super::named_object::find(scope, other, &target.name),
+    }
+}
+
+fn find_relation_object(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    name: &ObjectName,
+) -> PgResult<ObjectAddress> {
+    let (word, kinds): (&str, &[char]) = match object {
+        ObjectType::Table => ("table", &['r', 'p']),
+        ObjectType::Index => ("index", &['i', 'I']),
+        ObjectType::Sequence => ("sequence", &['S']),
+        ObjectType::View => ("view", &['v']),
+        ObjectType::MaterializedView => ("materialized view", &['m']),
+        _ => ("foreign table", &['f']),
+    };
+    let Some(relation) = scope.find_relation(name)? else {
+        if let Some(schema) = name.schema() {
+            scope.schema_named(schema.as_str())?;
+        }
+        let message = format!("{word} \"{}\" does not exist", name.last().name);
+        let code = if word == "index" { code::UNDEFINED_OBJECT } else { code::UNDEFINED_TABLE };
+        return Err(PgError::new(code, message));
+    };
+    if !kinds.contains(&relation.kind) {
+        let message = format!("\"{}\" is not {} {word}", relation.name, article(word));
+        let actual = kind_word(relation.kind);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).hint(format!(
+            "Use DROP {} to remove {} {actual}.",
+            actual.to_uppercase(),
+            article(actual)
+        )));
+    }
+    Ok(ObjectAddress::relation(relation.oid))
+}
+
+/// A type by its bare name; DOMAIN asks for a domain.
+pub(crate) fn find_type_object(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    name: &ObjectName,
+) -> PgResult<ObjectAddress> {
+    let catalog = scope.catalog();
+    let Some(found) = type_named(scope, name)? else {
+        let message = format!("type \"{}\" does not exist", name.dotted());
+        return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+    };
+    if object == ObjectType::Domain && found.row.typtype != 'd' {
+        let shown = catalog.format_type(found.row.oid, None, &scope.path)?;
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{shown} is not a domain")));
+    }
+    Ok(ObjectAddress::type_(found.row.oid))
+}
+
+fn find_function_object(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+) -> PgResult<ObjectAddress> {
+    let catalog = scope.catalog();
+    let word = match object {
+        ObjectType::Function => "function",
+        ObjectType::Procedure => "procedure",
+        ObjectType::Aggregate => "aggregate",
+        _ => "routine",
+    };
+    let kinds: &[char] = match object {
+        ObjectType::Function => &['f', 'w', 'a'],
+        ObjectType::Procedure => &['p'],
+        ObjectType::Aggregate => &['a'],
+        _ => &['f', 'w', 'a', 'p'],
+    };
+    let schemas = match target.name.schema() {
+        None => scope.catalog().routine_path(&scope.path),
+        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+    };
+    let arguments = target.args.as_ref().map(|_| argument_types(scope, target)).transpose()?;
+    // A procedure may be named with the types of its output parameters among the others.
+    let is_unmarked = target.args.iter().flatten().all(|arg| arg.mode == ParameterMode::Default);
+    let rows = catalog.procs_by_name(target.name.last().as_str())?;
+    let mut found = Vec::new();
+    for schema in schemas {
+        let fits = |row: &&Arc<redoubt_catalog::rows::PgProc>| {
+            row.pronamespace == schema
+                && (arguments.as_ref().is_none_or(|types| row.proargtypes == *types)
+                    || is_unmarked && row.prokind == 'p' && row.proallargtypes == arguments)
+        };
+        found.extend(rows.iter().filter(fits).cloned());
+    }
+    let name = target.name.dotted();
+    match found.as_slice() {
+        [] => {
+            let message = match &arguments {
+                Some(types) if types.is_empty() && object == ObjectType::Aggregate => {
+                    format!("{word} {name}(*) does not exist")
+                }
+                Some(types) => {
+                    let shown: PgResult<Vec<String>> =
+                        types.iter().map(|oid| catalog.format_type(*oid, None, &scope.path)).collect();
+                    format!("{word} {name}({}) does not exist", shown?.join(", "))
+                }
+                None => format!("could not find a {word} named \"{name}\""),
+            };
+            Err(PgError::new(code::UNDEFINED_FUNCTION, message))
+        }
+        [row, rest @ ..]
+            if rest.is_empty() || arguments.is_some() && rest[0].pronamespace != row.pronamespace =>
+        {
+            if !kinds.contains(&row.prokind) {
+                let signature = catalog.function_signature(row, &scope.path)?.replace(',', ", ");
+                let kind = if object == ObjectType::Aggregate { "function " } else { "" };
+                let message = format!("{kind}{signature} is not {} {word}", article(word));
+                return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+            }
+            Ok(ObjectAddress::new(class::PROC, row.oid))
+        }
+        _ if arguments.is_some() => {
+            Err(PgError::new(code::AMBIGUOUS_FUNCTION, format!("{word} name \"{name}\" is not unique")))
+        }
+        _ => Err(PgError::new(code::AMBIGUOUS_FUNCTION, format!("{word} name \"{name}\" is not unique"))
+            .hint(format!("Specify the argument list to select the {word} unambiguously."))),
+    }
+}
+
+/// Types of the arguments that a reference to a function lists, without those that are results only.
+fn argument_types(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<Vec<Oid>> {
+    let mut types = Vec::new();
+    for parameter in target.args.iter().flatten() {
+        if matches!(parameter.mode, ParameterMode::Out | ParameterMode::Table) {
+            continue;
+        }
+        let name = &parameter.type_name;
+        let shell = crate::ddl::routines::function_parameters::shell_type(name, scope)?;
+        types
+            .push(shell.map_or_else(|| crate::ddl::routines::function_parameters::type_of(name, scope), Ok)?);
+    }
+    Ok(types)
+}
+
+/// The type of this bare name, shells included.
+///
+/// # Errors
+/// `3F000` for a schema that does not exist; those of reading pages.
+pub(crate) fn type_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Option<Arc<Type>>> {
+    match name.schema() {
+        None => scope.catalog().type_in_path(&scope.path, name.last().as_str()),
+        Some(schema) => {
+            let namespace = scope.schema_named(schema.as_str())?;
+            scope.catalog().type_by_name(namespace, name.last().as_str())
+        }
+    }
+}
+
+fn article(word: &str) -> &'static str {
+    if word.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" }
+}

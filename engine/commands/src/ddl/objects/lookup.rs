@@ -1,0 +1,95 @@
+//! Finding and locking the relations that a statement is about.
+
+use crate::ddl::roles::owner::check_object_owner;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::ObjectAddress;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::ObjectName;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
+use redoubt_version::Behavior;
+use std::sync::Arc;
+
+/// The relation of this name, locked; nothing if there is none and that is `allowed`. The name is looked up again
+/// once the lock is held: what it meant may have gone meanwhile.
+pub(crate) fn lock_by_name(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    mode: LockMode,
+    allowed: bool,
+) -> PgResult<Option<Arc<Relation>>> {
+    let mut locked = 0;
+    loop {
+        let scope = StatementScope::current(tx)?;
+        let found = match allowed {
+            true => scope.find_relation(name)?,
+            false => Some(scope.relation_named(name)?),
+        };
+        let Some(found) = found else { return Ok(None) };
+        if found.oid == locked {
+            return Ok(Some(found));
+        }
+        tx.lock_relation(&scope, found.oid, mode)?;
+        locked = found.oid;
+    }
+}
+
+/// As [`lock_by_name`], for a relation that must be there.
+pub(crate) fn lock_existing(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    mode: LockMode,
+) -> PgResult<Arc<Relation>> {
+    let found = lock_by_name(tx, name, mode, false)?;
+    found.ok_or_else(|| PgError::internal("a relation that must exist was not found"))
+}
+
+/// Locks an object that is no relation; says whether the lock is new. Scopes do not follow such a lock: take a new one.
+pub(crate) fn lock_object(tx: Transaction<'_>, address: ObjectAddress, mode: LockMode) -> PgResult<bool> {
+    let is_shared = redoubt_catalog::system_catalog(address.class).is_some_and(|catalog| catalog.shared);
+    let database = if is_shared { 0 } else { tx.facts.database };
+    let tag = LockTag::Object { database, class: address.class, object: address.object, sub: 0 };
+    Ok(tx.txn().lock(tag, mode, LockWait::Block)? == LockOutcome::Acquired)
+}
+
+/// Only its owner may change a relation, and nobody a system catalog.
+pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<()> {
+    check_object_owner(scope, ObjectAddress::relation(relation.oid), false)?;
+    check_not_system(relation)
+}
+
+/// The same for a table that ALTER TABLE reaches through its parent, in clusters that ask for that.
+pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    if !Behavior::AlterChecksChildOwners.is_on() {
+        return Ok(());
+    }
+    check_object_owner(&StatementScope::current(tx)?, ObjectAddress::relation(table), false)
+}
+
+/// System catalogs are changed by nobody.
+pub(crate) fn check_not_system(relation: &Relation) -> PgResult<()> {
+    if relation.oid >= FIRST_NORMAL_OID && relation.kind != 't' {
+        return Ok(());
+    }
+    let message = format!("permission denied: \"{}\" is a system catalog", relation.name);
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+}
+
+/// Refuses a role that neither owns a relation nor has MAINTAIN on it. For an index, its table decides.
+pub(crate) fn check_may_maintain(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<()> {
+    let table = scope.catalog().index_by_oid(relation.oid)?.map_or(relation.oid, |index| index.table);
+    if scope.catalog().may_maintain(scope.facts().user_oid(), &scope.relation(table)?.class)? {
+        return Ok(());
+    }
+    if Behavior::MaintainPrivilege.is_on() {
+        let kind = redoubt_statement::object_names::kind_word(relation.kind);
+        return Err(crate::ddl::roles::role::denied(format!(
+            "permission denied for {kind} {}",
+            relation.name
+        )));
+    }
+    check_object_owner(scope, ObjectAddress::relation(relation.oid), false)
+}

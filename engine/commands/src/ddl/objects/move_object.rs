@@ -1,0 +1,223 @@
+//! ALTER ... SET SCHEMA and ALTER ... OWNER TO (PostgreSQL's `AlterTableNamespace` and `ATExecChangeOwner`).
+
+use super::rename::relation_to_alter;
+use crate::ddl::databases::schema::check_may_create_in_database;
+use crate::ddl::roles::owner::check_object_owner;
+use crate::ddl::roles::role::role_oid;
+use redoubt_catalog::Relation;
+use redoubt_catalog::acl::Privileges;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{ObjectRef, ObjectType, RoleSpec};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
+
+/// ALTER ... SET SCHEMA.
+pub fn set_schema(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+    if_exists: bool,
+    new_schema: &str,
+) -> PgResult<()> {
+    use ObjectType as O;
+    tx.ensure_transaction()?;
+    if matches!(
+        object,
+        O::Collation
+            | O::Operator
+            | O::OperatorClass
+            | O::OperatorFamily
+            | O::Statistics
+            | O::Conversion
+            | O::TextSearchParser
+            | O::TextSearchTemplate
+            | O::TextSearchConfiguration
+            | O::TextSearchDictionary
+    ) {
+        return crate::ddl::text_search::set_schema(tx, object, target, new_schema);
+    }
+    if !matches!(object, O::Table | O::View | O::MaterializedView | O::Sequence | O::Index | O::ForeignTable)
+    {
+        return Err(PgError::unsupported(format!("ALTER {} SET SCHEMA", object.tag_words())));
+    }
+    let found = relation_to_alter(tx, &target.name, object, LockMode::AccessExclusive, if_exists)?;
+    let Some(relation) = found else { return Ok(()) };
+    let scope = StatementScope::current(tx)?;
+    if matches!(relation.kind, 'i' | 'I') {
+        let message = format!("cannot change schema of index \"{}\"", relation.name);
+        return Err(
+            PgError::new(code::WRONG_OBJECT_TYPE, message).hint("Change the schema of the table instead.")
+        );
+    }
+    if let Some(table) = table_of_sequence(&scope, &relation)? {
+        return Err(linked("cannot move an owned sequence into another schema", &relation, &table));
+    }
+    let schema = scope.schema_named(new_schema)?;
+    scope.check_may_create_in(schema)?;
+    if scope.is_temporary_schema(schema)? || scope.is_temporary_schema(relation.namespace)? {
+        let message = "cannot move objects into or out of temporary schemas";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    if schema == relation.namespace {
+        return Ok(());
+    }
+    move_relation(&scope, &relation, schema)
+}
+
+/// A relation with all that lies in its schema because of it: indexes, constraints, owned sequences.
+pub(crate) fn move_relation(scope: &StatementScope<'_>, relation: &Relation, schema: Oid) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let sequences = lock_owned_sequences(scope, &ddl, relation)?;
+    ddl.move_relation(relation.oid, schema)?;
+    for oid in relation.indexes.iter().chain(&sequences) {
+        scope.tx.lock_relation(scope, *oid, LockMode::AccessExclusive)?;
+        ddl.move_relation(*oid, schema)?;
+    }
+    for constraint in &relation.constraints {
+        ddl.change_constraint(constraint.oid, |row| row.connamespace = schema)?;
+    }
+    Ok(())
+}
+
+/// ALTER ... OWNER TO, of what ALTER TABLE's grammar does not cover.
+pub fn alter_owner(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+    new_owner: &RoleSpec,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    if matches!(
+        object,
+        ObjectType::Collation
+            | ObjectType::Operator
+            | ObjectType::OperatorClass
+            | ObjectType::OperatorFamily
+            | ObjectType::TextSearchConfiguration
+            | ObjectType::TextSearchDictionary
+    ) {
+        return crate::ddl::text_search::set_owner(tx, object, target, new_owner);
+    }
+    if super::named_object::class_of(object).is_some() {
+        return super::named_object::set_owner(tx, object, target, new_owner);
+    }
+    if object != ObjectType::Schema {
+        return Err(PgError::unsupported(format!("ALTER {} OWNER TO", object.tag_words())));
+    }
+    let scope = StatementScope::current(tx)?;
+    let oid = scope.schema_named(target.name.last().as_str())?;
+    let owner = role_oid(&scope, new_owner)?;
+    let current = scope.catalog().namespace_by_oid(oid)?.map(|row| row.nspowner);
+    if current == Some(owner) {
+        return Ok(());
+    }
+    check_object_owner(&scope, ObjectAddress::new(class::NAMESPACE, oid), false)?;
+    check_may_become(&scope, owner)?;
+    check_may_create_in_database(&scope)?;
+    Ddl::new(scope.store(), &scope.path).change_schema_owner(oid, owner)
+}
+
+/// OWNER TO of a relation that is locked and the current role's.
+pub(crate) fn change_owner(tx: Transaction<'_>, relation: Oid, new_owner: &RoleSpec) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(relation)?;
+    let owner = role_oid(&scope, new_owner)?;
+    if matches!(relation.kind, 'i' | 'I') {
+        if relation.owner != owner {
+            let message = format!("cannot change owner of index \"{}\"", relation.name);
+            let warning = PgError::report(Severity::Warning, code::WRONG_OBJECT_TYPE, message);
+            let hint = "Change the ownership of the index's table, instead.";
+            tx.notice(warning.hint(hint));
+        }
+        return Ok(());
+    }
+    if relation.owner == owner {
+        return Ok(());
+    }
+    if let Some(table) = table_of_sequence(&scope, &relation)? {
+        let message = format!("cannot change owner of sequence \"{}\"", relation.name);
+        return Err(linked(&message, &relation, &table));
+    }
+    if !tx.facts.superuser() {
+        check_may_become(&scope, owner)?;
+        // The new owner could have made it there.
+        let schema = scope.catalog().namespace_by_oid(relation.namespace)?;
+        let schema = schema.ok_or_else(|| PgError::internal("a relation's schema has gone"))?;
+        if !scope.role_may_in_schema(owner, &schema, Privileges::CREATE)? {
+            let message = format!("permission denied for schema {}", schema.nspname);
+            return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+        }
+    }
+    give_relation(&scope, &relation, owner)
+}
+
+/// Gives a relation, its indexes and its columns' sequences to a role.
+pub(crate) fn give_relation(scope: &StatementScope<'_>, relation: &Relation, owner: Oid) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    scope.lock_listed(LockMode::AccessExclusive, || Ok(relation.indexes.to_vec()))?;
+    ddl.change_relation_owner(relation.oid, owner)?;
+    for sequence in lock_owned_sequences(scope, &ddl, relation)? {
+        ddl.change_relation_owner(sequence, owner)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn check_may_become(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
+    if scope.catalog().may_set_role(scope.facts().user_oid(), role)? {
+        return Ok(());
+    }
+    let name = scope.tx.role_name(scope, role)?;
+    let message = format!(
+        "must be {} \"{name}\"",
+        Behavior::MembershipsByGrantor.choose("able to SET ROLE", "member of role")
+    );
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+}
+
+/// The table whose column a sequence belongs to.
+fn table_of_sequence(
+    scope: &StatementScope<'_>,
+    sequence: &Relation,
+) -> PgResult<Option<std::sync::Arc<Relation>>> {
+    if sequence.kind != 'S' {
+        return Ok(None);
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let rows = ddl.dependencies_of(ObjectAddress::relation(sequence.oid))?;
+    let owned = rows.iter().find(|row| row.refclassid == class::RELATION && matches!(row.deptype, 'a' | 'i'));
+    owned.map(|row| scope.relation(row.refobjid)).transpose()
+}
+
+fn linked(message: &str, sequence: &Relation, table: &Relation) -> PgError {
+    let detail = format!("Sequence \"{}\" is linked to table \"{}\".", sequence.name, table.name);
+    PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(detail)
+}
+
+/// The sequences that belong to columns of a table, locked exclusively.
+pub(crate) fn lock_owned_sequences(
+    scope: &StatementScope<'_>,
+    ddl: &Ddl<'_>,
+    table: &Relation,
+) -> PgResult<Vec<Oid>> {
+    scope.lock_listed(LockMode::AccessExclusive, || owned_sequences(scope, ddl, table))
+}
+
+fn owned_sequences(scope: &StatementScope<'_>, ddl: &Ddl<'_>, table: &Relation) -> PgResult<Vec<Oid>> {
+    let mut found = Vec::new();
+    for row in ddl.dependents_of(ObjectAddress::relation(table.oid))? {
+        let is_owned = row.classid == class::RELATION
+            && row.objsubid == 0
+            && row.refobjsubid != 0
+            && matches!(row.deptype, 'a' | 'i');
+        if is_owned && scope.catalog().relation_by_oid(row.objid)?.is_some_and(|other| other.kind == 'S') {
+            found.push(row.objid);
+        }
+    }
+    found.sort_unstable();
+    found.dedup();
+    Ok(found)
+}

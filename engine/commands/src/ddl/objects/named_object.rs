@@ -1,0 +1,290 @@
+//! What event triggers, publications, foreign data wrappers, servers, statistics objects, tablespaces and large objects
+//! share: their statements' way in, finding them by name, and their owners.
+
+use super::comment::commented_by_name;
+use super::move_object::check_may_become;
+use crate::ddl::databases::tablespace;
+use crate::ddl::roles::role::role_oid;
+use crate::ddl::tables::statistics;
+use crate::ddl::text_search::lock_own;
+use crate::ddl::views::rule;
+use crate::ddl::{event_trigger, foreign, publication};
+use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::rows::{PgConversion, PgTsParser, PgTsTemplate};
+use redoubt_catalog::rows::{PgForeignServer, PgPublication, PgRewrite, PgStatisticExt};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, types};
+use redoubt_sql::tree::{Ident, ObjectName, ObjectRef, ObjectStatement, ObjectType, RoleSpec};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// Carries out a statement about a rule or one of these objects.
+pub fn object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgResult<()> {
+    use ObjectStatement as S;
+    tx.ensure_transaction()?;
+    match statement {
+        S::CreateRule(create) => rule::create(tx, create),
+        S::CreateEventTrigger { name, event, filters, function } => {
+            event_trigger::create(tx, name, event, filters, function)
+        }
+        S::AlterEventTrigger { name, state } => event_trigger::enable(tx, name, *state),
+        S::CreatePublication { name, all_tables, members, options } => {
+            publication::create(tx, name, *all_tables, members, options)
+        }
+        S::AlterPublicationOptions { name, options } => publication::set_options(tx, name, options),
+        S::AlterPublication { name, action, members } => publication::alter(tx, name, *action, members),
+        S::CreateWrapper(wrapper) => foreign::create_wrapper(tx, wrapper).map(drop),
+        S::AlterWrapper(wrapper) => foreign::alter_wrapper(tx, wrapper),
+        S::CreateServer { if_not_exists, kind, wrapper, server } => {
+            foreign::create_server(tx, server, kind.as_deref(), wrapper, *if_not_exists)
+        }
+        S::AlterServer(server) => foreign::alter_server(tx, server),
+        S::UserMapping(mapping) => foreign::user_mapping(tx, mapping),
+        S::CreateForeignTable { table, server, options } => {
+            crate::ddl::tables::foreign_table::create(tx, table, server, options)
+        }
+        S::ImportForeignSchema(import) => foreign::import_schema(tx, import),
+        S::Subscription { name, action, options } => {
+            crate::ddl::subscription::statement(tx, name, action, options)
+        }
+        S::CreateAccessMethod { name, for_tables, handler } => {
+            crate::ddl::indexes::access_method::create(tx, name, *for_tables, handler)
+        }
+        S::CreateConversion { name, default, encodings, function } => {
+            crate::ddl::routines::handler::create_conversion(tx, name, *default, encodings, function)
+        }
+        S::CreateLanguage { name, or_replace, trusted, functions } => {
+            crate::ddl::routines::handler::create_language(tx, name, *or_replace, *trusted, functions)
+        }
+        S::AlterBaseType { name, options } => crate::ddl::data_types::base_type::alter(tx, name, options),
+        S::CreateStatistics(create) => statistics::create(tx, create).map(drop),
+        S::AlterStatistics { name, if_exists, target } => {
+            statistics::set_target(tx, name, *if_exists, *target)
+        }
+        S::CreateTablespace { name, owner, location, options } => {
+            tablespace::create(tx, name, owner.as_ref(), location, options)
+        }
+        S::AlterTablespace { name, options, reset } => tablespace::set_options(tx, name, options, *reset),
+        S::DropTablespace { name, if_exists } => tablespace::remove(tx, name, *if_exists),
+        S::MoveAll { object, from, owners, to, nowait } => {
+            tablespace::move_all(tx, *object, [from, to], owners, *nowait)
+        }
+    }
+}
+
+const KINDS: &[(ObjectType, Oid)] = &[
+    (ObjectType::AccessMethod, class::ACCESS_METHOD),
+    (ObjectType::Conversion, class::CONVERSION),
+    (ObjectType::EventTrigger, class::EVENT_TRIGGER),
+    (ObjectType::ForeignDataWrapper, class::FOREIGN_DATA_WRAPPER),
+    (ObjectType::ForeignServer, class::FOREIGN_SERVER),
+    (ObjectType::Language, class::LANGUAGE),
+    (ObjectType::LargeObject, class::LARGE_OBJECT),
+    (ObjectType::Publication, class::PUBLICATION),
+    (ObjectType::Statistics, class::STATISTIC_EXT),
+    (ObjectType::Subscription, class::SUBSCRIPTION),
+    (ObjectType::Tablespace, class::TABLESPACE),
+    (ObjectType::TextSearchParser, class::TS_PARSER),
+    (ObjectType::TextSearchTemplate, class::TS_TEMPLATE),
+];
+
+pub(crate) fn class_of(object: ObjectType) -> Option<Oid> {
+    KINDS.iter().find(|(kind, _)| *kind == object).map(|(_, class)| *class)
+}
+
+pub(crate) fn find(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    name: &ObjectName,
+) -> PgResult<ObjectAddress> {
+    match class_of(object) {
+        None => Err(PgError::unsupported(format!("{} as the object of a statement", object.tag_words()))),
+        Some(class::LARGE_OBJECT) => find_large_object(scope, name.last().as_str()),
+        Some(class) => commented_by_name(scope, class, name),
+    }
+}
+
+pub(crate) fn find_large_object(scope: &StatementScope<'_>, number: &str) -> PgResult<ObjectAddress> {
+    let oid = redoubt_functions::io::input(types::OID, -1, number, &scope.env())?.as_oid()?;
+    Ok(ObjectAddress::new(class::LARGE_OBJECT, scope.catalog().large_object(oid)?.oid))
+}
+
+pub(crate) fn bare(name: &Ident) -> ObjectRef {
+    ObjectRef::named(ObjectName { parts: vec![name.clone()] })
+}
+
+/// The row of an object that has no schema.
+pub(crate) fn row_named<R: redoubt_catalog::rows::CatalogRow>(
+    scope: &StatementScope<'_>,
+    name: &Ident,
+) -> PgResult<R> {
+    scope.catalog().row_by_oid(commented_by_name(scope, R::CATALOG.oid, &bare(name).name)?.object)
+}
+
+/// Whether a new object can have the name. If not, that is an error, or with `may_skip` a notice.
+pub(crate) fn is_free(
+    scope: &StatementScope<'_>,
+    class: Oid,
+    schema: Option<Oid>,
+    name: &Ident,
+    may_skip: bool,
+) -> PgResult<bool> {
+    let (Some(found), word) = scope.catalog().object_named(class, schema, &[], name.as_str())? else {
+        return Ok(true);
+    };
+    if may_skip {
+        crate::ddl::extension::check_may_skip(scope, class, found)?;
+    }
+    let error = PgError::new(code::DUPLICATE_OBJECT, format!("{word} \"{}\" already exists", name.name));
+    skipping(scope.tx, may_skip, Err(error)).map(|()| false)
+}
+
+/// IF EXISTS and IF NOT EXISTS.
+pub(crate) fn skipping(tx: Transaction<'_>, may_skip: bool, result: PgResult<()>) -> PgResult<()> {
+    match result {
+        Err(error)
+            if may_skip && [code::UNDEFINED_OBJECT, code::DUPLICATE_OBJECT].contains(&error.code()) =>
+        {
+            let state = if error.code() == code::DUPLICATE_OBJECT {
+                error.code()
+            } else {
+                code::SUCCESSFUL_COMPLETION
+            };
+            tx.note(state, format!("{}, skipping", error.message()));
+            Ok(())
+        }
+        other => other,
+    }
+}
+
+/// `what` has its article: "an event trigger".
+pub(crate) fn check_superuser(tx: Transaction<'_>, verb: &str, what: &str, name: &Ident) -> PgResult<()> {
+    if tx.facts.superuser() {
+        return Ok(());
+    }
+    let word = what.split_once(' ').map_or(what, |(_, word)| word);
+    let message = format!("permission denied to {verb} {word} \"{}\"", name.name);
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
+        .hint(format!("Must be superuser to {verb} {what}.")))
+}
+
+/// As [`crate::ddl::roles::owner::owner_of`], for rules and these objects.
+pub(crate) fn owner_of(
+    scope: &StatementScope<'_>,
+    address: ObjectAddress,
+) -> PgResult<Option<(Oid, Oid, String)>> {
+    let catalog = scope.catalog();
+    if address.class == class::REWRITE {
+        let table = scope.relation(catalog.row_by_oid::<PgRewrite>(address.object)?.ev_class)?;
+        return Ok(Some((table.owner, 0, format!("relation {}", table.name))));
+    }
+    if KINDS.iter().all(|(_, class)| *class != address.class) {
+        return Ok(None);
+    }
+    // Only superusers may touch what has no owner.
+    let nobody =
+        matches!(address.class, class::ACCESS_METHOD | class::TS_PARSER | class::TS_TEMPLATE).then_some(0);
+    let Some(owner) = catalog.object_owner(address)?.or(nobody) else { return Ok(None) };
+    let words = catalog.describe_object(address, &scope.path)?;
+    Ok(Some(match address.class {
+        class::STATISTIC_EXT => {
+            (owner, catalog.row_by_oid::<PgStatisticExt>(address.object)?.stxnamespace, words)
+        }
+        class::CONVERSION => (owner, catalog.row_by_oid::<PgConversion>(address.object)?.connamespace, words),
+        class::TS_PARSER => (owner, catalog.row_by_oid::<PgTsParser>(address.object)?.prsnamespace, words),
+        class::TS_TEMPLATE => {
+            (owner, catalog.row_by_oid::<PgTsTemplate>(address.object)?.tmplnamespace, words)
+        }
+        class::FOREIGN_SERVER => (owner, 0, format!("foreign {words}")),
+        _ => (owner, 0, words),
+    }))
+}
+
+/// USAGE on a wrapper or a server, CREATE in a tablespace.
+pub(crate) fn check_may_use(scope: &StatementScope<'_>, role: Oid, class: Oid, oid: Oid) -> PgResult<()> {
+    let (catalog, address) = (scope.catalog(), ObjectAddress::new(class, oid));
+    let (Some((owner, _, words)), Some(kind)) = (owner_of(scope, address)?, acl_kind(class)) else {
+        return Err(PgError::internal(format!("cache lookup failed for object {oid}")));
+    };
+    if catalog.is_superuser(role)?
+        || catalog.privileges(role, kind, owner, catalog.object_acl(address)?.as_ref())?.contains(kind.all())
+    {
+        return Ok(());
+    }
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied for {words}")))
+}
+
+pub(crate) fn acl_kind(class: Oid) -> Option<AclObject> {
+    match class {
+        class::FOREIGN_DATA_WRAPPER => Some(AclObject::ForeignDataWrapper),
+        class::FOREIGN_SERVER => Some(AclObject::ForeignServer),
+        class::LARGE_OBJECT => Some(AclObject::LargeObject),
+        class::TABLESPACE => Some(AclObject::Tablespace),
+        _ => None,
+    }
+}
+
+pub(crate) fn set_owner(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+    owner: &RoleSpec,
+) -> PgResult<()> {
+    if object == ObjectType::ForeignDataWrapper {
+        check_superuser(tx, "change owner of", "a foreign-data wrapper", target.name.last())?;
+    }
+    let (scope, address) = lock_own(tx, object, target)?;
+    let new = role_oid(&scope, owner)?;
+    let Some((_, schema, _)) = owner_of(&scope, address)?.filter(|(old, ..)| *old != new) else {
+        return Ok(());
+    };
+    check_may_become(&scope, new)?;
+    crate::ddl::data_types::type_definition::check_owner_may_create(&scope, new, schema)?;
+    give(&scope, address, new)
+}
+
+/// Changes an object's owner to one who could have made it.
+pub(crate) fn give(scope: &StatementScope<'_>, address: ObjectAddress, owner: Oid) -> PgResult<()> {
+    let catalog = scope.catalog();
+    let reserved = match address.class {
+        class::SUBSCRIPTION if redoubt_version::Behavior::UnprivilegedSubscriptions.is_on() => {
+            crate::ddl::subscription::check_may_redefine(scope, address.object).map(|()| None)?
+        }
+        class::SUBSCRIPTION => Some("a subscription"),
+        class::EVENT_TRIGGER => Some("an event trigger"),
+        class::FOREIGN_DATA_WRAPPER => Some("a foreign-data wrapper"),
+        _ if scope.facts().superuser() => None,
+        class::FOREIGN_SERVER => {
+            let wrapper = catalog.row_by_oid::<PgForeignServer>(address.object)?.srvfdw;
+            check_may_use(scope, owner, class::FOREIGN_DATA_WRAPPER, wrapper).map(|()| None)?
+        }
+        class::PUBLICATION => {
+            let database = catalog.row_by_oid::<redoubt_catalog::rows::PgDatabase>(scope.facts().database)?;
+            let held =
+                catalog.privileges(owner, AclObject::Database, database.datdba, database.datacl.as_ref())?;
+            if !held.contains(Privileges::CREATE) {
+                let message = format!("permission denied for database {}", database.datname);
+                return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+            }
+            let all = catalog
+                .row_by_oid::<PgPublication>(address.object)?
+                .puballtables
+                .then_some("a FOR ALL TABLES publication");
+            all.or(publication::schemas_of(scope, address.object)?
+                .first()
+                .map(|_| "a FOR TABLES IN SCHEMA publication"))
+        }
+        _ => None,
+    };
+    if let Some(what) = reserved
+        && !catalog.is_superuser(owner)?
+    {
+        let identity = catalog.identify(address)?.unwrap_or_default();
+        let message =
+            format!("permission denied to change owner of {} \"{}\"", identity.kind, identity.names.concat());
+        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
+            .hint(format!("The owner of {what} must be a superuser.")));
+    }
+    Ddl::new(scope.store(), &scope.path).change_object_owner(address, owner)
+}

@@ -1,0 +1,178 @@
+//! ALTER ... RENAME of relations, their columns and constraints, and of schemas (PostgreSQL's `RenameRelation`,
+//! `renameatt`, `RenameConstraint`, `RenameSchema`).
+
+use super::lookup::{check_owner, lock_by_name};
+use crate::ddl::columns::inherited_columns::rename_column_in_tree;
+use crate::ddl::constraints::inherited_constraints::rename_check_in_tree;
+use crate::ddl::databases::schema::check_may_create_in_database;
+use crate::ddl::roles::owner::check_object_owner;
+use crate::ddl::roles::role::rename_role;
+use crate::ddl::tables::trigger::rename_trigger;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class, system_column};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_sql::tree::{ObjectName, ObjectType, Rename};
+use redoubt_statement::object_names::not_for;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// ALTER ... RENAME.
+pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
+    use ObjectType as O;
+    tx.ensure_transaction()?;
+    match rename.object {
+        O::Role => {
+            let scope = StatementScope::current(tx)?;
+            rename_role(&scope, rename.target.name.last().as_str(), rename.new_name.as_str())
+        }
+        O::Table | O::View | O::MaterializedView | O::Index | O::ForeignTable | O::Sequence => {
+            rename_relation(tx, rename)
+        }
+        O::Column if rename.relation_kind != O::Type => rename_column(tx, rename),
+        O::TableConstraint => rename_constraint(tx, rename),
+        O::Policy => crate::ddl::tables::policy::rename_policy(tx, &rename.target, rename.new_name.as_str()),
+        O::Trigger => rename_trigger(tx, &rename.target, rename.new_name.as_str()),
+        O::Collation
+        | O::OperatorClass
+        | O::OperatorFamily
+        | O::TextSearchConfiguration
+        | O::TextSearchDictionary => {
+            crate::ddl::text_search::rename(tx, rename.object, &rename.target, rename.new_name.as_str())
+        }
+        O::Schema => rename_schema(tx, rename.target.name.last().as_str(), rename.new_name.as_str()),
+        O::Rule => crate::ddl::views::rule::rename(tx, &rename.target, rename.new_name.as_str()),
+        other if super::named_object::class_of(other).is_some() => {
+            if other == O::Tablespace {
+                crate::ddl::databases::tablespace::check_name(rename.new_name.as_str())?;
+            }
+            crate::ddl::text_search::rename(tx, other, &rename.target, rename.new_name.as_str())
+        }
+        other => Err(PgError::unsupported(format!("ALTER {} RENAME", other.tag_words()))),
+    }
+}
+
+fn rename_relation(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
+    // An index is read by number: whoever uses it need not be kept out.
+    let mode = match rename.object {
+        ObjectType::Index => LockMode::ShareUpdateExclusive,
+        _ => LockMode::AccessExclusive,
+    };
+    let name = &rename.target.name;
+    let Some(relation) = relation_to_alter(tx, name, rename.object, mode, rename.if_exists)? else {
+        return Ok(());
+    };
+    let scope = StatementScope::current(tx)?;
+    if !matches!(relation.kind, 'i' | 'I') {
+        tx.lock_relation(&scope, relation.oid, LockMode::AccessExclusive)?;
+    }
+    scope.check_may_create_in(relation.namespace)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.rename_relation(relation.oid, rename.new_name.as_str())
+}
+
+fn rename_column(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
+    let old = rename.subname.as_ref().expect("a column has a name");
+    let mode = LockMode::AccessExclusive;
+    let found = relation_to_alter(tx, &rename.target.name, rename.relation_kind, mode, rename.if_exists)?;
+    let Some(relation) = found else { return Ok(()) };
+    if !matches!(relation.kind, 'r' | 'v' | 'm' | 'c' | 'i' | 'I' | 'f' | 'p') {
+        let message = format!("cannot rename columns of relation \"{}\"", relation.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(relation.kind)));
+    }
+    if relation.class.reloftype != 0 {
+        return crate::ddl::tables::typed_table::refuse("rename column of");
+    }
+    if !relation.attributes.iter().any(|a| !a.attisdropped && *a.attname == *old.name) {
+        if system_column(old.as_str()).is_some() && !matches!(relation.kind, 'v' | 'i') {
+            let message = format!("cannot rename system column \"{}\"", old.name);
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        let message = format!("column \"{}\" does not exist", old.name);
+        return Err(PgError::new(code::UNDEFINED_COLUMN, message));
+    }
+    rename_column_in_tree(tx, relation.oid, old, rename.new_name.as_str(), rename.only)
+}
+
+fn rename_constraint(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
+    let old = rename.subname.as_ref().expect("a constraint has a name");
+    let name = &rename.target.name;
+    let found = relation_to_alter(tx, name, ObjectType::Table, LockMode::AccessExclusive, rename.if_exists)?;
+    let Some(relation) = found else { return Ok(()) };
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let Some(constraint) = ddl.find_constraint(relation.oid, 0, old.as_str())? else {
+        let message = format!("constraint \"{}\" for table \"{}\" does not exist", old.name, relation.name);
+        return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+    };
+    if constraint.is_inheritable() {
+        drop(scope);
+        return rename_check_in_tree(tx, relation.oid, old, rename.new_name.as_str(), rename.only);
+    }
+    ddl.rename_constraint(constraint.oid, rename.new_name.as_str())
+}
+
+fn rename_schema(tx: Transaction<'_>, name: &str, new_name: &str) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let oid = scope.schema_named(name)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    if scope.catalog().namespace_by_name(new_name)?.is_some() {
+        let message = format!("schema \"{new_name}\" already exists");
+        return Err(PgError::new(code::DUPLICATE_SCHEMA, message));
+    }
+    check_object_owner(&scope, ObjectAddress::new(class::NAMESPACE, oid), false)?;
+    check_may_create_in_database(&scope)?;
+    ddl.rename_schema(oid, new_name)
+}
+
+/// The relation that an ALTER names: locked, of the kind that the statement says, and the current role's.
+/// Nothing, with a notice, if it is not there and that is `allowed`.
+///
+/// # Errors
+/// `42P01`, `42809`, `42501`.
+pub(crate) fn relation_to_alter(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    object: ObjectType,
+    mode: LockMode,
+    allowed: bool,
+) -> PgResult<Option<Arc<Relation>>> {
+    // Who may not change it does not get to wait for it, nor to make others wait.
+    let scope = StatementScope::current(tx)?;
+    if let Some(seen) = scope.find_relation(name)? {
+        check_alterable(&scope, &seen, object)?;
+    }
+    drop(scope);
+    let Some(relation) = lock_by_name(tx, name, mode, allowed)? else {
+        let message = format!("relation \"{}\" does not exist, skipping", name.last().name);
+        tx.note(code::SUCCESSFUL_COMPLETION, message);
+        return Ok(None);
+    };
+    let scope = StatementScope::current(tx)?;
+    check_alterable(&scope, &relation, object)?;
+    Ok(Some(relation))
+}
+
+fn check_alterable(scope: &StatementScope<'_>, relation: &Relation, object: ObjectType) -> PgResult<()> {
+    check_owner(scope, relation)?;
+    let wanted = match object {
+        ObjectType::Sequence => Some(("a sequence", &['S'] as &[char])),
+        ObjectType::Type => Some(("a composite type", &['c'] as &[char])),
+        ObjectType::View => Some(("a view", &['v'] as &[char])),
+        ObjectType::MaterializedView => Some(("a materialized view", &['m'] as &[char])),
+        ObjectType::ForeignTable => Some(("a foreign table", &['f'] as &[char])),
+        _ => None,
+    };
+    let wrong = |message: String| PgError::new(code::WRONG_OBJECT_TYPE, message);
+    if let Some((what, kinds)) = wanted
+        && !kinds.contains(&relation.kind)
+    {
+        return Err(wrong(format!("\"{}\" is not {what}", relation.name)));
+    }
+    if relation.kind == 'c' && object != ObjectType::Type {
+        let message = format!("\"{}\" is a composite type", relation.name);
+        return Err(wrong(message).hint("Use ALTER TYPE instead."));
+    }
+    Ok(())
+}

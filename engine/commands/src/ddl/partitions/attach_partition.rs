@@ -1,0 +1,212 @@
+//! ATTACH PARTITION and DETACH PARTITION (PostgreSQL's `ATExecAttachPartition` and `ATExecDetachPartition`).
+
+use super::partition::{
+    check_default, note_partition, partitions, refuse_foreign_rows, set_default_partition,
+};
+use super::partition_bound::{check_new_bound, resolve_bound};
+use super::partition_foreign_key::{disinherit_foreign_keys, inherit_foreign_keys};
+use super::partition_index::inherit_indexes;
+use super::partition_trigger::{disinherit_triggers, inherit_triggers};
+use super::referenced_partition::disinherit_references;
+use crate::ddl::columns::identity::{shares_identities, update_identities};
+use crate::ddl::objects::lookup::{check_owner, lock_existing};
+use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::inheritance::{adopt_checks, adopt_columns, locked_tree};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{ObjectName, PartitionBound};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+
+/// ATTACH PARTITION: a table that is there becomes a partition.
+pub(crate) fn attach_partition(
+    tx: Transaction<'_>,
+    parent: &Relation,
+    name: &ObjectName,
+    bound: &PartitionBound,
+) -> PgResult<()> {
+    let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    let scope = StatementScope::current(tx)?;
+    check_owner(&scope, &table)?;
+    check_attachable(&scope, parent, &table)?;
+    locked_tree(tx, table.oid, false)?;
+    // The parent stays open to queries. Those that rely on what its default partition may hold are waited for.
+    if let Some(row) = parent.partitioned.as_ref().filter(|row| row.partdefid != 0) {
+        tx.lock_relation(&scope, row.partdefid, LockMode::AccessExclusive)?;
+    }
+    let scope = StatementScope::current(tx)?;
+    let others = partitions(&scope, parent)?;
+    let resolved = resolve_bound(&scope, &others.key, bound)?;
+    check_new_bound(&scope, &table.name, &others, &resolved, bound)?;
+    let parent = scope.relation(parent.oid)?;
+    adopt_columns(&scope, &table, &parent)?;
+    adopt_checks(&scope, &table, &parent)?;
+    note_partition(&scope, table.oid, &parent, &others, &resolved)?;
+    drop(scope);
+    disown_parts(tx, table.oid)?;
+    update_identities(tx, table.oid)?;
+    crate::ddl::tables::foreign_table::check_partition(tx, table.oid, &parent, false)?;
+    inherit_indexes(tx, table.oid, &parent)?;
+    inherit_triggers(tx, table.oid, parent.oid)?;
+    inherit_foreign_keys(tx, table.oid, parent.oid, true)?;
+    let table = current(tx, table.oid)?;
+    refuse_foreign_rows(tx, &table, |name| {
+        format!("partition constraint of relation \"{name}\" is violated by some row")
+    })?;
+    match others.table.default_partition() {
+        Some(default) => check_default(tx, &others.tables[default], true),
+        None => Ok(()),
+    }
+}
+
+fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+    let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    if !matches!(table.kind, 'r' | 'p' | 'f') {
+        let message =
+            format!("ALTER action ATTACH PARTITION cannot be performed on relation \"{}\"", table.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
+            .detail(redoubt_statement::object_names::not_for(table.kind)));
+    }
+    if table.class.relispartition {
+        return wrong(format!("\"{}\" is already a partition", table.name));
+    }
+    if table.class.reloftype != 0 {
+        return wrong("cannot attach a typed table as partition".into());
+    }
+    if !table.parents.is_empty() {
+        return wrong("cannot attach inheritance child as partition".into());
+    }
+    if table.kind == 'r' && !scope.catalog().children_of(table.oid)?.is_empty() {
+        return wrong("cannot attach inheritance parent as partition".into());
+    }
+    if scope.catalog().tree_of(table.oid)?.iter().any(|(oid, _)| *oid == parent.oid) {
+        return Err(PgError::new(code::DUPLICATE_TABLE, "circular inheritance not allowed")
+            .detail(format!("\"{}\" is already a child of \"{}\".", parent.name, table.name)));
+    }
+    match (parent.persistence == 't', table.persistence == 't') {
+        (true, false) => {
+            return wrong(format!(
+                "cannot attach a permanent relation as partition of temporary relation \"{}\"",
+                parent.name
+            ));
+        }
+        (false, true) => {
+            return wrong(format!(
+                "cannot attach a temporary relation as partition of permanent relation \"{}\"",
+                parent.name
+            ));
+        }
+        _ => {}
+    }
+    if shares_identities(parent)
+        && let Some(column) = table.desc.attrs.iter().find(|column| column.identity != 0)
+    {
+        let message = format!(
+            "table \"{}\" being attached contains an identity column \"{}\"",
+            table.name, column.name
+        );
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .detail("The new partition may not contain an identity column."));
+    }
+    let mut columns = table.desc.attrs.iter().filter(|column| !column.dropped);
+    match columns.find(|column| parent.desc.position(&column.name).is_none()) {
+        Some(extra) => {
+            let message = format!(
+                "table \"{}\" contains column \"{}\" not found in parent \"{}\"",
+                table.name, extra.name, parent.name
+            );
+            Err(PgError::new(code::DATATYPE_MISMATCH, message)
+                .detail("The new partition may contain only the columns present in parent."))
+        }
+        None => Ok(()),
+    }
+}
+
+/// A partition has nothing of its own that its parent has, too.
+fn disown_parts(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let relation = scope.relation(table)?;
+    for row in relation.attributes.iter().filter(|row| !row.attisdropped && row.attinhcount > 0) {
+        ddl.change_column(table, row.attnum, |row| row.attislocal = false)?;
+    }
+    for row in relation.inheritable_constraints().filter(|row| row.coninhcount > 0) {
+        ddl.change_constraint(row.oid, |row| row.conislocal = false)?;
+    }
+    Ok(())
+}
+
+/// DETACH PARTITION: a partition becomes a table by itself.
+pub(crate) fn detach_partition(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
+    // The default partition's bound widens.
+    if let Some(row) = parent.partitioned.as_ref().filter(|row| row.partdefid != 0) {
+        tx.lock_relation(&StatementScope::current(tx)?, row.partdefid, LockMode::AccessExclusive)?;
+    }
+    let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    super::concurrent_detach::check_no_pending_detach(tx, &table)?;
+    remove_partition(tx, parent, &table)
+}
+
+pub(crate) fn check_is_partition(parent: &Relation, table: &Relation) -> PgResult<()> {
+    if !table.class.relispartition || !table.parents.contains(&parent.oid) {
+        let message =
+            format!("relation \"{}\" is not a partition of relation \"{}\"", table.name, parent.name);
+        return Err(PgError::new(code::UNDEFINED_TABLE, message));
+    }
+    Ok(())
+}
+
+/// Detaches a partition that is locked.
+pub(crate) fn remove_partition(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+    check_is_partition(parent, table)?;
+    crate::ddl::tables::inheritance::lock_descendants(tx, table.oid, LockMode::AccessExclusive)?;
+    disinherit_triggers(tx, table)?;
+    disinherit_references(tx, table)?;
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let is_default = parent.partitioned.as_ref().is_some_and(|row| row.partdefid == table.oid);
+    if is_default {
+        set_default_partition(&ddl, parent.oid, 0)?;
+    }
+    ddl.remove_inheritance(table.oid, parent.oid)?;
+    ddl.forget_dependency(ObjectAddress::relation(table.oid), ObjectAddress::relation(parent.oid))?;
+    ddl.change_relation(table.oid, |row| {
+        row.relispartition = false;
+        row.relpartbound = None;
+    })?;
+    for row in table.attributes.iter().filter(|row| !row.attisdropped && row.attinhcount > 0) {
+        ddl.change_column(table.oid, row.attnum, |row| (row.attislocal, row.attinhcount) = (true, 0))?;
+    }
+    for row in table.inheritable_constraints().filter(|row| row.coninhcount > 0) {
+        ddl.change_constraint(row.oid, |row| (row.conislocal, row.coninhcount) = (true, 0))?;
+    }
+    table.indexes.iter().try_for_each(|index| detach_index(&ddl, *index))?;
+    update_identities(tx, table.oid)?;
+    disinherit_foreign_keys(tx, table)
+}
+
+/// An index of a partition that is one no more stands for itself.
+fn detach_index(ddl: &Ddl<'_>, index: Oid) -> PgResult<()> {
+    let kinds = [DependencyKind::PartitionPrimary, DependencyKind::PartitionSecondary];
+    for row in ddl.parents_of(index)? {
+        ddl.remove_inheritance(index, row.inhparent)?;
+        ddl.change_relation(index, |row| row.relispartition = false)?;
+        let constraint = ddl.constraint_of_index(index)?;
+        for kind in kinds {
+            ddl.forget_dependencies(ObjectAddress::relation(index), Some(kind), None)?;
+            if let Some(constraint) = constraint {
+                let address = ObjectAddress::new(class::CONSTRAINT, constraint);
+                ddl.forget_dependencies(address, Some(kind), None)?;
+            }
+        }
+        if let Some(constraint) = constraint {
+            ddl.change_constraint(constraint, |row| {
+                (row.conparentid, row.conislocal, row.coninhcount) = (0, true, 0);
+            })?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,173 @@
+//! DETACH PARTITION CONCURRENTLY. The first transaction marks the partition, and later snapshots leave it out of its
+//! parent. The second waits for those who may still use it there, and detaches it. FINALIZE is the second alone.
+
+use super::attach_partition::{check_is_partition, remove_partition};
+use super::partition::partitions;
+use super::referenced_partition::check_not_referenced;
+use crate::ddl::constraints::check_constraint::{CheckSpec, add_checks};
+use crate::ddl::constraints::inherited_constraints::pass_check_on;
+use crate::ddl::indexes::index_states::wait_for_lockers;
+use crate::ddl::objects::lookup::lock_existing;
+use crate::ddl::objects::rename::relation_to_alter;
+use crate::ddl::tables::row_check::{constraints_imply, schema_of};
+use crate::steps::Steps;
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{DeparseContext, deparse_expr};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::rows::PgInherits;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_plan::CatalogFacts;
+use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{printing, shape_of};
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{LockMode, LockTag};
+
+pub(crate) const STATEMENT: &str = "ALTER TABLE ... DETACH CONCURRENTLY";
+const FINALIZE_HINT: &str =
+    "Use ALTER TABLE ... DETACH PARTITION ... FINALIZE to complete the pending detach operation.";
+
+/// Carries out an ALTER TABLE if it is such a one, and says whether it is.
+pub fn detach_concurrently(steps: &mut dyn Steps, alter: &AlterTable) -> PgResult<bool> {
+    let [command @ AlterTableCommand::DetachPartition { partition, concurrently: true, .. }] =
+        &alter.commands[..]
+    else {
+        return Ok(false);
+    };
+    let (tx, mode) = (steps.tx(), LockMode::ShareUpdateExclusive);
+    tx.check_outside(STATEMENT)?;
+    tx.ensure_transaction()?;
+    let Some(parent) = relation_to_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?
+    else {
+        return Ok(true);
+    };
+    crate::ddl::tables::alter_actions::check_kind(command, &parent)?;
+    let table = lock_existing(tx, partition, mode)?;
+    mark(tx, &parent, &table)?;
+    keep_bound_as_check(tx, &table)?;
+    steps.commit()?;
+    let tx = steps.tx();
+    tx.ensure_transaction()?;
+    wait_for_lockers(tx, parent.oid, LockMode::AccessExclusive)?;
+    finish(tx, &parent, &table).map(|()| true)
+}
+
+/// From pending to detached, once those have ended who may use the table as a partition.
+fn finish(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+    let lock_again = |known: &Relation, mode, kind: &str| {
+        tx.lock_relation(&StatementScope::current(tx)?, known.oid, mode)?;
+        let found = StatementScope::current(tx)?.catalog().relation_by_oid(known.oid)?;
+        found.ok_or_else(|| not_ready(format!("{kind} \"{}\" was removed concurrently", known.name)))
+    };
+    let parent = lock_again(parent, LockMode::ShareUpdateExclusive, "partitioned table")?;
+    // In the order of cascades, which reach the partition to the last.
+    for key in parent.foreign_keys() {
+        tx.lock_relation(&StatementScope::current(tx)?, key.confrelid, LockMode::ShareRowExclusive)?;
+    }
+    let table = lock_again(table, LockMode::AccessExclusive, "partition")?;
+    // Another session may have finalized it meanwhile, and even attached it again.
+    check_pending(tx, &parent, &table)?;
+    remove_partition(tx, &parent, &table)
+}
+
+/// DETACH PARTITION ... FINALIZE.
+pub(crate) fn finalize_detach(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
+    let table = lock_existing(tx, name, LockMode::AccessShare)?;
+    check_pending(tx, parent, &table)?;
+    // Whoever has no snapshot now will see the mark.
+    let held =
+        (LockTag::Relation { database: tx.facts.database, relation: parent.oid }, LockMode::AccessExclusive);
+    tx.facts
+        .shared
+        .engine
+        .locks()
+        .wait_for_some_holders(&tx.facts.backend, held, &|other| other.xmin().is_some())?;
+    finish(tx, parent, &table)
+}
+
+fn check_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+    check_is_partition(parent, table)?;
+    if StatementScope::current(tx)?.catalog().is_detach_pending(table)? {
+        return Ok(());
+    }
+    Err(not_ready(format!("cannot complete detaching partition \"{}\"", table.name))
+        .detail("There's no pending concurrent detach."))
+}
+
+/// A partition that is half detached stays as it is.
+pub(crate) fn check_no_pending_detach(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+    if !StatementScope::current(tx)?.catalog().is_detach_pending(table)? {
+        return Ok(());
+    }
+    Err(not_ready(format!("cannot alter partition \"{}\" with an incomplete detach", table.name))
+        .hint(FINALIZE_HINT))
+}
+
+/// From attached to pending.
+fn mark(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+    if partitions(&StatementScope::current(tx)?, parent)?.table.default_partition().is_some() {
+        return Err(not_ready(
+            "cannot detach partitions concurrently when a default partition exists".into(),
+        ));
+    }
+    check_is_partition(parent, table)?;
+    let scope = StatementScope::current(tx)?;
+    if let Some(other) = scope.catalog().all_children_of(parent.oid)?.iter().find(|row| row.inhdetachpending)
+    {
+        let (other, schema) = (scope.relation(other.inhrelid)?, schema_of(tx, parent)?);
+        let message = format!(
+            "partition \"{}\" already pending detach in partitioned table \"{schema}.{}\"",
+            other.name, parent.name
+        );
+        return Err(not_ready(message).hint(FINALIZE_HINT));
+    }
+    Ddl::new(scope.store(), &scope.path).change(
+        redoubt_catalog::index_oids::INHERITS_RELID,
+        table.oid,
+        |row: &mut PgInherits| {
+            row.inhdetachpending = true;
+        },
+    )?;
+    check_not_referenced(tx, table, LockMode::Share)
+}
+
+/// Older snapshots still read the table as a partition, so its rows must stay within its bound. A hash bound names the
+/// parent, and is not kept.
+fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let env = printing(&scope);
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
+    let mut parts = Vec::new();
+    for condition in facts.partition_conditions(table)? {
+        match condition {
+            Expr::And(conditions) => parts.extend(conditions),
+            Expr::Call(call) if &*call.name == "satisfies_hash_partition" => parts.clear(),
+            condition => parts.push(condition),
+        }
+    }
+    if constraints_imply(&scope, table, &parts)? {
+        return Ok(());
+    }
+    let context = DeparseContext { catalog: scope.catalog(), env: &env, path: &scope.path, pretty: false };
+    let expr =
+        redoubt_sql::parse_expression(&deparse_expr(&Expr::And(parts), Some(&shape_of(table)), context)?)?;
+    let spec = CheckSpec {
+        name: None,
+        expr,
+        no_inherit: false,
+        attributes: Default::default(),
+        pos: 0,
+        inherited_count: 0,
+    };
+    add_checks(tx, table.oid, &[spec], false)?;
+    let after = StatementScope::current(tx)?.relation(table.oid)?;
+    after
+        .checks()
+        .filter(|row| table.checks().all(|old| old.oid != row.oid))
+        .try_for_each(|row| pass_check_on(tx, row, false))
+}
+
+fn not_ready(message: String) -> PgError {
+    PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}

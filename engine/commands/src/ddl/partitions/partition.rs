@@ -1,0 +1,218 @@
+//! CREATE TABLE ... PARTITION OF: a table with the columns, constraints and indexes of the partitioned table that it
+//! has a part of the rows of.
+
+use super::partition_bound::{check_new_bound, resolve_bound, store_bound};
+use super::partition_foreign_key::inherit_foreign_keys;
+use super::partition_index::inherit_indexes;
+use super::partition_trigger::inherit_triggers;
+use crate::ddl::columns::inherited_columns::definition_of_column;
+use crate::ddl::columns::new_column::{Constraints, new_column};
+use crate::ddl::objects::lookup::lock_existing;
+use crate::ddl::roles::owner::check_object_owner;
+use crate::ddl::tables::merge_parents::merge_parents;
+use crate::ddl::tables::row_check::{any_row_fails, constraints_imply, qualified, schema_of};
+use crate::ddl::tables::truncate::check_not_in_use;
+use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress};
+use redoubt_catalog::rows::PgPartitionedTable;
+use redoubt_catalog::{Relation, index_oids};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_plan::partition::PartitionBound;
+use redoubt_plan::{CatalogFacts, Partitions};
+use redoubt_sql::tree::{self as ast, ColumnDef, ObjectName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::store_expression;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// What a new partition is made by.
+pub(crate) struct NewPartition<'c> {
+    pub parent: Arc<Relation>,
+    pub bound: &'c ast::PartitionBound,
+}
+
+/// The partitioned table of a PARTITION OF clause, locked.
+///
+/// # Errors
+/// `42809` for a table that is not partitioned, or lives shorter or longer than its partition would.
+pub(crate) fn lock_partitioned(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    persistence: char,
+) -> PgResult<Arc<Relation>> {
+    let parent = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    check_partitioned(tx, &parent, persistence)?;
+    check_not_in_use(tx, &parent, "CREATE TABLE .. PARTITION OF")?;
+    Ok(parent)
+}
+
+pub(crate) fn check_partitioned(tx: Transaction<'_>, parent: &Relation, persistence: char) -> PgResult<()> {
+    let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    if parent.kind != 'p' {
+        let message = format!("\"{}\" is not partitioned", parent.name);
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
+    let name = &parent.name;
+    match (parent.persistence == 't', persistence == 't') {
+        (true, false) => {
+            wrong(format!("cannot create a permanent relation as partition of temporary relation \"{name}\""))
+        }
+        (false, true) => {
+            wrong(format!("cannot create a temporary relation as partition of permanent relation \"{name}\""))
+        }
+        _ => {
+            let scope = StatementScope::current(tx)?;
+            check_object_owner(&scope, ObjectAddress::relation(parent.oid), false)
+        }
+    }
+}
+
+/// The columns of a partition: its parent's, with what is said of some of them.
+pub(crate) fn columns_of_partition(
+    scope: &StatementScope<'_>,
+    parent: &Arc<Relation>,
+    said: &[&ColumnDef],
+    constraints: &mut Constraints,
+) -> PgResult<Vec<NewColumn>> {
+    for (at, column) in said.iter().enumerate() {
+        if said[..at].iter().any(|other| other.name == column.name) {
+            let message = format!("column \"{}\" specified more than once", column.name.name);
+            return Err(PgError::new(code::DUPLICATE_COLUMN, message));
+        }
+    }
+    let mut columns = merge_parents(scope.tx, std::slice::from_ref(parent), Vec::new(), constraints)?;
+    for column in said {
+        let name = column.name.as_str();
+        let Some(at) = columns.iter().position(|known| &*known.name == name) else {
+            let message = format!("column \"{name}\" does not exist");
+            return Err(PgError::new(code::UNDEFINED_COLUMN, message));
+        };
+        let row = parent.attributes.iter().find(|row| !row.attisdropped && &*row.attname == name);
+        let row = row.ok_or_else(|| PgError::internal("a partition has a column of its own"))?;
+        let mut typed = (*column).clone();
+        typed.type_name = definition_of_column(scope.tx, parent, row)?.type_name;
+        let mut own = Constraints::default();
+        let new = new_column(scope, &typed, at, &parent.name, &mut own)?;
+        columns[at].not_null |= new.not_null;
+        if !own.identities.is_empty() {
+            let message = "identity columns are not supported on partitions";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        if redoubt_version::Behavior::VirtualColumns.is_on() {
+            crate::ddl::columns::generated::check_own_column(&columns[at], &new, !own.defaults.is_empty())?;
+        }
+        if own.defaults.iter().any(|(of, _)| *of == at) {
+            constraints.defaults.retain(|(of, _)| *of != at);
+        }
+        constraints.add(own);
+    }
+    Ok(columns)
+}
+
+/// Makes a new table a partition: its bound is checked and noted, and it gets the parent's indexes and triggers.
+pub(crate) fn join_parent(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &str,
+    new: &NewPartition<'_>,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let others = partitions(&scope, &new.parent)?;
+    let bound = resolve_bound(&scope, &others.key, new.bound)?;
+    check_new_bound(&scope, name, &others, &bound, new.bound)?;
+    note_partition(&scope, table, &new.parent, &others, &bound)?;
+    if let Some(default) = others.table.default_partition() {
+        check_default(tx, &others.tables[default], false)?;
+    }
+    drop(scope);
+    crate::ddl::tables::foreign_table::check_partition(tx, table, &new.parent, true)?;
+    crate::ddl::columns::identity::update_identities(tx, table)?;
+    inherit_indexes(tx, table, &new.parent)?;
+    inherit_triggers(tx, table, new.parent.oid)?;
+    inherit_foreign_keys(tx, table, new.parent.oid, false)
+}
+
+/// The partitions of a table as the catalogs have them now.
+pub(crate) fn partitions(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Partitions> {
+    let env = scope.env();
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    facts.partitions_of(&*scope.relation(table.oid)?)
+}
+
+/// Notes in the catalogs that a table is a partition.
+pub(crate) fn note_partition(
+    scope: &StatementScope<'_>,
+    table: Oid,
+    parent: &Relation,
+    others: &Partitions,
+    bound: &PartitionBound,
+) -> PgResult<()> {
+    let text = store_bound(scope, &others.key, bound)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_relation(table, |row| {
+        row.relispartition = true;
+        row.relpartbound = Some(text);
+    })?;
+    ddl.add_inheritance(table, parent.oid, 1, true)?;
+    if bound.is_default() {
+        set_default_partition(&ddl, parent.oid, table)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn set_default_partition(ddl: &Ddl<'_>, parent: Oid, table: Oid) -> PgResult<()> {
+    ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, parent, |row| row.partdefid = table)
+}
+
+/// Fails if the default partition has a row that belongs to another partition now. The message names the partition
+/// that has it, or the default one: PostgreSQL does the first for ATTACH and the second for CREATE TABLE.
+///
+/// # Errors
+/// `23514`.
+pub(crate) fn check_default(tx: Transaction<'_>, default: &Relation, names_leaf: bool) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    // Who has put rows there that belong elsewhere from now on is waited for, and who is about to waits.
+    tx.lock_relation(&scope, default.oid, LockMode::AccessExclusive)?;
+    let tree = crate::ddl::tables::inheritance::lock_descendants(tx, default.oid, LockMode::AccessExclusive)?;
+    for running in tx.state.writing.borrow_mut().iter_mut() {
+        running.narrowed.extend(tree.iter().map(|(oid, _)| *oid));
+    }
+    drop(scope);
+    refuse_foreign_rows(tx, default, |leaf| {
+        let name = if names_leaf { leaf } else { &default.name };
+        format!("updated partition constraint for default partition \"{name}\" would be violated by some row")
+    })
+}
+
+/// Fails if a partition, or a partition of it, has rows that its bound does not allow.
+pub(crate) fn refuse_foreign_rows(
+    tx: Transaction<'_>,
+    partition: &Relation,
+    message: impl Fn(&str) -> String,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let env = scope.env();
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
+    let relation = scope.relation(partition.oid)?;
+    // A table that is attached must also fit the bounds of its new ancestors.
+    let levels = facts.partition_conditions(&relation)?.len();
+    // Leaf by leaf: in a query over all of them the planner would take the new bound for granted.
+    for (oid, _) in scope.catalog().tree_of(partition.oid)? {
+        let leaf = scope.relation(oid)?;
+        if !leaf.has_storage() {
+            continue;
+        }
+        let mut bounds = facts.partition_conditions(&leaf)?;
+        bounds.truncate(levels);
+        if constraints_imply(&scope, &leaf, &bounds)? {
+            continue;
+        }
+        let condition = redoubt_analyze::query::Expr::And(bounds);
+        if any_row_fails(tx, &qualified(tx, &leaf)?, &store_expression(&scope, &condition)?)? {
+            let error = PgError::new(code::CHECK_VIOLATION, message(&leaf.name));
+            return Err(error.table(schema_of(tx, &leaf)?, &*leaf.name));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,281 @@
+//! FOR VALUES: the bound of a new partition, checked against those there are (PostgreSQL's `transformPartitionBound`
+//! and `check_new_partition_bound`).
+
+use crate::ddl::tables::rewrite::evaluate;
+use redoubt_analyze::analyze_partition_value;
+use redoubt_analyze::query::{ColumnType, Expr};
+use redoubt_analyze::stored::{BoundEnd, StoredBound};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, io, quote_literal, types};
+use redoubt_plan::Partitions;
+use redoubt_plan::partition::*;
+use redoubt_sql::tree::{self as ast, PartitionBoundKind as Kind};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::with_analysis;
+
+/// A partition's bound as its parent's key understands it.
+///
+/// # Errors
+/// `42P16` for a bound of another kind or length, `42804` for values of other types.
+pub(crate) fn resolve_bound(
+    scope: &StatementScope<'_>,
+    key: &PartitionKey,
+    raw: &ast::PartitionBound,
+) -> PgResult<PartitionBound> {
+    let refuse = |message: String| PgError::new(code::INVALID_TABLE_DEFINITION, message);
+    let mismatch = || {
+        let message = format!("invalid bound specification for a {} partition", key.strategy.word());
+        refuse(message).at(Some(raw.pos))
+    };
+    match (&raw.kind, key.strategy) {
+        (Kind::Default, PartitionStrategy::Hash) => {
+            Err(refuse("a hash-partitioned table may not have a default partition".into()))
+        }
+        (Kind::Default, _) => Ok(PartitionBound::Default),
+        (Kind::Hash { modulus, remainder }, PartitionStrategy::Hash) => {
+            if *modulus <= 0 {
+                let message = "modulus for hash partition must be an integer value greater than zero";
+                return Err(refuse(message.into()));
+            }
+            if *remainder < 0 {
+                let message =
+                    "remainder for hash partition must be an integer value greater than or equal to zero";
+                return Err(refuse(message.into()));
+            }
+            if remainder >= modulus {
+                return Err(refuse("remainder for hash partition must be less than modulus".into()));
+            }
+            Ok(PartitionBound::Hash { modulus: *modulus, remainder: *remainder })
+        }
+        (Kind::In(values), PartitionStrategy::List) => {
+            let mut list: Vec<Datum> = Vec::with_capacity(values.len());
+            for value in values {
+                let value = bound_value(scope, &key.columns[0], value)?;
+                let known = |other: &Datum| match (other, &value) {
+                    (Datum::Null, Datum::Null) => true,
+                    (Datum::Null, _) | (_, Datum::Null) => false,
+                    _ => redoubt_functions::compare::eq(key.columns[0].type_oid, other, &value),
+                };
+                if !list.iter().any(known) {
+                    list.push(value);
+                }
+            }
+            Ok(PartitionBound::List(list))
+        }
+        (Kind::Range { from, to }, PartitionStrategy::Range) => {
+            for (word, values) in [("FROM", from), ("TO", to)] {
+                if values.len() != key.columns.len() {
+                    let message = format!("{word} must specify exactly one value per partitioning column");
+                    return Err(refuse(message));
+                }
+            }
+            Ok(PartitionBound::Range { from: range_end(scope, key, from)?, to: range_end(scope, key, to)? })
+        }
+        _ => Err(mismatch()),
+    }
+}
+
+fn range_end(scope: &StatementScope<'_>, key: &PartitionKey, raw: &[ast::Expr]) -> PgResult<Vec<RangeEnd>> {
+    let mut end: Vec<RangeEnd> = Vec::with_capacity(raw.len());
+    for (column, raw) in key.columns.iter().zip(raw) {
+        let word = match raw {
+            ast::Expr::Column(name) if name.parts.len() == 1 && !name.star => name.parts[0].as_str(),
+            _ => "",
+        };
+        let next = match word {
+            "minvalue" => RangeEnd::Min,
+            "maxvalue" => RangeEnd::Max,
+            _ => match bound_value(scope, column, raw)? {
+                Datum::Null => {
+                    let message = "cannot specify NULL in range bound";
+                    return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+                }
+                value => RangeEnd::Value(value),
+            },
+        };
+        let unbounded = match (end.last(), &next) {
+            (Some(RangeEnd::Min), RangeEnd::Value(_) | RangeEnd::Max) => Some("MINVALUE"),
+            (Some(RangeEnd::Max), RangeEnd::Value(_) | RangeEnd::Min) => Some("MAXVALUE"),
+            _ => None,
+        };
+        if let Some(word) = unbounded {
+            let message = format!("every bound following {word} must also be {word}");
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(raw.location())));
+        }
+        end.push(next);
+    }
+    Ok(end)
+}
+
+fn bound_value(scope: &StatementScope<'_>, column: &PartitionColumn, raw: &ast::Expr) -> PgResult<Datum> {
+    let target = (column.type_oid, column.typmod);
+    let value = with_analysis(scope, |context| analyze_partition_value(raw, target, context))?;
+    let Some(value) = value else {
+        let name = scope.catalog().format_type(column.type_oid, None, &scope.path)?;
+        let message = format!("specified value cannot be cast to type {name} for column \"{}\"", column.text);
+        return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(raw.location())));
+    };
+    evaluate(scope, &value)
+}
+
+/// Whether a new partition would have rows of others.
+///
+/// # Errors
+/// `42P17`.
+pub(crate) fn check_new_bound(
+    scope: &StatementScope<'_>,
+    name: &str,
+    others: &Partitions,
+    bound: &PartitionBound,
+    raw: &ast::PartitionBound,
+) -> PgResult<()> {
+    let refuse = |message: String| PgError::new(code::INVALID_OBJECT_DEFINITION, message);
+    let types: Vec<_> = others.key.columns.iter().map(PartitionColumn::order).collect();
+    if let PartitionBound::Range { from, to } = bound
+        && compare_ends(&types, from, to).is_ge()
+    {
+        let shown = |end| print_end(scope, &others.key, end);
+        let detail = format!(
+            "Specified lower bound {} is greater than or equal to upper bound {}.",
+            shown(from)?,
+            shown(to)?
+        );
+        let message = format!("empty range bound specified for partition \"{name}\"");
+        return Err(refuse(message).detail(detail).at(position_in(raw, 0, false)));
+    }
+    if let PartitionBound::Hash { modulus, .. } = bound {
+        check_modulus(others, *modulus)?;
+    }
+    let Some(other) = others.table.overlapping(bound) else { return Ok(()) };
+    let known = &others.tables[other].name;
+    if bound.is_default() {
+        let message = format!("partition \"{name}\" conflicts with existing default partition \"{known}\"");
+        return Err(refuse(message).at(Some(raw.pos)));
+    }
+    let at = match (bound, &others.bounds[other]) {
+        (PartitionBound::List(values), PartitionBound::List(known)) => {
+            let shared = values.iter().position(|value| match value {
+                Datum::Null => known.iter().any(Datum::is_null),
+                value => {
+                    let same = |other: &Datum| !other.is_null() && types[0].compare(other, value).is_eq();
+                    known.iter().any(same)
+                }
+            });
+            position_in(raw, shared.unwrap_or(0), false)
+        }
+        // What begins in the middle of another one is wrong at its beginning, else at its end.
+        (PartitionBound::Range { from, .. }, PartitionBound::Range { from: start, .. }) => {
+            position_in(raw, 0, compare_ends(&types, from, start).is_lt())
+        }
+        _ => Some(raw.pos),
+    };
+    Err(refuse(format!("partition \"{name}\" would overlap partition \"{known}\"")).at(at))
+}
+
+/// A bound as the catalogs keep it.
+pub(crate) fn store_bound(
+    scope: &StatementScope<'_>,
+    key: &PartitionKey,
+    bound: &PartitionBound,
+) -> PgResult<std::sync::Arc<str>> {
+    let constant = |column: &PartitionColumn, value: &Datum| Expr::Const {
+        value: value.clone(),
+        ty: ColumnType { type_oid: column.type_oid, typmod: column.typmod, collation: 0 },
+    };
+    let ends = |ends: &[RangeEnd]| -> Vec<BoundEnd> {
+        let each = key.columns.iter().zip(ends).map(|(column, end)| match end {
+            RangeEnd::Min => BoundEnd::Min,
+            RangeEnd::Max => BoundEnd::Max,
+            RangeEnd::Value(value) => BoundEnd::Value(constant(column, value)),
+        });
+        each.collect()
+    };
+    let stored = match bound {
+        PartitionBound::Default => StoredBound::Default,
+        PartitionBound::Hash { modulus, remainder } => StoredBound::Hash(*modulus, *remainder),
+        PartitionBound::List(values) => {
+            StoredBound::List(values.iter().map(|value| constant(&key.columns[0], value)).collect())
+        }
+        PartitionBound::Range { from, to } => StoredBound::Range(ends(from), ends(to)),
+    };
+    stored.store(scope.catalog())
+}
+
+fn print_end(scope: &StatementScope<'_>, key: &PartitionKey, end: &[RangeEnd]) -> PgResult<String> {
+    let mut texts = Vec::with_capacity(end.len());
+    for (column, end) in key.columns.iter().zip(end) {
+        texts.push(match end {
+            RangeEnd::Min => "MINVALUE".to_owned(),
+            RangeEnd::Max => "MAXVALUE".to_owned(),
+            RangeEnd::Value(value) => print_value(scope, column, value)?,
+        });
+    }
+    Ok(format!("({})", texts.join(", ")))
+}
+
+/// A constant without its type: numbers and truth values as they are, everything else quoted.
+fn print_value(scope: &StatementScope<'_>, column: &PartitionColumn, value: &Datum) -> PgResult<String> {
+    if value.is_null() {
+        return Ok("NULL".to_owned());
+    }
+    let mut env = scope.env();
+    env.formats = Some(std::sync::Arc::default());
+    let text = io::output_string(value, column.type_oid, &env)?;
+    let bare = match column.type_oid {
+        types::INT4 | types::INT8 | types::INT2 | types::NUMERIC | types::FLOAT4 | types::FLOAT8 => {
+            text.starts_with(|first: char| first.is_ascii_digit())
+        }
+        types::BOOL => return Ok(if matches!(value, Datum::Bool(true)) { "true" } else { "false" }.into()),
+        _ => false,
+    };
+    Ok(if bare { text } else { quote_literal(&text) })
+}
+
+/// Where a value of a bound stands.
+fn position_in(raw: &ast::PartitionBound, at: usize, upper: bool) -> Option<usize> {
+    let list = match &raw.kind {
+        Kind::In(values) => values,
+        Kind::Range { from, to } => {
+            if upper {
+                to
+            } else {
+                from
+            }
+        }
+        _ => return Some(raw.pos),
+    };
+    list.get(at).map(ast::Expr::location)
+}
+
+/// Every modulus must be a factor of the next larger one, so that remainders can be compared.
+fn check_modulus(others: &Partitions, modulus: i32) -> PgResult<()> {
+    let mut known: Vec<(i32, &str)> = others
+        .tables
+        .iter()
+        .zip(&others.bounds)
+        .filter_map(|(table, bound)| match bound {
+            PartitionBound::Hash { modulus, .. } => Some((*modulus, &*table.name)),
+            _ => None,
+        })
+        .collect();
+    known.sort_by_key(|(modulus, _)| *modulus);
+    let refuse = |detail: String| {
+        let message = "every hash partition modulus must be a factor of the next larger modulus";
+        Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message).detail(detail))
+    };
+    if let Some((next, name)) = known.iter().find(|(other, _)| *other >= modulus)
+        && next % modulus != 0
+    {
+        return refuse(format!(
+            "The new modulus {modulus} is not a factor of {next}, the modulus of existing partition \"{name}\"."
+        ));
+    }
+    if let Some((previous, name)) = known.iter().rev().find(|(other, _)| *other <= modulus)
+        && modulus % previous != 0
+    {
+        return refuse(format!(
+            "The new modulus {modulus} is not divisible by {previous}, the modulus of existing partition \"{name}\"."
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,218 @@
+//! Foreign keys of partitioned tables: each partition has one of its own, which belongs to the table's
+//! (PostgreSQL's `addFkRecurseReferencing`, `CloneFkReferencing` and `tryAttachPartitionForeignKey`).
+//!
+//! Rows are checked by their partition's. What happens when a referenced row goes is the whole table's affair: the
+//! triggers for that belong to its constraint alone.
+
+use super::referenced_partition::{drop_part, inherit_references, refer_to_partitions};
+use crate::ddl::constraints::alter_constraint::validate_foreign_key;
+use crate::ddl::constraints::foreign_key::check_references;
+use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::inheritance::{children_locked_in, lock_descendants};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class};
+use redoubt_catalog::rows::{PgConstraint, PgTrigger};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
+
+/// Gives a partition its part in the foreign keys from and to its parent. With `check` its rows must have their keys.
+pub(crate) fn inherit_foreign_keys(
+    tx: Transaction<'_>,
+    partition: Oid,
+    parent: Oid,
+    check: bool,
+) -> PgResult<()> {
+    let parent = current(tx, parent)?;
+    if let Some(key) = parent.foreign_keys().find(|key| key.confrelid == partition) {
+        let message = format!(
+            "cannot attach table \"{}\" as a partition because it is referenced by foreign key \"{}\"",
+            current(tx, partition)?.name,
+            key.conname
+        );
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    inherit_references(tx, partition, &parent)?;
+    parent.foreign_keys().try_for_each(|key| inherit_foreign_key(tx, partition, &parent, key, check))
+}
+
+/// Gives all partitions of a table a foreign key that it has got.
+pub(crate) fn share_foreign_key(
+    tx: Transaction<'_>,
+    table: Oid,
+    constraint: Oid,
+    check: bool,
+) -> PgResult<()> {
+    let table = current(tx, table)?;
+    if table.kind != 'p' {
+        return Ok(());
+    }
+    let key = table.foreign_keys().find(|key| key.oid == constraint);
+    let key = key.ok_or_else(|| PgError::internal("a table lacks the foreign key that it has got"))?;
+    for partition in children_locked_in(tx, table.oid, LockMode::ShareRowExclusive)? {
+        inherit_foreign_key(tx, partition.oid, &table, key, check)?;
+    }
+    Ok(())
+}
+
+/// Gives a partition, and its partitions in turn, the counterpart of one foreign key; one that is there already
+/// becomes that.
+fn inherit_foreign_key(
+    tx: Transaction<'_>,
+    partition: Oid,
+    parent: &Relation,
+    key: &PgConstraint,
+    check: bool,
+) -> PgResult<()> {
+    let table = current(tx, partition)?;
+    // The referenced rows must stay as they are until the partition's constraint is there for all.
+    tx.lock_relation(&StatementScope::current(tx)?, key.confrelid, LockMode::ShareRowExclusive)?;
+    let scope = StatementScope::current(tx)?;
+    if scope.relation(key.confrelid)?.kind == 'p' {
+        lock_descendants(tx, key.confrelid, LockMode::ShareRowExclusive)?;
+    }
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let columns = columns_in(&table, parent, key.conkey.as_deref())?;
+    let similar = || table.foreign_keys().filter(|own| has_same_columns(own, key, &columns));
+    if let Some(own) = similar().find(|own| own.conparentid == 0 && own.conenforced != key.conenforced) {
+        let message = format!(
+            "constraint \"{}\" enforceability conflicts with constraint \"{}\" on relation \"{}\"",
+            key.conname, own.conname, table.name
+        );
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
+    if let Some(own) = similar().find(|own| is_alike(own, key)) {
+        ddl.drop_key_triggers(own.oid, PgTrigger::acts_for_foreign_key)?;
+        for part in table.constraints.iter().filter(|part| part.conparentid == own.oid) {
+            drop_part(&ddl, part.oid)?;
+        }
+        belong_to(&ddl, table.oid, own.oid, key.oid)?;
+        return if key.convalidated && !own.convalidated { validate_foreign_key(tx, own) } else { Ok(()) };
+    }
+    let set_columns = match &key.confdelsetcols {
+        Some(_) => Some(columns_in(&table, parent, key.confdelsetcols.as_deref())?),
+        None => None,
+    };
+    let foreign = NewForeignKey { set_columns, ..reference_of(key) };
+    let made = ddl.create_constraint(&counterpart(&ddl, key, &key.conname, &table, columns, foreign)?)?;
+    ddl.create_check_triggers(made)?;
+    belong_to(&ddl, table.oid, made, key.oid)?;
+    drop(scope);
+    if table.kind == 'p' {
+        return share_foreign_key(tx, table.oid, made, check);
+    }
+    if check && key.convalidated { check_references(tx, made) } else { Ok(()) }
+}
+
+/// The foreign keys of a table that is no partition any more are its own.
+pub(crate) fn disinherit_foreign_keys(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    for key in table.foreign_keys().filter(|key| key.conparentid != 0) {
+        // The referenced table gets triggers, which a running statement would not fire.
+        tx.lock_relation(&scope, key.confrelid, LockMode::ShareRowExclusive)?;
+        let address = ObjectAddress::new(class::CONSTRAINT, key.oid);
+        for kind in [DependencyKind::PartitionPrimary, DependencyKind::PartitionSecondary] {
+            ddl.forget_dependencies(address, Some(kind), None)?;
+        }
+        ddl.change_constraint(key.oid, |row| {
+            (row.conparentid, row.conislocal, row.coninhcount) = (0, true, 0);
+        })?;
+        ddl.set_parent_triggers(key.oid, 0)?;
+        ddl.create_action_triggers(key.oid)?;
+        refer_to_partitions(tx, key.oid)?;
+    }
+    Ok(())
+}
+
+/// What a foreign key refers to, and how.
+pub(crate) fn reference_of(key: &PgConstraint) -> NewForeignKey {
+    NewForeignKey {
+        table: key.confrelid,
+        columns: key.confkey.clone().unwrap_or_default(),
+        on_update: key.confupdtype,
+        on_delete: key.confdeltype,
+        match_type: key.confmatchtype,
+        set_columns: key.confdelsetcols.clone(),
+        pk_fk_operators: key.conpfeqop.clone().unwrap_or_default(),
+        pk_pk_operators: key.conppeqop.clone().unwrap_or_default(),
+        fk_fk_operators: key.conffeqop.clone().unwrap_or_default(),
+    }
+}
+
+/// A foreign key like `key` over these columns of a table, under `name` if that is free there.
+pub(crate) fn counterpart(
+    ddl: &Ddl<'_>,
+    key: &PgConstraint,
+    name: &str,
+    table: &Relation,
+    columns: Vec<i16>,
+    foreign: NewForeignKey,
+) -> PgResult<NewConstraint> {
+    let is_taken = ddl.find_constraint(table.oid, 0, name)?.is_some();
+    let mut name = name.to_string();
+    if is_taken && Behavior::ExtendedPartitioning.is_on() {
+        name = ddl.view().choose_constraint_name(&name, None, "", table.namespace, &[])?;
+    } else if is_taken {
+        let names: Vec<&str> =
+            columns.iter().map(|attnum| &*table.desc.attrs[*attnum as usize - 1].name).collect();
+        let addition = names.join("_");
+        name =
+            ddl.view().choose_constraint_name(&table.name, Some(&addition), "fkey", table.namespace, &[])?;
+    }
+    Ok(NewConstraint {
+        index: key.conindid,
+        columns,
+        deferrable: key.condeferrable,
+        deferred: key.condeferred,
+        validated: key.convalidated,
+        enforced: key.conenforced,
+        period: key.conperiod,
+        no_inherit: false,
+        foreign: Some(foreign),
+        ..NewConstraint::new('f', table.namespace, table.oid, name)
+    })
+}
+
+/// The numbers that a parent's columns have in a partition.
+pub(crate) fn columns_in(table: &Relation, parent: &Relation, columns: Option<&[i16]>) -> PgResult<Vec<i16>> {
+    let column = |attno: &i16| {
+        let at = table.desc.position(&parent.desc.attrs[*attno as usize - 1].name);
+        at.map(|at| at as i16 + 1).ok_or_else(|| PgError::internal("a partition lacks a column"))
+    };
+    columns.unwrap_or_default().iter().map(column).collect()
+}
+
+/// Whether a partition's foreign key is over these columns, and refers to the same as its parent's.
+fn has_same_columns(own: &PgConstraint, key: &PgConstraint, columns: &[i16]) -> bool {
+    own.conkey.as_deref() == Some(columns)
+        && (own.confrelid, &own.confkey, &own.conpfeqop) == (key.confrelid, &key.confkey, &key.conpfeqop)
+}
+
+/// Whether such a key can become the counterpart of its parent's.
+fn is_alike(own: &PgConstraint, key: &PgConstraint) -> bool {
+    own.conparentid == 0
+        && (own.convalidated || Behavior::ExtendedPartitioning.is_on())
+        && (own.confupdtype, own.confdeltype, own.confmatchtype)
+            == (key.confupdtype, key.confdeltype, key.confmatchtype)
+        && (own.condeferrable, own.condeferred) == (key.condeferrable, key.condeferred)
+}
+
+/// Makes a partition's foreign key a part of the partitioned table's.
+fn belong_to(ddl: &Ddl<'_>, table: Oid, own: Oid, parent: Oid) -> PgResult<()> {
+    ddl.change_constraint(own, |row| {
+        (row.conparentid, row.conislocal, row.coninhcount) = (parent, false, 1);
+    })?;
+    let address = ObjectAddress::new(class::CONSTRAINT, own);
+    ddl.record_dependency(
+        address,
+        ObjectAddress::new(class::CONSTRAINT, parent),
+        DependencyKind::PartitionPrimary,
+    )?;
+    ddl.record_dependency(address, ObjectAddress::relation(table), DependencyKind::PartitionSecondary)?;
+    ddl.set_parent_triggers(own, parent)
+}

@@ -1,0 +1,321 @@
+//! Indexes of partitioned tables: each partition has one of its own, which belongs to the table's
+//! (PostgreSQL's `DefineIndex` and `AttachPartitionEnsureIndexes`).
+
+use crate::ddl::columns::new_column::Constraints;
+use crate::ddl::columns::recreate::{copied_constraint, copied_index, name_of};
+use crate::ddl::constraints::key_constraint::add_key;
+use crate::ddl::index_builds::index_build::build_index;
+use crate::ddl::indexes::create_index::make_index;
+use crate::ddl::objects::lookup::{check_owner, lock_existing};
+use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::inheritance::children_locked_in;
+use crate::ddl::tables::row_check::schema_of;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, NewIndex, ObjectAddress, class};
+use redoubt_catalog::{Index, Relation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_plan::CatalogFacts;
+use redoubt_sql::tree::ObjectName;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::comparable;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
+use std::sync::Arc;
+
+/// Gives a partition an index for each of its parent's, unless it has a fitting one.
+pub(crate) fn inherit_indexes(tx: Transaction<'_>, partition: Oid, parent: &Relation) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let indexes = scope.catalog().indexes_of(&*scope.relation(parent.oid)?)?;
+    drop(scope);
+    indexes.iter().try_for_each(|index| inherit_index(tx, partition, index, false))
+}
+
+/// Fills an index that was just made; one of a partitioned table gets a counterpart for each partition, unless it is
+/// for the table `with_partitions` only, and then it cannot be used until it has them.
+pub(crate) fn fill_new_index(
+    tx: Transaction<'_>,
+    table: &Relation,
+    index: Oid,
+    with_partitions: bool,
+) -> PgResult<()> {
+    if table.kind != 'p' {
+        return build_index(tx, table.oid, index);
+    }
+    let scope = StatementScope::current(tx)?;
+    let partitions = scope.catalog().children_of(table.oid)?;
+    if !with_partitions {
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        return match partitions.is_empty() {
+            true => Ok(()),
+            false => ddl.change_index(index, |row| row.indisvalid = false),
+        };
+    }
+    let found = scope.catalog().index_by_oid(index)?;
+    let found = found.ok_or_else(|| PgError::internal("the new index has gone"))?;
+    drop(scope);
+    for partition in children_locked_in(tx, table.oid, LockMode::Share)? {
+        inherit_index(tx, partition.oid, &found, true)?;
+    }
+    // A partition may have brought an index that a failed build has left.
+    let scope = StatementScope::current(tx)?;
+    for (part, _) in scope.catalog().tree_of(index)? {
+        if scope.catalog().index_by_oid(part)?.is_some_and(|part| !part.row.indisvalid) {
+            return Ddl::new(scope.store(), &scope.path).change_index(index, |row| row.indisvalid = false);
+        }
+    }
+    Ok(())
+}
+
+/// Gives a partition the counterpart of one index. A new index of the parent adopts an invalid one too.
+pub(crate) fn inherit_index(
+    tx: Transaction<'_>,
+    partition: Oid,
+    parent: &Arc<Index>,
+    is_new: bool,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let table = scope.relation(partition)?;
+    if table.kind == 'f' {
+        let mut top = scope.relation(parent.table)?;
+        while let Some(above) = top.parents.first().filter(|_| !parent.row.indisprimary) {
+            top = scope.relation(*above)?;
+        }
+        let name = &top.name;
+        let error = PgError::new(
+            code::WRONG_OBJECT_TYPE,
+            format!("cannot create unique index on partitioned table \"{name}\""),
+        )
+        .detail(format!("Table \"{name}\" contains partitions that are foreign tables."));
+        return if parent.row.indisunique || parent.row.indisexclusion { Err(error) } else { Ok(()) };
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let constraint = ddl.constraint_of_index(parent.oid)?;
+    for own in scope.catalog().indexes_of(&table)? {
+        let free = (is_new || own.row.indisvalid) && ddl.parents_of(own.oid)?.is_empty();
+        let as_key = ddl.constraint_of_index(own.oid)?;
+        let is_as_strict = own.row.indisprimary || !parent.row.indisprimary;
+        if free
+            && is_as_strict
+            && (constraint.is_none() || as_key.is_some())
+            && is_alike(&scope, parent, &own)?
+        {
+            return attach_index(tx, own.oid, parent.oid);
+        }
+    }
+    let schema = schema_of(tx, &table)?;
+    let made = match constraint {
+        Some(constraint) => {
+            let row = scope.catalog().constraint_by_oid(constraint)?;
+            let row = row.ok_or_else(|| PgError::internal("an index's constraint has gone"))?;
+            let mut raw = copied_constraint(&scope, &row)?;
+            raw.name = None;
+            let mut constraints = Constraints::default();
+            constraints.take(&raw)?;
+            drop(scope);
+            let before = current(tx, partition)?.indexes.clone();
+            for key in &constraints.keys {
+                add_key(tx, partition, key, true)?;
+            }
+            for exclusion in &constraints.exclusions {
+                crate::ddl::constraints::exclusion_constraint::add_exclusion(tx, partition, exclusion, true)?;
+            }
+            current(tx, partition)?.indexes.iter().copied().find(|oid| !before.contains(oid))
+        }
+        None => {
+            let mut create = copied_index(&scope, parent)?;
+            create.name = None;
+            create.relation.name = name_of(&schema, &table.name);
+            create.relation.inherit = true;
+            drop(scope);
+            make_index(tx, &create)?
+        }
+    };
+    let made = made.ok_or_else(|| PgError::internal("no index was made for a partition"))?;
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    if let Some(key) = ddl.constraint_of_index(made)? {
+        ddl.change_constraint(key, |row| row.connoinherit = false)?;
+    }
+    attach_index(tx, made, parent.oid)
+}
+
+/// Makes an index of a partition, and the constraint it enforces, a part of the partitioned table's.
+pub(crate) fn attach_index(tx: Transaction<'_>, index: Oid, parent: Oid) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let table = scope.catalog().index_by_oid(index)?;
+    let table = table.ok_or_else(|| PgError::internal("the partition's index has gone"))?.table;
+    ddl.add_index_to(index, parent, table)?;
+    let (own, other) = (ddl.constraint_of_index(index)?, ddl.constraint_of_index(parent)?);
+    if let (Some(own), Some(other)) = (own, other) {
+        ddl.change_constraint(own, |row| {
+            (row.conparentid, row.conislocal, row.coninhcount) = (other, false, 1);
+        })?;
+        let address = ObjectAddress::new(class::CONSTRAINT, own);
+        let owner = ObjectAddress::new(class::CONSTRAINT, other);
+        ddl.record_dependency(address, owner, DependencyKind::PartitionPrimary)?;
+        ddl.record_dependency(address, ObjectAddress::relation(table), DependencyKind::PartitionSecondary)?;
+    }
+    Ok(())
+}
+
+/// ALTER INDEX ... ATTACH PARTITION (`ATExecAttachPartitionIdx`).
+pub(crate) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
+    let own = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    if !matches!(own.kind, 'i' | 'I') {
+        let message = format!("\"{}\" is not an index", own.name);
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
+    let scope = StatementScope::current(tx)?;
+    check_owner(&scope, &own)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let parents = ddl.parents_of(own.oid)?;
+    if parents.iter().any(|row| row.inhparent == parent.oid) {
+        return complete_index(tx, parent.oid);
+    }
+    let index_of = |oid: Oid| {
+        let found = scope.catalog().index_by_oid(oid)?;
+        found.ok_or_else(|| PgError::internal("a locked index has gone"))
+    };
+    let (index, whole) = (index_of(own.oid)?, index_of(parent.oid)?);
+    let (table, cut) = (scope.relation(index.table)?, scope.relation(whole.table)?);
+    let refuse = |code, why: String| {
+        let message =
+            format!("cannot attach index \"{}\" as a partition of index \"{}\"", own.name, parent.name);
+        Err(PgError::new(code, message).detail(why))
+    };
+    let state = code::OBJECT_NOT_IN_PREREQUISITE_STATE;
+    for other in scope.catalog().indexes_of(&table)? {
+        if ddl.parents_of(other.oid)?.iter().any(|row| row.inhparent == parent.oid) {
+            let why = format!("Another index is already attached for partition \"{}\".", table.name);
+            return refuse(state, why);
+        }
+    }
+    if !parents.is_empty() {
+        return refuse(state, format!("Index \"{}\" is already attached to another index.", own.name));
+    }
+    if !table.class.relispartition || !table.parents.contains(&cut.oid) {
+        let why =
+            format!("Index \"{}\" is not an index on any partition of table \"{}\".", own.name, cut.name);
+        return refuse(state, why);
+    }
+    let lacks_key =
+        ddl.constraint_of_index(parent.oid)?.is_some() && ddl.constraint_of_index(own.oid)?.is_none();
+    let is_not_null = |attnum: i16| attnum > 0 && table.desc.attrs[attnum as usize - 1].not_null;
+    let is_as_strict = !whole.row.indisprimary
+        || index.columns[..index.key_columns].iter().all(|column| is_not_null(column.attnum));
+    if !(lacks_key && index.row.indisunique || is_as_strict && is_alike(&scope, &whole, &index)?) {
+        return refuse(code::INVALID_OBJECT_DEFINITION, "The index definitions do not match.".into());
+    }
+    if lacks_key {
+        let why = format!(
+            "The index \"{}\" belongs to a constraint in table \"{}\" but no constraint exists for index \"{}\".",
+            parent.name, cut.name, own.name
+        );
+        return refuse(code::INVALID_OBJECT_DEFINITION, why);
+    }
+    drop(scope);
+    attach_index(tx, own.oid, parent.oid)?;
+    complete_index(tx, parent.oid)
+}
+
+/// An index of a partitioned table can be used once each partition has its part (`validatePartitionedIndex`).
+fn complete_index(tx: Transaction<'_>, index: Oid) -> PgResult<()> {
+    let mut next = Some(index);
+    while let Some(index) = next {
+        let scope = StatementScope::current(tx)?;
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        let found = scope.catalog().index_by_oid(index)?;
+        let found = found.ok_or_else(|| PgError::internal("a locked index has gone"))?;
+        let mut usable = 0;
+        for part in scope.catalog().children_of(index)?.iter() {
+            let part = scope.catalog().index_by_oid(part.inhrelid)?;
+            usable += usize::from(part.is_some_and(|part| part.row.indisvalid));
+        }
+        if found.row.indisvalid || usable < scope.catalog().children_of(found.table)?.len() {
+            return Ok(());
+        }
+        ddl.change_index(index, |row| row.indisvalid = true)?;
+        next = ddl.parents_of(index)?.first().map(|row| row.inhparent);
+    }
+    Ok(())
+}
+
+/// A key of a partitioned table must have all columns that it is cut by: only then can partitions check it alone.
+pub(crate) fn check_key_covers_partitions(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    index: &NewIndex,
+    exclusion_operators: Option<&[Oid]>,
+    word: &str,
+) -> PgResult<()> {
+    if table.kind != 'p' {
+        return Ok(());
+    }
+    let env = scope.env();
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    for column in facts.partition_key(table)?.columns {
+        if column.attno == 0 {
+            let message = format!("unsupported {word} constraint with partition key definition");
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(format!(
+                "{word} constraints cannot be used when partition keys include expressions."
+            )));
+        }
+        let found = index.columns[..index.key_columns].iter().position(|own| {
+            own.attnum == column.attno
+                && (own.collation == column.collation || !Behavior::UniqueKeysMatchPartitionCollation.is_on())
+        });
+        let Some(at) = found else {
+            let message = "unique constraint on partitioned table must include all partitioning columns";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(format!(
+                "{word} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.",
+                table.name, column.text
+            )));
+        };
+        let Some(operator) = exclusion_operators.map(|operators| operators[at]) else { continue };
+        let equal = if table.partitioned.as_ref().is_some_and(|row| row.partstrat == 'h') { 1 } else { 3 };
+        if operator
+            != scope.catalog().family_operator(column.family, column.class_type, column.class_type, equal)?
+        {
+            let name =
+                scope.catalog().operator_by_oid(operator)?.map(|row| row.oprname.clone()).unwrap_or_default();
+            let message = format!(
+                "cannot match partition key to index on column \"{}\" using non-equal operator \"{name}\"",
+                column.text
+            );
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+    }
+    Ok(())
+}
+
+/// Whether two indexes of tables with the same columns are over the same values in the same way (`CompareIndexInfo`).
+fn is_alike(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult<bool> {
+    let (one, other) = (scope.relation(parent.table)?, scope.relation(own.table)?);
+    let name = |table: &Relation, attnum: i16| {
+        attnum
+            .checked_sub(1)
+            .and_then(|at| table.desc.attrs.get(at as usize))
+            .map(|column| column.name.clone())
+    };
+    let columns = parent.columns.len() == own.columns.len()
+        && parent.columns.iter().zip(&own.columns).all(|(a, b)| {
+            name(&one, a.attnum) == name(&other, b.attnum)
+                && a.opclass == b.opclass
+                && a.collation == b.collation
+                && (a.descending, a.nulls_first) == (b.descending, b.nulls_first)
+        });
+    let expressions = |index: &Index, table: &Relation| -> PgResult<Vec<_>> {
+        let texts = index.columns.iter().flat_map(|column| &column.expression).chain(&index.predicate);
+        texts.map(|text| comparable(scope, text, table)).collect()
+    };
+    Ok(columns
+        && parent.method == own.method
+        && parent.key_columns == own.key_columns
+        && parent.row.indisunique == own.row.indisunique
+        && one.exclusion_operators(parent.oid) == other.exclusion_operators(own.oid)
+        && parent.row.indimmediate == own.row.indimmediate
+        && parent.row.indnullsnotdistinct == own.row.indnullsnotdistinct
+        && expressions(parent, &one)? == expressions(own, &other)?)
+}

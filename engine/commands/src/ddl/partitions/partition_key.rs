@@ -1,0 +1,205 @@
+//! PARTITION BY: what a table is cut by (PostgreSQL's `ComputePartitionAttrs`).
+
+use crate::ddl::indexes::index_columns::{class_of, key_collation, plain_column};
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{Place, References, analyze_expression, is_immutable, references_of, without_position};
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_catalog::rows::PgPartitionedTable;
+use redoubt_catalog::{BTREE, HASH, Relation, join_expressions, split_expressions};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_plan::facts::column_type;
+use redoubt_plan::partition::PartitionStrategy;
+use redoubt_sql::tree::{IndexElement, PartitionSpec};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// The most columns of a key (`PARTITION_MAX_KEYS`).
+const MAX_KEYS: usize = 32;
+
+/// One column or expression of a key.
+struct KeyPart {
+    attnum: i16,
+    expression: Option<Arc<str>>,
+    ty: redoubt_analyze::query::ColumnType,
+    objects: Vec<ObjectAddress>,
+    /// The table's columns that it is made of.
+    columns: Vec<i16>,
+}
+
+/// Notes what a new partitioned table is cut by.
+pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &PartitionSpec) -> PgResult<()> {
+    let strategy = strategy_of(spec)?;
+    if spec.keys.len() > MAX_KEYS {
+        let message = format!("cannot partition using more than {MAX_KEYS} columns");
+        return Err(PgError::new(code::TOO_MANY_COLUMNS, message));
+    }
+    if strategy == PartitionStrategy::List && spec.keys.len() > 1 {
+        let message = "cannot use \"list\" partition strategy with more than one column";
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let method = if strategy == PartitionStrategy::Hash { HASH } else { BTREE };
+    let mut row = PgPartitionedTable {
+        partrelid: table,
+        partstrat: strategy.letter(),
+        partnatts: spec.keys.len() as i16,
+        partdefid: 0,
+        partattrs: Vec::new(),
+        partclass: Vec::new(),
+        partcollation: Vec::new(),
+        partexprs: None,
+    };
+    let mut expressions: Vec<Arc<str>> = Vec::new();
+    let (mut objects, mut columns) = (Vec::new(), Vec::new());
+    for (at, element) in spec.keys.iter().enumerate() {
+        let part = key_part(&scope, &relation, element)?;
+        if scope.catalog().type_info_must(part.ty.type_oid)?.typtype == 'p' {
+            let name = scope.catalog().format_type(part.ty.type_oid, None, &scope.path)?;
+            let message = format!("partition key column {} has pseudo-type {name}", at + 1);
+            return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+        }
+        let opclass = class_of(&scope, method, element.opclass.as_ref(), part.ty.type_oid)
+            .map_err(|error| about_partitions(error, method))?;
+        let collation = key_collation(&scope, element, part.ty)?;
+        objects.push(ObjectAddress::new(class::OPCLASS, opclass.oid));
+        objects.push(ObjectAddress::new(class::COLLATION, collation));
+        objects.extend(part.objects);
+        columns.extend(part.columns);
+        row.partattrs.push(part.attnum);
+        row.partclass.push(opclass.oid);
+        row.partcollation.push(collation);
+        expressions.extend(part.expression);
+    }
+    if !expressions.is_empty() {
+        row.partexprs = Some(join_expressions(&expressions).into());
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.insert(&row)?;
+    // None of the key's columns can go without the table.
+    columns.sort_unstable();
+    columns.dedup();
+    for attnum in columns.into_iter().filter(|attnum| *attnum > 0) {
+        let column = ObjectAddress::column(table, attnum);
+        ddl.record_dependency(column, ObjectAddress::relation(table), DependencyKind::Internal)?;
+    }
+    ddl.record_dependencies(ObjectAddress::relation(table), &objects, DependencyKind::Normal)?;
+    crate::ddl::upgrades::older_formats::choose_partition_hash(tx, table)
+}
+
+/// Refuses a change of a column that a table is cut by.
+///
+/// # Errors
+/// `42P16`.
+pub(crate) fn check_not_in_key(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    attnum: i16,
+    verb: &str,
+) -> PgResult<()> {
+    let Some(row) = &table.partitioned else { return Ok(()) };
+    let mut used = row.partattrs.contains(&attnum);
+    for text in row.partexprs.as_deref().map(split_expressions).unwrap_or_default() {
+        let expr = redoubt_statement::stored_text::read_expression(scope, &text, table)?;
+        used |= references_of(&expr).columns.iter().any(|column| *column == attnum || *column == 0);
+    }
+    if !used {
+        return Ok(());
+    }
+    let column = &table.desc.attrs[attnum as usize - 1].name;
+    let message = format!(
+        "cannot {verb} column \"{column}\" because it is part of the partition key of relation \"{}\"",
+        table.name
+    );
+    Err(PgError::new(code::INVALID_TABLE_DEFINITION, message))
+}
+
+fn strategy_of(spec: &PartitionSpec) -> PgResult<PartitionStrategy> {
+    match spec.strategy.as_str() {
+        "list" => Ok(PartitionStrategy::List),
+        "range" => Ok(PartitionStrategy::Range),
+        "hash" => Ok(PartitionStrategy::Hash),
+        other => {
+            let message = format!("unrecognized partitioning strategy \"{other}\"");
+            Err(PgError::new(code::INVALID_PARAMETER_VALUE, message))
+        }
+    }
+}
+
+fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement) -> PgResult<KeyPart> {
+    let refuse = |message: String| PgError::new(code::INVALID_OBJECT_DEFINITION, message);
+    let position = Some(element.expr.location());
+    let is_row = |name: &&str| table.desc.position(name).is_none() && **name == *table.name;
+    if let Some(name) = plain_column(&element.expr).filter(|name| !is_row(name)) {
+        let Some(at) = table.desc.position(name) else {
+            if redoubt_catalog::ddl::system_column(name).is_some() {
+                let message = format!("cannot use system column \"{name}\" in partition key");
+                return Err(refuse(message).at(position));
+            }
+            let message = format!("column \"{name}\" named in partition key does not exist");
+            return Err(PgError::new(code::UNDEFINED_COLUMN, message).at(position));
+        };
+        check_not_generated(table, at)?;
+        let attnum = at as i16 + 1;
+        let ty = column_type(&table.desc, attnum);
+        return Ok(KeyPart { attnum, expression: None, ty, objects: Vec::new(), columns: vec![attnum] });
+    }
+    let shape = shape_of(table);
+    let expr = with_analysis(scope, |context| {
+        analyze_expression(&element.expr, Place::PartitionKey, Some(&shape), context)
+    })
+    .map_err(without_position)?;
+    let ty = expr.ty();
+    if let Expr::Var(var) = &expr
+        && var.attno > 0
+    {
+        check_not_generated(table, var.attno as usize - 1)?;
+        let (objects, columns) = (Vec::new(), vec![var.attno]);
+        return Ok(KeyPart { attnum: var.attno, expression: None, ty, objects, columns });
+    }
+    let references = references_of(&expr);
+    scope.check_referenced_types(&references.objects)?;
+    for attno in &references.columns {
+        if *attno < 0 {
+            return Err(refuse("partition key expressions cannot contain system column references".into()));
+        }
+        if *attno > 0 {
+            check_not_generated(table, *attno as usize - 1)?;
+        } else {
+            (0..table.desc.len()).try_for_each(|at| check_not_generated(table, at))?;
+        }
+    }
+    if !is_immutable(&expr) && !redoubt_functions::Env::is_immutable_when_inlined(&scope.env(), &expr)? {
+        return Err(refuse("functions in partition key expression must be marked IMMUTABLE".into()));
+    }
+    if references.columns.is_empty() {
+        return Err(refuse("cannot use constant expression as partition key".into()));
+    }
+    let text = store_expression(scope, &expr)?;
+    let References { columns, objects } = references;
+    Ok(KeyPart { attnum: 0, expression: Some(text), ty, objects, columns })
+}
+
+fn check_not_generated(table: &Relation, at: usize) -> PgResult<()> {
+    if table.desc.attrs[at].generated == 0 {
+        return Ok(());
+    }
+    let message = "cannot use generated column in partition key";
+    Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message)
+        .detail(format!("Column \"{}\" is a generated column.", table.desc.attrs[at].name)))
+}
+
+/// What is missing is said of indexes elsewhere; its hint here is another.
+fn about_partitions(error: PgError, method: Oid) -> PgError {
+    if error.code() != code::UNDEFINED_OBJECT || !error.message().starts_with("data type ") {
+        return error;
+    }
+    let kind = if method == HASH { "hash" } else { "btree" };
+    let hint = format!(
+        "You must specify a {kind} operator class or define a default {kind} operator class for the data type."
+    );
+    PgError::new(code::UNDEFINED_OBJECT, error.message().to_owned()).hint(hint)
+}

@@ -1,0 +1,139 @@
+//! Row triggers of partitioned tables: each partition has one of its own, which belongs to the table's
+//! (PostgreSQL's `CreateTriggerFiringOn`, `CloneRowTriggersToPartition` and `DropClonedTriggersFromPartition`).
+
+use crate::ddl::objects::drop::behavior_of;
+use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::inheritance::children_locked_in;
+use crate::ddl::tables::trigger::{condition_references, duplicate};
+use redoubt_analyze::query::Expr;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, ObjectAddress, class};
+use redoubt_catalog::rows::PgTrigger;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::DropBehavior;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::store_expression;
+use redoubt_statement::transaction::Transaction;
+use redoubt_statement::triggers::read_condition;
+use redoubt_txn::LockMode;
+
+/// Gives a new partition the row triggers of its parent.
+pub(crate) fn inherit_triggers(tx: Transaction<'_>, partition: Oid, parent: Oid) -> PgResult<()> {
+    let parent = current(tx, parent)?;
+    let triggers = parent.triggers.iter().filter(|trigger| trigger.is_row() && !trigger.tgisinternal);
+    triggers.into_iter().try_for_each(|trigger| inherit_trigger(tx, partition, &parent, trigger))
+}
+
+/// Gives all partitions of a table a row trigger that it has got.
+pub(crate) fn share_trigger(tx: Transaction<'_>, parent: &Relation, trigger: &PgTrigger) -> PgResult<()> {
+    for partition in children_locked_in(tx, parent.oid, LockMode::ShareRowExclusive)? {
+        inherit_trigger(tx, partition.oid, parent, trigger)?;
+    }
+    Ok(())
+}
+
+/// Gives a partition, and its partitions in turn, the counterpart of one trigger.
+fn inherit_trigger(
+    tx: Transaction<'_>,
+    partition: Oid,
+    parent: &Relation,
+    trigger: &PgTrigger,
+) -> PgResult<()> {
+    let table = current(tx, partition)?;
+    if table.triggers.iter().any(|own| own.tgname == trigger.tgname) {
+        return Err(duplicate(&trigger.tgname, &table));
+    }
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let column = |attno: &i16| {
+        let name = &parent.desc.attrs[*attno as usize - 1].name;
+        let at = table.desc.position(name);
+        at.map(|at| at as i16 + 1).ok_or_else(|| PgError::internal("a partition lacks a column"))
+    };
+    let columns = trigger.tgattr.iter().map(column).collect::<PgResult<Vec<i16>>>()?;
+    let condition =
+        trigger.tgqual.as_ref().map(|text| condition_for(&scope, text, parent, &table)).transpose()?;
+    let mut depends =
+        condition.as_ref().map(|expr| condition_references(expr, table.oid)).unwrap_or_default();
+    depends.extend(columns.iter().map(|attno| ObjectAddress::column(table.oid, *attno)));
+    let mut own = PgTrigger {
+        tgrelid: table.oid,
+        tgparentid: trigger.oid,
+        tgattr: columns,
+        tgqual: condition.map(|expr| store_expression(&scope, &expr)).transpose()?,
+        tgconstraint: 0,
+        ..trigger.clone()
+    };
+    if trigger.tgconstraint != 0 {
+        let new = NewConstraint::new('t', table.namespace, table.oid, trigger.tgname.clone());
+        own.tgconstraint = ddl.create_constraint(&NewConstraint {
+            deferrable: trigger.tgdeferrable,
+            deferred: trigger.tginitdeferred,
+            parent: trigger.tgconstraint,
+            ..new
+        })?;
+    }
+    own.oid = ddl.create_trigger(&own, &depends)?;
+    let address = ObjectAddress::new(class::TRIGGER, own.oid);
+    let whole = ObjectAddress::new(class::TRIGGER, trigger.oid);
+    ddl.record_dependency(address, whole, DependencyKind::PartitionPrimary)?;
+    ddl.record_dependency(address, ObjectAddress::relation(table.oid), DependencyKind::PartitionSecondary)?;
+    drop(scope);
+    share_trigger(tx, &table, &own)
+}
+
+/// Does something to the counterparts of a trigger, at all levels.
+pub(crate) fn each_counterpart(
+    tx: Transaction<'_>,
+    table: Oid,
+    trigger: Oid,
+    change: &dyn Fn(&Relation, &PgTrigger) -> PgResult<()>,
+) -> PgResult<()> {
+    for partition in children_locked_in(tx, table, LockMode::ShareRowExclusive)? {
+        let Some(own) = partition.triggers.iter().find(|own| own.tgparentid == trigger) else { continue };
+        change(&partition, own)?;
+        each_counterpart(tx, partition.oid, own.oid, change)?;
+    }
+    Ok(())
+}
+
+/// A table that is no partition any more has no triggers of its parent.
+pub(crate) fn disinherit_triggers(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    for trigger in table.triggers.iter().filter(|trigger| trigger.tgparentid != 0 && !trigger.tgisinternal) {
+        let address = ObjectAddress::new(class::TRIGGER, trigger.oid);
+        for kind in [DependencyKind::PartitionPrimary, DependencyKind::PartitionSecondary] {
+            ddl.forget_dependencies(address, Some(kind), None)?;
+        }
+        ddl.drop_objects(&[address], behavior_of(DropBehavior::Restrict))?;
+    }
+    Ok(())
+}
+
+/// The parent's WHEN over the rows of a partition.
+fn condition_for(
+    scope: &StatementScope<'_>,
+    text: &str,
+    parent: &Relation,
+    table: &Relation,
+) -> PgResult<Expr> {
+    let (mut expr, mut has_whole_row) = (read_condition(&scope.env(), parent, text)?, false);
+    redoubt_analyze::visit::rewrite(&mut expr, 0, &mut |node, _| {
+        has_whole_row |= matches!(node, Expr::Param { number: ..=2, .. });
+        if let Expr::FieldSelect { arg, field, name, .. } = node
+            && let Expr::Param { ty, .. } = &mut **arg
+            && let Some(at) = table.desc.position(name)
+        {
+            (ty.type_oid, *field) = (table.class.reltype, at as i16 + 1);
+            return false;
+        }
+        true
+    });
+    if !has_whole_row {
+        return Ok(expr);
+    }
+    // The rows have another type here, for which casts and polymorphic calls have to be resolved.
+    read_condition(&scope.env(), table, &crate::ddl::tables::trigger::condition_text(scope, &expr)?)
+}

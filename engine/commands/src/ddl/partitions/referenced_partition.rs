@@ -1,0 +1,129 @@
+//! Foreign keys that refer to partitioned tables.
+//!
+//! Referencing rows are checked against the whole table. For each partition the key has a part: a constraint of the
+//! referencing table whose triggers act when a row of that partition goes.
+
+use super::partition_foreign_key::{columns_in, counterpart, reference_of};
+use crate::ddl::constraints::foreign_key::{key_query, key_text};
+use crate::ddl::tables::inheritance::locked_tree;
+use crate::ddl::tables::row_check::{query_latest, schema_of};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{
+    Behavior, Ddl, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class,
+};
+use redoubt_catalog::rows::PgConstraint;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// Gives a foreign key its parts, if the table that it refers to is partitioned.
+pub(crate) fn refer_to_partitions(tx: Transaction<'_>, constraint: Oid) -> PgResult<()> {
+    add_parts(tx, constraint, None)
+}
+
+/// The parts' names are derived from `name`, or else from the constraint's.
+fn add_parts(tx: Transaction<'_>, constraint: Oid, name: Option<&str>) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let key = scope.catalog().constraint_by_oid(constraint)?;
+    let key = key.ok_or_else(|| PgError::internal("the foreign key has gone"))?;
+    let referenced = scope.relation(key.confrelid)?;
+    if referenced.kind != 'p' {
+        return Ok(());
+    }
+    let mut partitions = crate::ddl::partitions::partition::partitions(&scope, &referenced)?.tables.to_vec();
+    // The parts are numbered, the default partition's last.
+    partitions
+        .sort_by_key(|table| referenced.partitioned.as_ref().is_some_and(|row| row.partdefid == table.oid));
+    for partition in partitions {
+        tx.lock_relation(&scope, partition.oid, LockMode::ShareRowExclusive)?;
+        refer_to_partition(tx, &key, partition.oid, name.unwrap_or(&key.conname))?;
+    }
+    Ok(())
+}
+
+/// Gives the foreign keys that refer to a table their parts for its new partition.
+pub(crate) fn inherit_references(tx: Transaction<'_>, partition: Oid, parent: &Relation) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    for key in keys_to(&scope, parent)? {
+        tx.lock_relation(&scope, key.conrelid, LockMode::ShareRowExclusive)?;
+        refer_to_partition(tx, &key, partition, &key.conname)?;
+    }
+    Ok(())
+}
+
+fn refer_to_partition(tx: Transaction<'_>, key: &PgConstraint, partition: Oid, name: &str) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let (table, partition) = (scope.relation(key.conrelid)?, scope.relation(partition)?);
+    let indexes = scope.catalog().children_of(key.conindid)?;
+    let index = indexes.iter().map(|row| row.inhrelid).find(|index| partition.indexes.contains(index));
+    let columns = columns_in(&partition, &*scope.relation(key.confrelid)?, key.confkey.as_deref())?;
+    let foreign = NewForeignKey { table: partition.oid, columns, ..reference_of(key) };
+    let part = ddl.create_constraint(&NewConstraint {
+        index: index.ok_or_else(|| PgError::internal("a partition lacks its parent's index"))?,
+        parent: key.oid,
+        is_local: false,
+        inherited_count: 1,
+        ..counterpart(&ddl, key, name, &table, key.conkey.clone().unwrap_or_default(), foreign)?
+    })?;
+    let [address, whole] = [part, key.oid].map(|oid| ObjectAddress::new(class::CONSTRAINT, oid));
+    ddl.record_dependency(address, whole, DependencyKind::Internal)?;
+    ddl.create_action_triggers(part)?;
+    ddl.set_parent_triggers(part, key.oid)?;
+    add_parts(tx, part, Some(name))
+}
+
+/// Drops the parts for a partition that is being detached.
+///
+/// # Errors
+/// `23503` when a row of it is referred to.
+pub(crate) fn disinherit_references(tx: Transaction<'_>, partition: &Relation) -> PgResult<()> {
+    check_not_referenced(tx, partition, LockMode::AccessExclusive)?;
+    for part in keys_to(&StatementScope::current(tx)?, partition)?.iter().filter(|key| key.conparentid != 0) {
+        // A deferred check of a deleted row would go with the part's triggers.
+        locked_tree(tx, partition.oid, false)?;
+        tx.check_no_pending_events(partition, "ALTER TABLE")?;
+        let scope = StatementScope::current(tx)?;
+        drop_part(&Ddl::new(scope.store(), &scope.path), part.oid)?;
+    }
+    Ok(())
+}
+
+/// Fails if a row of a partition is referred to through its parent. Locks the referring tables.
+pub(crate) fn check_not_referenced(
+    tx: Transaction<'_>,
+    partition: &Relation,
+    mode: LockMode,
+) -> PgResult<()> {
+    for part in keys_to(&StatementScope::current(tx)?, partition)?.iter().filter(|key| key.conparentid != 0) {
+        tx.lock_relation(&StatementScope::current(tx)?, part.conrelid, mode)?;
+        let scope = StatementScope::current(tx)?;
+        if let Some(values) = query_latest(tx, &key_query(&scope, part, true)?, 1)?.first() {
+            let (table, key) = (scope.relation(part.conrelid)?, key_text(&scope, part, values)?);
+            let message = format!(
+                "removing partition \"{}\" violates foreign key constraint \"{}\"",
+                partition.name, part.conname
+            );
+            return Err(PgError::new(code::FOREIGN_KEY_VIOLATION, message)
+                .detail(format!("Key {key}is still referenced from table \"{}\".", table.name))
+                .table(schema_of(tx, &table)?, &*table.name)
+                .constraint(&*part.conname));
+        }
+    }
+    Ok(())
+}
+
+/// The foreign keys, and parts of such, that refer to a table.
+fn keys_to(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Arc<PgConstraint>>> {
+    Ddl::new(scope.store(), &scope.path).foreign_keys_to(table.oid)
+}
+
+/// Drops a part, and the parts below it, without the foreign key.
+pub(crate) fn drop_part(ddl: &Ddl<'_>, part: Oid) -> PgResult<()> {
+    let address = ObjectAddress::new(class::CONSTRAINT, part);
+    ddl.forget_dependencies(address, Some(DependencyKind::Internal), None)?;
+    ddl.drop_objects(&[address], Behavior::Restrict).map(drop)
+}

@@ -1,0 +1,425 @@
+//! GRANT and REVOKE on objects (PostgreSQL's src/backend/catalog/aclchk.c).
+
+use super::acl_update::{add, grantor_for, remove};
+use super::privilege_names::{Wanted, kind_words, wanted_privileges};
+use super::role::{denied, role_oid};
+use crate::ddl::objects::find_object::find_object;
+use redoubt_catalog::Relation;
+use redoubt_catalog::acl::{Acl, AclItem, AclObject, PARAMETER_OWNER, Privileges};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::rows::{PgClass, PgParameterAcl, PgProc};
+use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{DropBehavior, Grant, GrantTarget, Ident, ObjectRef, ObjectType, RoleSpec};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+
+/// What a statement gives or takes, names resolved.
+struct Change {
+    is_grant: bool,
+    grantees: Vec<Oid>,
+    grant_option: bool,
+    cascade: bool,
+}
+
+/// An object whose list is changed.
+struct Target {
+    name: String,
+    kind: AclObject,
+    owner: Oid,
+    /// `None` is the kind's default.
+    acl: Option<Acl>,
+}
+
+/// GRANT and REVOKE of privileges.
+pub fn grant(tx: Transaction<'_>, grant: &Grant) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    if let Some(role) = &grant.granted_by
+        && role_oid(&scope, role)? != tx.facts.user_oid()
+    {
+        let message = "grantor must be current user";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    let mut grantees = Vec::with_capacity(grant.grantees.len());
+    for grantee in &grant.grantees {
+        grantees.push(match grantee {
+            RoleSpec::Public => 0,
+            role => role_oid(&scope, role)?,
+        });
+    }
+    let change = Change {
+        is_grant: grant.is_grant,
+        grantees,
+        grant_option: grant.grant_option,
+        cascade: grant.behavior == DropBehavior::Cascade,
+    };
+    let wanted = wanted_privileges(grant)?;
+    let addresses = match &grant.target {
+        GrantTarget::Objects(objects) if grant.object == ObjectType::Parameter => {
+            return objects.iter().try_for_each(|object| grant_on_parameter(tx, object, &wanted, &change));
+        }
+        GrantTarget::Objects(objects) => {
+            let found: PgResult<Vec<ObjectAddress>> =
+                objects.iter().map(|object| grant_object(&scope, grant.object, object)).collect();
+            found?
+        }
+        GrantTarget::AllInSchema(schemas) => all_in_schemas(&scope, grant.object, schemas)?,
+    };
+    for address in addresses {
+        let scope = StatementScope::current(tx)?;
+        match address.class {
+            class::RELATION => {
+                let row: PgClass = scope.catalog().row_by_oid(address.object)?;
+                grant_on_relation(&scope, row, grant.object, &wanted, &change)?;
+            }
+            _ => grant_on_object(&scope, address, &wanted, &change)?,
+        }
+        tx.txn().advance_command()?;
+    }
+    Ok(())
+}
+
+fn grant_object(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+) -> PgResult<ObjectAddress> {
+    let name = target.name.last().as_str();
+    let catalog = scope.catalog();
+    Ok(match object {
+        ObjectType::Table | ObjectType::Sequence => {
+            let relation = scope.relation_named(&target.name)?;
+            let wrong = |what: &str| {
+                let message = format!("\"{}\" is {what}", relation.name);
+                Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
+            };
+            match relation.kind {
+                'i' | 'I' => return wrong("an index"),
+                'c' => return wrong("a composite type"),
+                kind if object == ObjectType::Sequence && kind != 'S' => return wrong("not a sequence"),
+                _ => ObjectAddress::relation(relation.oid),
+            }
+        }
+        ObjectType::Database => {
+            let row = catalog.database_by_name(name)?;
+            let missing = || {
+                let message = format!("database \"{name}\" does not exist");
+                PgError::new(code::INVALID_CATALOG_NAME, message)
+            };
+            ObjectAddress::new(class::DATABASE, row.ok_or_else(missing)?.oid)
+        }
+        ObjectType::Language => {
+            let row = catalog.language_by_name(name)?;
+            let missing = || {
+                let message = format!("language \"{name}\" does not exist");
+                PgError::new(code::UNDEFINED_OBJECT, message)
+            };
+            ObjectAddress::new(class::LANGUAGE, row.ok_or_else(missing)?.oid)
+        }
+        other => find_object(scope, other, target)?,
+    })
+}
+
+fn all_in_schemas(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    schemas: &[Ident],
+) -> PgResult<Vec<ObjectAddress>> {
+    let mut found = Vec::new();
+    for schema in schemas {
+        let schema = scope.schema_named(schema.as_str())?;
+        match object {
+            ObjectType::Table | ObjectType::Sequence => {
+                let sequences = object == ObjectType::Sequence;
+                let fits = |row: &PgClass| {
+                    row.relnamespace == schema
+                        && match row.relkind {
+                            'S' => sequences,
+                            'r' | 'v' | 'm' | 'f' | 'p' => !sequences,
+                            _ => false,
+                        }
+                };
+                let rows: Vec<PgClass> = scope.catalog().scan()?;
+                found.extend(rows.iter().filter(|row| fits(row)).map(|row| ObjectAddress::relation(row.oid)));
+            }
+            _ => {
+                let fits = |row: &PgProc| {
+                    row.pronamespace == schema
+                        && match object {
+                            ObjectType::Function => row.prokind != 'p',
+                            ObjectType::Procedure => row.prokind == 'p',
+                            _ => true,
+                        }
+                };
+                let rows: Vec<PgProc> = scope.catalog().scan()?;
+                found.extend(
+                    rows.iter().filter(|row| fits(row)).map(|row| ObjectAddress::new(class::PROC, row.oid)),
+                );
+            }
+        }
+    }
+    found.sort_unstable();
+    Ok(found)
+}
+
+fn grant_on_relation(
+    scope: &StatementScope<'_>,
+    row: PgClass,
+    said: ObjectType,
+    wanted: &Wanted,
+    change: &Change,
+) -> PgResult<()> {
+    let is_sequence = row.relkind == 'S';
+    let kind = if is_sequence { AclObject::Sequence } else { AclObject::Table };
+    let mut privileges = if wanted.all { kind.all_for(change.is_grant) } else { wanted.privileges };
+    if said == ObjectType::Table && !wanted.all {
+        if is_sequence && !kind.all().contains(privileges) {
+            let message =
+                format!("sequence \"{}\" only supports USAGE, SELECT, and UPDATE privileges", row.relname);
+            warn_of_privileges(scope.tx, code::INVALID_GRANT_OPERATION, message);
+            privileges = privileges.intersection(kind.all());
+        } else if !is_sequence && !kind.known().contains(privileges) {
+            let message = "invalid privilege type USAGE for table";
+            return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
+        }
+    }
+    let target = Target { name: row.relname.to_string(), kind, owner: row.relowner, acl: row.relacl };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    if !privileges.is_empty() {
+        let new = changed_list(scope, &target, None, privileges, wanted.all, change)?;
+        ddl.set_relation_acl(row.oid, Some(new))?;
+        ddl.note_granted(ObjectAddress::relation(row.oid))?;
+    }
+    if change.is_grant && wanted.columns.is_empty() {
+        return Ok(());
+    }
+    let relation = scope.relation_by_oid(row.oid)?;
+    let system = scope.catalog().system_columns(relation.oid)?;
+    for column in system.iter().chain(&relation.attributes).filter(|column| !column.attisdropped) {
+        let mut on_column = Privileges::NONE;
+        for (privilege, names) in &wanted.columns {
+            if names.iter().any(|name| *name.name == *column.attname) {
+                on_column = on_column.union(*privilege);
+            }
+        }
+        // What is revoked from the table is revoked from its columns.
+        if !change.is_grant && column.attacl.is_some() {
+            on_column = on_column.union(privileges.intersection(Privileges::ALL_COLUMN));
+        }
+        if on_column.is_empty() {
+            continue;
+        }
+        let own = Target {
+            name: column.attname.to_string(),
+            kind: AclObject::Column,
+            owner: relation.owner,
+            acl: column.attacl.clone(),
+        };
+        let new = changed_list(scope, &own, Some(&target), on_column, wanted.all, change)?;
+        ddl.set_column_acl(relation.oid, column.attnum, (!new.0.is_empty()).then_some(new))?;
+        ddl.note_granted(ObjectAddress::column(relation.oid, column.attnum))?;
+    }
+    check_columns_exist(&relation, &system, wanted)
+}
+
+fn grant_on_object(
+    scope: &StatementScope<'_>,
+    address: ObjectAddress,
+    wanted: &Wanted,
+    change: &Change,
+) -> PgResult<()> {
+    let catalog = scope.catalog();
+    let oid = address.object;
+    let gone = || PgError::internal(format!("cache lookup failed for object {oid}"));
+    let (kind, name, owner, acl) = match address.class {
+        class::DATABASE => {
+            let row = catalog.database_by_oid(oid)?.ok_or_else(gone)?;
+            (AclObject::Database, row.datname.to_string(), row.datdba, row.datacl.clone())
+        }
+        class::NAMESPACE => {
+            let row = catalog.namespace_by_oid(oid)?.ok_or_else(gone)?;
+            (AclObject::Schema, row.nspname.to_string(), row.nspowner, row.nspacl.clone())
+        }
+        class::PROC => {
+            let row = catalog.proc_by_oid(oid)?.ok_or_else(gone)?;
+            (AclObject::Function, row.proname.to_string(), row.proowner, row.proacl.clone())
+        }
+        class::LANGUAGE => {
+            let row = catalog.language_by_oid(oid)?.ok_or_else(gone)?;
+            if !row.lanpltrusted {
+                let message = format!("language \"{}\" is not trusted", row.lanname);
+                let detail = "GRANT and REVOKE are not allowed on untrusted languages, \
+                              because only superusers can use untrusted languages.";
+                return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail));
+            }
+            (AclObject::Language, row.lanname.to_string(), row.lanowner, row.lanacl.clone())
+        }
+        class::TYPE => {
+            let row = catalog.type_by_oid(oid)?.ok_or_else(gone)?;
+            if row.row.typelem != 0 && row.row.typlen == -1 && row.row.typcategory == 'A' {
+                return Err(PgError::new(
+                    code::INVALID_GRANT_OPERATION,
+                    "cannot set privileges of array types",
+                )
+                .hint("Set the privileges of the element type instead."));
+            }
+            if catalog.governing_range(oid)?.is_some() {
+                let message = "cannot set privileges of multirange types";
+                return Err(PgError::new(code::INVALID_GRANT_OPERATION, message)
+                    .hint("Set the privileges of the range type instead."));
+            }
+            (AclObject::Type, row.row.typname.to_string(), row.row.typowner, row.row.typacl.clone())
+        }
+        class => {
+            let kind = crate::ddl::objects::named_object::acl_kind(class)
+                .ok_or_else(|| PgError::unsupported("privileges on objects of this kind"))?;
+            let name = catalog.identify(address)?.ok_or_else(gone)?.names.concat();
+            (kind, name, catalog.object_owner(address)?.ok_or_else(gone)?, catalog.object_acl(address)?)
+        }
+    };
+    let privileges = if wanted.all { kind.all() } else { wanted.privileges };
+    let target = Target { name, kind, owner, acl };
+    let new = changed_list(scope, &target, None, privileges, wanted.all, change)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    match address.class {
+        class::DATABASE => ddl.set_database_acl(oid, Some(new)),
+        class::NAMESPACE => ddl.set_schema_acl(oid, Some(new)),
+        class::TYPE => ddl.set_type_acl(oid, Some(new)),
+        _ => ddl.set_object_acl(address, Some(new)),
+    }?;
+    ddl.note_granted(address)
+}
+
+fn grant_on_parameter(
+    tx: Transaction<'_>,
+    object: &ObjectRef,
+    wanted: &Wanted,
+    change: &Change,
+) -> PgResult<()> {
+    let name = Vec::from_iter(object.name.parts.iter().map(Ident::as_str)).join(".").to_ascii_lowercase();
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let row = match scope.catalog().parameter_acl(&name)? {
+        Some(row) => row,
+        None if !change.is_grant => return Ok(()),
+        None if Parameter::by_name(&name).is_none() && !name.contains('.') => {
+            return Err(PgError::new(code::INVALID_NAME, format!("invalid parameter name \"{name}\"")));
+        }
+        None => {
+            let row =
+                PgParameterAcl { oid: ddl.allocate_oid()?, parname: name.as_str().into(), paracl: None };
+            ddl.insert(&row)?;
+            row
+        }
+    };
+    let target = Target { name, kind: AclObject::Parameter, owner: PARAMETER_OWNER, acl: row.paracl };
+    let privileges = if wanted.all { target.kind.all() } else { wanted.privileges };
+    let new = changed_list(&scope, &target, None, privileges, wanted.all, change)?;
+    ddl.set_object_acl(ObjectAddress::new(class::PARAMETER_ACL, row.oid), Some(new))?;
+    tx.txn().advance_command()
+}
+
+/// The list after the change, by the grantor that the current role may act as. A column's grantor may
+/// also be one of its table's (`table`).
+fn changed_list(
+    scope: &StatementScope<'_>,
+    target: &Target,
+    table: Option<&Target>,
+    wanted: Privileges,
+    all: bool,
+    change: &Change,
+) -> PgResult<Acl> {
+    let current =
+        |target: &Target| target.acl.clone().unwrap_or_else(|| Acl::default_for(target.kind, target.owner));
+    let old = current(target);
+    let mut considered = old.0.to_vec();
+    if let Some(table) = table {
+        considered.extend(current(table).0.iter().copied());
+    }
+    let considered = Acl(considered.into());
+    let catalog = scope.catalog();
+    let roles = catalog.roles_of(scope.facts().user_oid(), true)?;
+    let as_owner = catalog.has_privileges_of(scope.facts().user_oid(), target.owner)?;
+    let (grantor, may) = grantor_for(&considered, target.owner, &roles, as_owner, wanted);
+    if may.is_empty() {
+        let mut held = Privileges::NONE;
+        for item in considered.0.iter().filter(|item| item.grantee == 0 || roles.contains(&item.grantee)) {
+            held = held.union(item.privileges).union(item.grant_options);
+        }
+        if held.intersection(target.kind.known()).is_empty() {
+            let name = match table {
+                Some(table) => format!("column \"{}\" of relation \"{}\"", target.name, table.name),
+                None => format!("{} {}", kind_words(target.kind), target.name),
+            };
+            return Err(denied(format!("permission denied for {name}")));
+        }
+    }
+    let name = &target.name;
+    let (code, none, some) = match change.is_grant {
+        true => (
+            code::WARNING_PRIVILEGE_NOT_GRANTED,
+            "no privileges were granted",
+            "not all privileges were granted",
+        ),
+        false => (
+            code::WARNING_PRIVILEGE_NOT_REVOKED,
+            "no privileges could be revoked",
+            "not all privileges could be revoked",
+        ),
+    };
+    if may.is_empty() {
+        warn_of_privileges(scope.tx, code, format!("{none} for {}", about(table, name)));
+    } else if !all && may != wanted {
+        warn_of_privileges(scope.tx, code, format!("{some} for {}", about(table, name)));
+    }
+    let mut items = old.0.to_vec();
+    for grantee in &change.grantees {
+        if change.is_grant && change.grant_option && *grantee == 0 {
+            let message = "grant options can only be granted to roles";
+            return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
+        }
+        let only = |yes: bool| if yes { may } else { Privileges::NONE };
+        let item = AclItem {
+            grantee: *grantee,
+            grantor,
+            privileges: only(change.is_grant || !change.grant_option),
+            grant_options: only(!change.is_grant || change.grant_option),
+        };
+        if change.is_grant {
+            add(&mut items, item, target.owner)?;
+        } else {
+            remove(&mut items, item, target.owner, change.cascade)?;
+        }
+    }
+    Ok(Acl(items.into()))
+}
+
+fn warn_of_privileges(tx: Transaction<'_>, code: SqlState, message: String) {
+    tx.notice(PgError::report(Severity::Warning, code, message));
+}
+
+fn about(table: Option<&Target>, name: &str) -> String {
+    match table {
+        Some(table) => format!("column \"{name}\" of relation \"{}\"", table.name),
+        None => format!("\"{name}\""),
+    }
+}
+
+fn check_columns_exist(
+    relation: &Relation,
+    system: &[redoubt_catalog::rows::PgAttribute],
+    wanted: &Wanted,
+) -> PgResult<()> {
+    for name in wanted.columns.iter().flat_map(|(_, names)| names) {
+        let known =
+            |row: &&redoubt_catalog::rows::PgAttribute| !row.attisdropped && *row.attname == *name.name;
+        if relation.attributes.iter().chain(system).find(known).is_none() {
+            let message =
+                format!("column \"{}\" of relation \"{}\" does not exist", name.name, relation.name);
+            return Err(PgError::new(code::UNDEFINED_COLUMN, message));
+        }
+    }
+    Ok(())
+}

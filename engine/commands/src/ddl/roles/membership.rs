@@ -1,0 +1,185 @@
+//! Who is a member of which role: GRANT and REVOKE of roles, ALTER GROUP.
+
+use super::role::{denied, may_create_roles, role_named, role_oid};
+use super::role_grants::{self, Terms};
+use redoubt_catalog::ddl::{Ddl, MembershipOption};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{DropBehavior, GrantRole, RoleSpec};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
+
+/// `pg_authid.oid` of `pg_database_owner`, whose member is whoever owns the database.
+pub(crate) const DATABASE_OWNER: Oid = 6171;
+
+/// GRANT and REVOKE of roles.
+pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let grantor = match &grant.granted_by {
+        Some(role) => role_oid(&scope, role)?,
+        None => tx.facts.user_oid(),
+    };
+    let mut members = Vec::with_capacity(grant.grantees.len());
+    for grantee in &grant.grantees {
+        members.push(role_oid(&scope, grantee)?);
+    }
+    for role in &grant.roles {
+        let role = role_named(&scope, role.as_str())?;
+        if Behavior::MembershipsByGrantor.is_on() {
+            let terms = Terms {
+                grantor: grant.granted_by.as_ref().map(|_| grantor),
+                admin: grant.admin_option,
+                inherit: grant.inherit_option,
+                set: grant.set_option,
+            };
+            match grant.is_grant {
+                true => role_grants::grant(tx, role, &members, terms)?,
+                false => role_grants::revoke(tx, role, &members, terms, grant.behavior)?,
+            }
+            continue;
+        }
+        for member in &members {
+            let scope = StatementScope::current(tx)?;
+            change_membership(&scope, grant, role, *member, grantor)?;
+            tx.txn().advance_command()?;
+        }
+    }
+    tx.refresh_role()
+}
+
+/// Makes or ends one membership, or changes the options that the statement names.
+fn change_membership(
+    scope: &StatementScope<'_>,
+    grant: &GrantRole,
+    role: Oid,
+    member: Oid,
+    grantor: Oid,
+) -> PgResult<()> {
+    check_may_administer(scope, role)?;
+    let known = scope.catalog().memberships_of(member)?.iter().find(|row| row.roleid == role).cloned();
+    let mut changed = Vec::new();
+    for (option, value) in
+        [(MembershipOption::Inherit, grant.inherit_option), (MembershipOption::Set, grant.set_option)]
+    {
+        if value.is_some() && value != scope.catalog().membership_option(role, member, option)? {
+            changed.push((option, value));
+        }
+    }
+    let names_option = grant.admin_option.or(grant.inherit_option).or(grant.set_option).is_some();
+    if !grant.is_grant && (known.is_none() || !names_option) {
+        return remove_member(scope, role, member, false, grant.behavior);
+    }
+    match (known.map(|row| row.admin_option), grant.admin_option) {
+        (Some(true), Some(false)) => remove_member(scope, role, member, true, grant.behavior)?,
+        (Some(old), new) if new.is_none_or(|new| new == old) && (!grant.is_grant || !changed.is_empty()) => {}
+        (_, new) => add_member(scope, role, member, grantor, new == Some(true))?,
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    changed.into_iter().try_for_each(|(option, value)| ddl.set_membership_option(role, member, option, value))
+}
+
+/// ALTER GROUP ... ADD USER and DROP USER.
+pub fn alter_group(tx: Transaction<'_>, group: &RoleSpec, add: bool, members: &[RoleSpec]) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let group = role_oid(&scope, group)?;
+    if Behavior::MembershipsByGrantor.is_on() {
+        if !scope.catalog().is_admin_of(tx.facts.user_oid(), group)? {
+            let who_may = format!(
+                "the ADMIN option on role \"{}\" may add or drop members",
+                tx.role_name(&scope, group)?
+            );
+            return Err(redoubt_statement::privileges::denied_to("alter role", &who_may));
+        }
+    } else if !may_create_roles(&scope)? {
+        return Err(denied("permission denied".into()));
+    }
+    for member in members {
+        let scope = StatementScope::current(tx)?;
+        let member = role_oid(&scope, member)?;
+        if add {
+            add_member(&scope, group, member, tx.facts.user_oid(), false)?;
+        } else if Behavior::MembershipsByGrantor.is_on() {
+            role_grants::revoke(tx, group, &[member], Terms::default(), DropBehavior::Restrict)?;
+        } else {
+            remove_member(&scope, group, member, false, DropBehavior::Restrict)?;
+        }
+        tx.txn().advance_command()?;
+    }
+    Ok(())
+}
+
+/// Makes `member` a member of `role`.
+pub(crate) fn add_member(
+    scope: &StatementScope<'_>,
+    role: Oid,
+    member: Oid,
+    grantor: Oid,
+    admin: bool,
+) -> PgResult<()> {
+    if Behavior::MembershipsByGrantor.is_on() {
+        return role_grants::grant(
+            scope.tx,
+            role,
+            &[member],
+            Terms { admin: admin.then_some(true), ..Terms::default() },
+        );
+    }
+    check_may_administer(scope, role)?;
+    if grantor != scope.facts().user_oid() && !scope.facts().superuser() {
+        return Err(denied("must be superuser to set grantor".into()));
+    }
+    let name = scope.tx.role_name(scope, role)?;
+    let member_name = scope.tx.role_name(scope, member)?;
+    if role == DATABASE_OWNER {
+        let message = format!("role \"{name}\" cannot have explicit members");
+        return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
+    }
+    if member == DATABASE_OWNER {
+        let message = format!("role \"{member_name}\" cannot be a member of any role");
+        return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
+    }
+    let known = scope.catalog().memberships_of(member)?;
+    if known.iter().any(|row| row.roleid == role && (!admin || row.admin_option)) {
+        scope.tx.note(
+            code::SUCCESSFUL_COMPLETION,
+            format!("role \"{member_name}\" is already a member of role \"{name}\""),
+        );
+        return Ok(());
+    }
+    Ddl::new(scope.store(), &scope.path).grant_role(role, member, grantor, admin)
+}
+
+fn remove_member(
+    scope: &StatementScope<'_>,
+    role: Oid,
+    member: Oid,
+    only_admin: bool,
+    _: DropBehavior,
+) -> PgResult<()> {
+    check_may_administer(scope, role)?;
+    let removed = Ddl::new(scope.store(), &scope.path).revoke_role(role, member, only_admin)?;
+    if !removed {
+        let (name, member) = (scope.tx.role_name(scope, role)?, scope.tx.role_name(scope, member)?);
+        let message = format!("role \"{member}\" is not a member of role \"{name}\"");
+        scope.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
+    }
+    Ok(())
+}
+
+/// Superusers give out superuser roles; others need CREATEROLE or the role's admin option.
+fn check_may_administer(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
+    if scope.facts().superuser() {
+        return Ok(());
+    }
+    if scope.catalog().is_superuser(role)? {
+        return Err(denied("must be superuser to alter superusers".into()));
+    }
+    if may_create_roles(scope)? || scope.catalog().is_admin_of(scope.facts().user_oid(), role)? {
+        return Ok(());
+    }
+    let name = scope.tx.role_name(scope, role)?;
+    Err(denied(format!("must have admin option on role \"{name}\"")))
+}

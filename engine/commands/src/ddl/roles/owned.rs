@@ -1,0 +1,202 @@
+//! REASSIGN OWNED and DROP OWNED: what roles own in this database, and what they have been granted
+//! (PostgreSQL's `shdepReassignOwned` and `shdepDropOwned`).
+
+use super::role::role_oid;
+use crate::ddl::databases::schema::check_may_create_in_database;
+use crate::ddl::objects::drop::drop_and_report;
+use crate::ddl::objects::move_object::{check_may_become, give_relation};
+use redoubt_catalog::acl::{Acl, AclItem};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::index_oids;
+use redoubt_catalog::rows::{PgDefaultAcl, PgShdepend};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::tree::{DropBehavior, RoleSpec};
+use redoubt_statement::privileges::refusal;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// `pg_default_acl_oid_index`.
+const DEFAULT_ACL_OID: Oid = 828;
+/// `pg_shdepend.deptype` of the owner.
+const OWNER: char = 'o';
+/// `pg_shdepend.deptype` of a role in privileges.
+const ACL: char = 'a';
+/// `pg_shdepend.deptype` of a role that a policy applies to.
+const POLICY: char = 'r';
+
+/// REASSIGN OWNED.
+pub fn reassign_owned(tx: Transaction<'_>, roles: &[RoleSpec], new_role: &RoleSpec) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let roles = roles_to_act_for(&scope, roles, "reassign")?;
+    let scope = StatementScope::current(tx)?;
+    let new_owner = role_oid(&scope, new_role)?;
+    if !scope.catalog().has_privileges_of(tx.facts.user_oid(), new_owner)? {
+        return Err(denied("reassign", &tx.role_name(&scope, new_owner)?, "to"));
+    }
+    for role in roles.into_iter().filter(|role| *role != new_owner) {
+        let owned = shared_dependents(&scope, role, OWNER)?;
+        // Default privileges stay with the role that makes objects; DROP OWNED is what takes them away.
+        for row in owned.iter().filter(|row| object_of(row).class != class::DEFAULT_ACL) {
+            give_object(&scope, object_of(row), new_owner)?;
+        }
+    }
+    Ok(())
+}
+
+/// DROP OWNED: the roles' privileges are revoked, and what they own is dropped.
+pub fn drop_owned(tx: Transaction<'_>, roles: &[RoleSpec], behavior: DropBehavior) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let roles = roles_to_act_for(&scope, roles, "drop")?;
+    let scope = StatementScope::current(tx)?;
+    let mut dropped = Vec::new();
+    for role in roles {
+        for policy in shared_dependents(&scope, role, POLICY)?.iter().map(object_of) {
+            if !crate::ddl::tables::policy::remove_role(tx, policy, role)? {
+                dropped.push(policy);
+            }
+        }
+        for row in shared_dependents(&scope, role, ACL)? {
+            revoke_all(&scope, object_of(&row), role)?;
+        }
+        let owned = shared_dependents(&scope, role, OWNER)?;
+        dropped.extend(
+            owned
+                .iter()
+                .map(object_of)
+                .filter(|object| !matches!(object.class, class::DATABASE | class::TABLESPACE)),
+        );
+    }
+    drop_and_report(&scope, &dropped, behavior)
+}
+
+/// Waits for others who act for the same roles, so `scope` may be out of date afterwards.
+fn roles_to_act_for(scope: &StatementScope<'_>, roles: &[RoleSpec], verb: &str) -> PgResult<Vec<Oid>> {
+    let mut found = Vec::with_capacity(roles.len());
+    for role in roles {
+        let oid = role_oid(scope, role)?;
+        if !scope.catalog().has_privileges_of(scope.facts().user_oid(), oid)? {
+            return Err(denied(verb, &scope.tx.role_name(scope, oid)?, "owned by"));
+        }
+        let address = ObjectAddress::new(class::ROLE, oid);
+        if address.is_pinned() {
+            let described = scope.catalog().describe_object(address, &scope.path)?;
+            let (verb, objects) = match verb {
+                "drop" => ("drop", "objects owned by"),
+                _ => ("reassign ownership of", "objects owned by"),
+            };
+            let message = format!(
+                "cannot {verb} {objects} {described} because they are required by the database system"
+            );
+            return Err(PgError::new(code::DEPENDENT_OBJECTS_STILL_EXIST, message));
+        }
+        super::role_grants::lock_role(scope.tx, oid, redoubt_txn::LockMode::ShareUpdateExclusive)?;
+        found.push(oid);
+    }
+    Ok(found)
+}
+
+/// What depends on a role in this database, or in none.
+fn shared_dependents(scope: &StatementScope<'_>, role: Oid, kind: char) -> PgResult<Vec<PgShdepend>> {
+    let key = [Datum::Oid(class::ROLE), Datum::Oid(role)];
+    let mut rows = scope.catalog().probe::<PgShdepend>(index_oids::SHDEPEND_REFERENCE, &key)?;
+    rows.retain(|row| row.deptype == kind && (row.dbid == scope.facts().database || row.dbid == 0));
+    Ok(rows)
+}
+
+/// As in PostgreSQL, relations and types change hands without the checks of their OWNER TO.
+fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    match object.class {
+        class::RELATION => {
+            // A column's sequence may have gone along with its table already.
+            let Some(relation) =
+                scope.try_open_relation(object.object, redoubt_txn::LockMode::AccessExclusive)?
+            else {
+                return Ok(());
+            };
+            if relation.owner == owner { Ok(()) } else { give_relation(scope, &relation, owner) }
+        }
+        class::NAMESPACE => {
+            check_may_become(scope, owner)?;
+            check_may_create_in_database(scope)?;
+            ddl.change_schema_owner(object.object, owner)
+        }
+        class::TYPE => ddl.change_type_owner(object.object, owner),
+        class::DATABASE => {
+            let named = |name| redoubt_sql::tree::Ident { name, pos: 0 };
+            let database =
+                scope.catalog().row_by_oid::<redoubt_catalog::rows::PgDatabase>(object.object)?.datname;
+            crate::ddl::alter_database_owner(
+                scope.tx,
+                &named(database),
+                &RoleSpec::Name(named(scope.tx.role_name(scope, owner)?)),
+            )
+        }
+        // A mapping is about its role, not the role's property.
+        class::USER_MAPPING => Ok(()),
+        _ => {
+            check_may_become(scope, owner)?;
+            if let Some((_, schema, _)) = super::owner::owner_of(scope, object)? {
+                crate::ddl::data_types::type_definition::check_owner_may_create(scope, owner, schema)?;
+            }
+            crate::ddl::objects::named_object::give(scope, object, owner)
+        }
+    }
+}
+
+/// Takes a role out of an object's privileges, as who has them and as who gave them.
+fn revoke_all(scope: &StatementScope<'_>, object: ObjectAddress, role: Oid) -> PgResult<()> {
+    let without = |acl: &Acl| -> Option<Acl> {
+        let items: Vec<AclItem> =
+            acl.0.iter().filter(|item| item.grantee != role && item.grantor != role).copied().collect();
+        Some(Acl(items.into()))
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    match object.class {
+        class::RELATION => {
+            let relation = scope.relation(object.object)?;
+            if object.sub == 0 {
+                return ddl.set_relation_acl(relation.oid, relation.class.relacl.as_ref().and_then(without));
+            }
+            let system = scope.catalog().system_columns(relation.oid)?;
+            let Some(column) =
+                system.iter().chain(&relation.attributes).find(|row| i32::from(row.attnum) == object.sub)
+            else {
+                return Ok(());
+            };
+            let left = column.attacl.as_ref().and_then(without).filter(|acl| !acl.0.is_empty());
+            ddl.set_column_acl(relation.oid, column.attnum, left)
+        }
+        class::NAMESPACE => {
+            let row = scope.catalog().namespace_by_oid(object.object)?;
+            ddl.set_schema_acl(object.object, row.and_then(|row| row.nspacl.as_ref().and_then(without)))
+        }
+        class::TYPE => {
+            let row = scope.catalog().type_by_oid(object.object)?;
+            ddl.set_type_acl(object.object, row.and_then(|row| row.row.typacl.as_ref().and_then(without)))
+        }
+        class::MEMBERSHIP => ddl.remove_role_grant(object.object),
+        class::DEFAULT_ACL => {
+            let (_, row) = ddl.find_oid::<PgDefaultAcl>(DEFAULT_ACL_OID, object.object)?;
+            let left = without(&row.defaclacl).filter(|acl| !acl.0.is_empty());
+            ddl.set_default_acl(row.defaclrole, row.defaclnamespace, row.defaclobjtype, left)
+        }
+        _ => ddl.set_object_acl(object, scope.catalog().object_acl(object)?.as_ref().and_then(without)),
+    }
+}
+
+fn object_of(row: &PgShdepend) -> ObjectAddress {
+    ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid }
+}
+
+fn denied(verb: &str, role: &str, relation: &str) -> PgError {
+    let action = format!("{verb} objects");
+    refusal(
+        format!("permission denied to {action}"),
+        &action,
+        &format!("privileges of role \"{role}\" may {action} {relation} it"),
+    )
+}

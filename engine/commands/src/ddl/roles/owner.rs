@@ -1,0 +1,103 @@
+//! Who owns what, and refusing those who do not.
+
+use redoubt_catalog::ddl::{ObjectAddress, class};
+use redoubt_catalog::index_oids;
+use redoubt_catalog::rows::{PgPolicy, PgTrigger};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_statement::object_names::kind_word;
+use redoubt_statement::scope::StatementScope;
+
+/// Whether the current role owns the object; for dropping, owning its schema is as good.
+///
+/// # Errors
+/// `42501` when it does not.
+pub(crate) fn check_object_owner(
+    scope: &StatementScope<'_>,
+    address: ObjectAddress,
+    or_its_schema: bool,
+) -> PgResult<()> {
+    if scope.facts().superuser() {
+        return Ok(());
+    }
+    let Some((owner, schema, words)) = owner_of(scope, address)? else { return Ok(()) };
+    let catalog = scope.catalog();
+    let role = scope.facts().user_oid();
+    if catalog.has_privileges_of(role, owner)? {
+        return Ok(());
+    }
+    if or_its_schema
+        && let Some(schema) = catalog.namespace_by_oid(schema)?
+        && catalog.has_privileges_of(role, schema.nspowner)?
+    {
+        return Ok(());
+    }
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be owner of {words}")))
+}
+
+/// An object's owner, schema (0 for none) and what messages call it.
+pub(crate) fn owner_of(
+    scope: &StatementScope<'_>,
+    address: ObjectAddress,
+) -> PgResult<Option<(Oid, Oid, String)>> {
+    let catalog = scope.catalog();
+    let oid = address.object;
+    Ok(match address.class {
+        class::RELATION => catalog
+            .relation_by_oid(oid)?
+            .map(|row| (row.owner, row.namespace, format!("{} {}", kind_word(row.kind), row.name))),
+        class::TYPE => match catalog.type_by_oid(oid)? {
+            Some(found) => {
+                let shown = catalog.format_type(oid, None, &scope.path)?;
+                Some((found.row.typowner, found.row.typnamespace, format!("type {shown}")))
+            }
+            None => None,
+        },
+        class::PROC => catalog.proc_by_oid(oid)?.map(|row| {
+            let word = match row.prokind {
+                'a' => "aggregate",
+                'p' => "procedure",
+                _ => "function",
+            };
+            (row.proowner, row.pronamespace, format!("{word} {}", row.proname))
+        }),
+        class::COLLATION => catalog
+            .collation_by_oid(oid)?
+            .map(|row| (row.collowner, row.collnamespace, format!("collation {}", row.collname))),
+        class::OPCLASS => catalog
+            .opclass_by_oid(oid)?
+            .map(|row| (row.opcowner, row.opcnamespace, format!("operator class {}", row.opcname))),
+        class::OPFAMILY => catalog
+            .opfamily_by_oid(oid)?
+            .map(|row| (row.opfowner, row.opfnamespace, format!("operator family {}", row.opfname))),
+        class::OPERATOR => catalog
+            .operator_by_oid(oid)?
+            .map(|row| (row.oprowner, row.oprnamespace, format!("operator {}", row.oprname))),
+        class::TS_CONFIG => catalog.ts_config_by_oid(oid)?.map(|row| {
+            (row.cfgowner, row.cfgnamespace, format!("text search configuration {}", row.cfgname))
+        }),
+        class::TS_DICT => catalog.ts_dict_by_oid(oid)?.map(|row| {
+            (row.dictowner, row.dictnamespace, format!("text search dictionary {}", row.dictname))
+        }),
+        class::NAMESPACE => {
+            catalog.namespace_by_oid(oid)?.map(|row| (row.nspowner, 0, format!("schema {}", row.nspname)))
+        }
+        class::DATABASE => {
+            catalog.database_by_oid(oid)?.map(|row| (row.datdba, 0, format!("database {}", row.datname)))
+        }
+        class::POLICY => {
+            let rows: Vec<PgPolicy> = catalog.probe(index_oids::POLICY_OID, &[Datum::Oid(oid)])?;
+            let table = rows.first().map(|row| scope.relation(row.polrelid)).transpose()?;
+            table.map(|table| (table.owner, 0, format!("relation {}", table.name)))
+        }
+        class::TRIGGER => {
+            let rows: Vec<PgTrigger> = catalog.probe(index_oids::TRIGGER_OID, &[Datum::Oid(oid)])?;
+            let table = match rows.first() {
+                Some(row) => catalog.relation_by_oid(row.tgrelid)?,
+                None => None,
+            };
+            table.map(|table| (table.owner, 0, format!("relation {}", table.name)))
+        }
+        _ => crate::ddl::objects::named_object::owner_of(scope, address)?,
+    })
+}

@@ -1,0 +1,359 @@
+//! CREATE, ALTER and DROP ROLE (PostgreSQL's src/backend/commands/user.c).
+
+use super::membership::add_member;
+use super::{role_authority, role_grants};
+use crate::scram::stored_password;
+use redoubt_catalog::ddl::{Ddl, NewRole};
+use redoubt_catalog::rows::PgAuthid;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::{Datum, Oid, io, types};
+use redoubt_sql::tree::{RoleKind, RoleOption, RoleOptionKind as Kind, RoleSpec};
+use redoubt_statement::privileges::refusal;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
+use std::mem::discriminant;
+use std::sync::Arc;
+
+/// `pg_authid.oid` of the bootstrap superuser.
+pub(crate) const BOOTSTRAP_SUPERUSER: Oid = 10;
+
+/// CREATE ROLE, USER and GROUP.
+pub fn create_role(
+    tx: Transaction<'_>,
+    kind: RoleKind,
+    name: &RoleSpec,
+    options: &[RoleOption],
+) -> PgResult<()> {
+    check_once(options)?;
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let name = match name {
+        RoleSpec::Name(name) => name.as_str(),
+        RoleSpec::Public => return Err(reserved("public")),
+        other => {
+            let message = format!("{} cannot be used as a role name here", words(other));
+            return Err(PgError::new(code::RESERVED_NAME, message));
+        }
+    };
+    let mut new = NewRole::new(name);
+    new.row.rolcanlogin = kind == RoleKind::User;
+    apply_role_options(&scope, &mut new.row, options)?;
+    check_may_create(&scope, &new.row, options)?;
+    let oid = Ddl::new(scope.store(), &scope.path).create_role(&new)?;
+    if Behavior::MembershipsByGrantor.is_on() && !tx.facts.superuser() {
+        role_grants::grant_to_creator(tx, oid)?;
+    }
+    let grantor = tx.facts.user_oid();
+    for option in options {
+        let scope = StatementScope::current(tx)?;
+        match &option.kind {
+            Kind::InRole(roles) => {
+                for role in roles {
+                    let role = role_oid(&scope, role)?;
+                    add_member(&scope, role, oid, grantor, false)?;
+                }
+            }
+            Kind::RoleMembers(members) | Kind::Admin(members) => {
+                let admin = matches!(option.kind, Kind::Admin(_));
+                for member in members {
+                    let member = role_oid(&scope, member)?;
+                    add_member(&scope, oid, member, grantor, admin)?;
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// ALTER ROLE with options.
+pub fn alter_role(tx: Transaction<'_>, role: &RoleSpec, options: &[RoleOption]) -> PgResult<()> {
+    check_once(options)?;
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    if let RoleSpec::Name(name) = role
+        && name.as_str().starts_with("pg_")
+    {
+        return Err(reserved(name.as_str()).detail("Cannot alter reserved roles."));
+    }
+    let oid = role_oid(&scope, role)?;
+    let old = tx.role_row(&scope, oid)?;
+    check_may_alter(&scope, &old, options)?;
+    let mut new = (*old).clone();
+    apply_role_options(&scope, &mut new, options)?;
+    if oid == BOOTSTRAP_SUPERUSER && !new.rolsuper {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "permission denied: bootstrap user must be superuser",
+        ));
+    }
+    Ddl::new(scope.store(), &scope.path).change_role(oid, |row| *row = new)?;
+    for option in options {
+        if let Kind::RoleMembers(members) = &option.kind {
+            super::membership::alter_group(tx, role, true, members)?;
+        }
+    }
+    tx.refresh_role()
+}
+
+fn check_may_create(scope: &StatementScope<'_>, row: &PgAuthid, options: &[RoleOption]) -> PgResult<()> {
+    if Behavior::MembershipsByGrantor.is_on() {
+        return role_authority::check_may_create(scope, options);
+    }
+    let superuser_for = [
+        (row.rolsuper, "superusers"),
+        (row.rolreplication, "replication users"),
+        (row.rolbypassrls, "bypassrls users"),
+    ];
+    if let Some((_, what)) = superuser_for.iter().find(|(asked, _)| *asked)
+        && !scope.facts().superuser()
+    {
+        return Err(denied(format!("must be superuser to create {what}")));
+    }
+    if !may_create_roles(scope)? {
+        return Err(denied("permission denied to create role".into()));
+    }
+    Ok(())
+}
+
+fn check_may_alter(scope: &StatementScope<'_>, old: &PgAuthid, options: &[RoleOption]) -> PgResult<()> {
+    if Behavior::MembershipsByGrantor.is_on() {
+        return role_authority::check_may_alter(scope, old, options);
+    }
+    let says = |test: fn(&Kind) -> bool| options.iter().any(|option| test(&option.kind));
+    let superuser = scope.facts().superuser();
+    if (old.rolsuper || says(|kind| matches!(kind, Kind::Superuser(_)))) && !superuser {
+        let message = "must be superuser to alter superuser roles or change superuser attribute";
+        return Err(denied(message.into()));
+    }
+    if (old.rolreplication || says(|kind| matches!(kind, Kind::Replication(_)))) && !superuser {
+        let message = "must be superuser to alter replication roles or change replication attribute";
+        return Err(denied(message.into()));
+    }
+    if says(|kind| matches!(kind, Kind::BypassRls(_))) && !superuser {
+        return Err(denied("must be superuser to change bypassrls attribute".into()));
+    }
+    let own_password = old.oid == scope.facts().user_oid()
+        && options.iter().all(|option| matches!(option.kind, Kind::Password(_)));
+    if !may_create_roles(scope)? && !own_password {
+        return Err(denied("permission denied".into()));
+    }
+    Ok(())
+}
+
+/// Sets what the options say in a role's row; memberships are the caller's.
+fn apply_role_options(
+    scope: &StatementScope<'_>,
+    row: &mut PgAuthid,
+    options: &[RoleOption],
+) -> PgResult<()> {
+    for option in options {
+        match &option.kind {
+            Kind::Password(password) => {
+                row.rolpassword = self::password(scope.tx, &row.rolname, password.as_deref())?
+            }
+            Kind::Superuser(on) => row.rolsuper = *on,
+            Kind::CreateDb(on) => row.rolcreatedb = *on,
+            Kind::CreateRole(on) => row.rolcreaterole = *on,
+            Kind::Inherit(on) => row.rolinherit = *on,
+            Kind::Login(on) => row.rolcanlogin = *on,
+            Kind::Replication(on) => row.rolreplication = *on,
+            Kind::BypassRls(on) => row.rolbypassrls = *on,
+            Kind::ConnectionLimit(limit) if *limit < -1 => {
+                let message = format!("invalid connection limit: {limit}");
+                return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+            }
+            Kind::ConnectionLimit(limit) => row.rolconnlimit = *limit,
+            Kind::ValidUntil(text) => {
+                let value = io::input(types::TIMESTAMPTZ, -1, text, &scope.env())?;
+                row.rolvaliduntil = match value {
+                    Datum::TimestampTz(at) => Some(at),
+                    _ => None,
+                };
+            }
+            Kind::SysId(_) => {
+                scope.tx.note(code::SUCCESSFUL_COMPLETION, "SYSID can no longer be specified".into());
+            }
+            Kind::InRole(_) | Kind::RoleMembers(_) | Kind::Admin(_) => {}
+        }
+    }
+    Ok(())
+}
+
+fn password(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgResult<Option<Arc<str>>> {
+    match text {
+        None => Ok(None),
+        Some(text) if crate::scram::is_of_empty_password(text, role) => {
+            let message = "empty string is not a valid password, clearing password";
+            tx.note(code::SUCCESSFUL_COMPLETION, message.into());
+            Ok(None)
+        }
+        Some(text) => {
+            /// What fits a row of `pg_authid` that is read before there is a database.
+            const MAX_STORED_BYTES: usize = 512;
+            let by_md5 = &*tx.settings.text(Parameter::PasswordEncryption) == "md5";
+            let stored = stored_password(
+                text,
+                by_md5.then_some(role),
+                tx.settings.int(Parameter::ScramIterations) as u32,
+            )?;
+            if stored.len() > MAX_STORED_BYTES && Behavior::PasswordLengthLimit.is_on() {
+                return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "encrypted password is too long")
+                    .detail(format!(
+                        "Encrypted passwords must be no longer than {MAX_STORED_BYTES} bytes."
+                    )));
+            }
+            let warnings = Parameter::Md5PasswordWarnings;
+            if crate::scram::is_md5(&stored) && warnings.exists() && tx.settings.bool(warnings) {
+                let detail = "MD5 password support is deprecated and will be removed in a future release of PostgreSQL.";
+                let hint = "Refer to the PostgreSQL documentation for details about migrating to another password type.";
+                let warning = PgError::report(
+                    Severity::Warning,
+                    code::WARNING_DEPRECATED_FEATURE,
+                    "setting an MD5-encrypted password",
+                );
+                tx.notice(warning.detail(detail).hint(hint));
+            }
+            Ok(Some(stored.into()))
+        }
+    }
+}
+
+/// DROP ROLE.
+pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    if !may_create_roles(&scope)? {
+        let who_may = "the CREATEROLE attribute and the ADMIN option on the target roles may drop roles";
+        return Err(refusal("permission denied to drop role", "drop role", who_may));
+    }
+    // One role may have granted something to another, so all memberships end before any role goes.
+    let mut last = Vec::new();
+    for role in roles {
+        let RoleSpec::Name(name) = role else {
+            return Err(PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                "cannot use special role specifier in DROP ROLE",
+            ));
+        };
+        let scope = StatementScope::current(tx)?;
+        let Some(row) = scope.catalog().role_by_name(name.as_str())? else {
+            let message = format!("role \"{}\" does not exist", name.name);
+            if !if_exists {
+                return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+            }
+            tx.note(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+            continue;
+        };
+        if row.oid == tx.facts.user_oid() {
+            return Err(PgError::new(code::OBJECT_IN_USE, "current user cannot be dropped"));
+        }
+        if row.oid == tx.facts.session_user_oid() || row.oid == tx.facts.login_oid {
+            return Err(PgError::new(code::OBJECT_IN_USE, "session user cannot be dropped"));
+        }
+        role_authority::check_may_manage(&scope, &row, "drop")?;
+        if row.rolsuper && !tx.facts.superuser() {
+            return Err(denied("must be superuser to drop superusers".into()));
+        }
+        role_grants::lock_role(tx, row.oid, redoubt_txn::LockMode::AccessExclusive)?;
+        let scope = StatementScope::current(tx)?;
+        if !Behavior::MembershipsByGrantor.is_on() {
+            Ddl::new(scope.store(), &scope.path).drop_role(row.oid)?;
+        } else if !last.contains(&row.oid) {
+            Ddl::new(scope.store(), &scope.path).end_memberships(row.oid)?;
+            last.push(row.oid);
+        }
+        tx.txn().advance_command()?;
+    }
+    let scope = StatementScope::current(tx)?;
+    last.into_iter().try_for_each(|role| Ddl::new(scope.store(), &scope.path).drop_role(role))
+}
+
+/// ALTER ROLE ... RENAME TO.
+pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str) -> PgResult<()> {
+    let row = scope.catalog().role_by_name(name)?;
+    let row = row.ok_or_else(|| undefined(name))?;
+    if row.oid == scope.facts().session_user_oid() {
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "session user cannot be renamed"));
+    }
+    if row.oid == scope.facts().user_oid() {
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "current user cannot be renamed"));
+    }
+    if name.starts_with("pg_") {
+        return Err(reserved(name).detail("Role names starting with \"pg_\" are reserved."));
+    }
+    role_authority::check_may_manage(scope, &row, "rename")?;
+    if row.rolsuper && !scope.facts().superuser() {
+        return Err(denied("must be superuser to rename superusers".into()));
+    }
+    if !may_create_roles(scope)? {
+        return Err(denied("permission denied to rename role".into()));
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.rename_role(row.oid, new_name)?;
+    // An MD5 hash has the name in it.
+    if row.rolpassword.as_deref().is_some_and(crate::scram::is_md5) {
+        ddl.change_role(row.oid, |row| row.rolpassword = None)?;
+        scope.tx.note(code::SUCCESSFUL_COMPLETION, "MD5 password cleared because of role rename".into());
+    }
+    Ok(())
+}
+
+/// Whether the current role is a superuser or has CREATEROLE.
+pub(crate) fn may_create_roles(scope: &StatementScope<'_>) -> PgResult<bool> {
+    let row = scope.catalog().role_by_oid(scope.facts().user_oid())?;
+    Ok(row.is_some_and(|row| row.rolsuper || row.rolcreaterole))
+}
+
+/// The role that a statement names.
+///
+/// # Errors
+/// `42704` when there is none, as for PUBLIC, which is none.
+pub(crate) fn role_oid(scope: &StatementScope<'_>, role: &RoleSpec) -> PgResult<Oid> {
+    match role {
+        RoleSpec::Name(name) => role_named(scope, name.as_str()),
+        RoleSpec::CurrentRole | RoleSpec::CurrentUser => Ok(scope.facts().user_oid()),
+        RoleSpec::SessionUser => Ok(scope.facts().session_user_oid()),
+        RoleSpec::Public => Err(undefined("public")),
+    }
+}
+
+/// The role of a name.
+pub(crate) fn role_named(scope: &StatementScope<'_>, name: &str) -> PgResult<Oid> {
+    let row = scope.catalog().role_by_name(name)?;
+    row.map(|row| row.oid).ok_or_else(|| undefined(name))
+}
+
+/// Each option may be said once; PASSWORD and its opposites are one option.
+fn check_once(options: &[RoleOption]) -> PgResult<()> {
+    for (at, option) in options.iter().enumerate() {
+        if options[..at].iter().any(|other| discriminant(&other.kind) == discriminant(&option.kind)) {
+            let message = "conflicting or redundant options";
+            return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos)));
+        }
+    }
+    Ok(())
+}
+
+fn words(role: &RoleSpec) -> &'static str {
+    match role {
+        RoleSpec::CurrentRole => "CURRENT_ROLE",
+        RoleSpec::CurrentUser => "CURRENT_USER",
+        RoleSpec::SessionUser => "SESSION_USER",
+        RoleSpec::Public | RoleSpec::Name(_) => "PUBLIC",
+    }
+}
+
+fn undefined(name: &str) -> PgError {
+    PgError::new(code::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
+}
+
+fn reserved(name: &str) -> PgError {
+    PgError::new(code::RESERVED_NAME, format!("role name \"{name}\" is reserved"))
+}
+
+pub(crate) fn denied(message: String) -> PgError {
+    PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
+}

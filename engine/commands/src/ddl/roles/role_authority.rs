@@ -1,0 +1,91 @@
+//! Who may create and change which roles where CREATEROLE is no power over all of them: it needs ADMIN on the role, and
+//! passes on only attributes that its holder has.
+
+use super::role::may_create_roles;
+use redoubt_catalog::rows::PgAuthid;
+use redoubt_error::PgResult;
+use redoubt_sql::tree::{RoleOption, RoleOptionKind as Kind};
+use redoubt_statement::privileges::denied_to;
+use redoubt_statement::scope::StatementScope;
+use redoubt_version::Behavior;
+
+pub(crate) fn check_may_create(scope: &StatementScope<'_>, options: &[RoleOption]) -> PgResult<()> {
+    if !may_create_roles(scope)? {
+        return Err(denied_to("create role", "the CREATEROLE attribute may create roles"));
+    }
+    match lacking(scope, options)?.iter().find(|(_, is_on)| *is_on) {
+        Some((name, _)) => Err(denied_to(
+            "create role",
+            &format!("the {name} attribute may create roles with the {name} attribute"),
+        )),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn check_may_alter(
+    scope: &StatementScope<'_>,
+    role: &PgAuthid,
+    options: &[RoleOption],
+) -> PgResult<()> {
+    check_superuser_kept(scope, role, "alter", "alter role")?;
+    let lacked = lacking(scope, options)?.first().map(|(name, _)| *name);
+    if options.iter().all(|option| matches!(option.kind, Kind::Password(_))) {
+        if role.oid == scope.facts().user_oid() {
+            return Ok(());
+        }
+        let needed = "the CREATEROLE attribute and the ADMIN option on the role";
+        let detail = format!("To change another role's password, the current user must have {needed}.");
+        return check_may_manage(scope, role, "alter").map_err(|error| error.detail(detail));
+    }
+    if lacked != Some("SUPERUSER") {
+        check_may_manage(scope, role, "alter")?;
+    }
+    lacked.map_or(Ok(()), |name| {
+        Err(denied_to("alter role", &format!("the {name} attribute may change the {name} attribute")))
+    })
+}
+
+/// Demands CREATEROLE and ADMIN, in clusters that do so.
+pub(crate) fn check_may_manage(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
+    if !Behavior::MembershipsByGrantor.is_on() {
+        return Ok(());
+    }
+    let (action, name) = (format!("{verb} role"), &role.rolname);
+    check_superuser_kept(scope, role, verb, &action)?;
+    if may_create_roles(scope)? && scope.catalog().is_admin_of(scope.facts().user_oid(), role.oid)? {
+        return Ok(());
+    }
+    Err(denied_to(
+        &action,
+        &format!("the CREATEROLE attribute and the ADMIN option on role \"{name}\" may {verb} this role"),
+    ))
+}
+
+/// Only superusers do anything to superusers.
+pub(crate) fn check_superuser_kept(
+    scope: &StatementScope<'_>,
+    role: &PgAuthid,
+    verb: &str,
+    action: &str,
+) -> PgResult<()> {
+    if !role.rolsuper || scope.facts().superuser() {
+        return Ok(());
+    }
+    Err(denied_to(action, &format!("the SUPERUSER attribute may {verb} roles with the SUPERUSER attribute")))
+}
+
+/// The attributes that the options name and the current role lacks, the strongest first, with their new values.
+fn lacking(scope: &StatementScope<'_>, options: &[RoleOption]) -> PgResult<Vec<(&'static str, bool)>> {
+    let own = scope.tx.role_row(scope, scope.facts().user_oid())?;
+    let mut found = [None; 4];
+    for option in options.iter().filter(|_| !own.rolsuper) {
+        match option.kind {
+            Kind::Superuser(on) => found[0] = Some(("SUPERUSER", on)),
+            Kind::CreateDb(on) if !own.rolcreatedb => found[1] = Some(("CREATEDB", on)),
+            Kind::Replication(on) if !own.rolreplication => found[2] = Some(("REPLICATION", on)),
+            Kind::BypassRls(on) if !own.rolbypassrls => found[3] = Some(("BYPASSRLS", on)),
+            _ => {}
+        }
+    }
+    Ok(found.into_iter().flatten().collect())
+}

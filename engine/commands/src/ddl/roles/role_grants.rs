@@ -1,0 +1,224 @@
+//! Memberships by grantor. Each grant is a row with options of its own, and rests on its grantor's ADMIN option. The grants
+//! of the bootstrap superuser, in whose name all superusers grant, rest on nothing.
+
+use super::membership::DATABASE_OWNER;
+use super::role::BOOTSTRAP_SUPERUSER;
+use super::role_authority::check_superuser_kept;
+use redoubt_catalog::ddl::{Ddl, class};
+use redoubt_catalog::index_oids::AUTH_MEMBERS_ROLE;
+use redoubt_catalog::rows::PgAuthMembers;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::tree::DropBehavior;
+use redoubt_statement::privileges::denied_to;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{LockMode, LockTag, LockWait};
+
+/// What a statement says about a grant.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Terms {
+    pub grantor: Option<Oid>,
+    pub admin: Option<bool>,
+    pub inherit: Option<bool>,
+    pub set: Option<bool>,
+}
+
+impl Terms {
+    /// Says whether anything changed.
+    fn apply(self, row: &mut PgAuthMembers) -> bool {
+        let old = options_of(row);
+        let new = (self.admin.unwrap_or(old.0), self.inherit.unwrap_or(old.1), self.set.unwrap_or(old.2));
+        (row.admin_option, row.inherit_option, row.set_option) = new;
+        new != old
+    }
+}
+
+pub(crate) fn grant(tx: Transaction<'_>, role: Oid, members: &[Oid], terms: Terms) -> PgResult<()> {
+    if role == DATABASE_OWNER {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "role \"pg_database_owner\" cannot have explicit members",
+        ));
+    }
+    if members.contains(&DATABASE_OWNER) {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "role \"pg_database_owner\" cannot be a member of any role",
+        ));
+    }
+    let (grantor, mut others) = lock_grants(tx, role, terms, true)?;
+    if terms.admin == Some(true) && grantor != BOOTSTRAP_SUPERUSER {
+        others.retain(|row| !members.contains(&row.member));
+        remove_unfounded(&mut others, members);
+        if members.contains(&BOOTSTRAP_SUPERUSER) || !has_admin(&others, grantor) {
+            return Err(PgError::new(
+                code::INVALID_GRANT_OPERATION,
+                "ADMIN option cannot be granted back to your own grantor",
+            ));
+        }
+    }
+    members.iter().try_for_each(|member| store(tx, [*member, role, grantor], terms))
+}
+
+/// Takes the option that the terms name, or else the membership.
+pub(crate) fn revoke(
+    tx: Transaction<'_>,
+    role: Oid,
+    members: &[Oid],
+    terms: Terms,
+    behavior: DropBehavior,
+) -> PgResult<()> {
+    let (grantor, before) = lock_grants(tx, role, terms, false)?;
+    let (scope, mut after) = (StatementScope::current(tx)?, before.clone());
+    for &member in members {
+        match after.iter().position(|row| (row.member, row.grantor) == (member, grantor)) {
+            None => tx.warn(code::WARNING, grant_in_words(&scope, "not", [member, role, grantor])?),
+            Some(at) if terms.admin.or(terms.inherit).or(terms.set).is_none() => _ = after.remove(at),
+            Some(at) => _ = terms.apply(&mut after[at]),
+        }
+    }
+    let admins: Vec<Oid> = members.iter().copied().filter(|member| has_admin(&before, *member)).collect();
+    if remove_unfounded(&mut after, &admins) && behavior != DropBehavior::Cascade {
+        return Err(PgError::new(code::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
+            .hint("Use CASCADE to revoke them too."));
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    for old in &before {
+        match after.iter().find(|new| new.oid == old.oid) {
+            None => ddl.remove_role_grant(old.oid)?,
+            Some(new) if options_of(new) != options_of(old) => ddl.store_role_grant(new.clone())?,
+            Some(_) => {}
+        }
+    }
+    tx.txn().advance_command()
+}
+
+/// Whoever creates a role without being a superuser gets ADMIN on it, and what `createrole_self_grant` lists.
+pub(crate) fn grant_to_creator(tx: Transaction<'_>, role: Oid) -> PgResult<()> {
+    let user = tx.facts.user_oid();
+    let terms = |admin, inherit, set| Terms {
+        grantor: None,
+        admin: Some(admin),
+        inherit: Some(inherit),
+        set: Some(set),
+    };
+    store(tx, [user, role, BOOTSTRAP_SUPERUSER], terms(true, false, false))?;
+    match ["inherit", "set"].map(|word| tx.settings.borrow().lists(Parameter::CreateroleSelfGrant, word)) {
+        [false, false] => Ok(()),
+        [inherit, set] => store(tx, [user, role, user], terms(false, inherit, set)),
+    }
+}
+
+pub(crate) fn lock_role(tx: Transaction<'_>, role: Oid, mode: LockMode) -> PgResult<()> {
+    tx.txn().lock(
+        LockTag::Object { database: 0, class: class::ROLE, object: role, sub: 0 },
+        mode,
+        LockWait::Block,
+    )?;
+    let found = StatementScope::current(tx)?.catalog().role_by_oid(role)?;
+    found
+        .map(drop)
+        .ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, format!("role {role} was concurrently dropped")))
+}
+
+/// The grantor, and all grants of the role, which nobody else changes from now on.
+fn lock_grants(
+    tx: Transaction<'_>,
+    role: Oid,
+    terms: Terms,
+    is_grant: bool,
+) -> PgResult<(Oid, Vec<PgAuthMembers>)> {
+    lock_role(tx, role, LockMode::ShareUpdateExclusive)?;
+    let scope = StatementScope::current(tx)?;
+    Ok((
+        choose_grantor(&scope, role, terms.grantor, is_grant)?,
+        scope.catalog().probe(AUTH_MEMBERS_ROLE, &[Datum::Oid(role)])?,
+    ))
+}
+
+fn choose_grantor(
+    scope: &StatementScope<'_>,
+    role: Oid,
+    named: Option<Oid>,
+    is_grant: bool,
+) -> PgResult<Oid> {
+    let (catalog, user, row) = (scope.catalog(), scope.facts().user_oid(), scope.tx.role_row(scope, role)?);
+    let (verb, as_or_by) = if is_grant { ("grant", "as") } else { ("revoke", "granted by") };
+    let (action, option) =
+        (format!("{verb} role \"{}\"", row.rolname), format!("the ADMIN option on role \"{}\"", row.rolname));
+    check_superuser_kept(scope, &row, verb, &action)?;
+    let own = match scope.facts().superuser() {
+        true => Some(BOOTSTRAP_SUPERUSER),
+        false => catalog.first_admin(&catalog.roles_of(user, true)?, role)?,
+    };
+    let own = own.ok_or_else(|| denied_to(&action, &format!("{option} may {verb} this role")))?;
+    let Some(named) = named else { return Ok(own) };
+    let (name, action) = (scope.tx.role_name(scope, named)?, format!("{verb} privileges {as_or_by}"));
+    let refusal = denied_to(
+        &format!("{action} role \"{name}\""),
+        &format!("privileges of role \"{name}\" may {action} this role"),
+    );
+    if !catalog.has_privileges_of(user, named)? {
+        return Err(refusal);
+    }
+    if is_grant && named != BOOTSTRAP_SUPERUSER && catalog.first_admin(&[named], role)?.is_none() {
+        return Err(refusal.detail(format!("The grantor must have {option}.")));
+    }
+    Ok(named)
+}
+
+fn store(tx: Transaction<'_>, who @ [member, roleid, grantor]: [Oid; 3], terms: Terms) -> PgResult<()> {
+    lock_role(tx, member, LockMode::AccessShare)?;
+    lock_role(tx, grantor, LockMode::AccessShare)?;
+    let scope = StatementScope::current(tx)?;
+    let inherit_option = tx.role_row(&scope, member)?.rolinherit;
+    let new = PgAuthMembers {
+        oid: 0,
+        roleid,
+        member,
+        grantor,
+        admin_option: false,
+        inherit_option,
+        set_option: true,
+    };
+    let mut row = scope
+        .catalog()
+        .probe(AUTH_MEMBERS_ROLE, &[roleid, member, grantor].map(Datum::Oid))?
+        .pop()
+        .unwrap_or(new);
+    if terms.apply(&mut row) || row.oid == 0 {
+        Ddl::new(scope.store(), &scope.path).store_role_grant(row)?;
+    } else {
+        tx.note(code::SUCCESSFUL_COMPLETION, grant_in_words(&scope, "already", who)?);
+    }
+    tx.txn().advance_command()
+}
+
+fn options_of(row: &PgAuthMembers) -> (bool, bool, bool) {
+    (row.admin_option, row.inherit_option, row.set_option)
+}
+
+fn has_admin(grants: &[PgAuthMembers], member: Oid) -> bool {
+    grants.iter().any(|row| row.member == member && row.admin_option)
+}
+
+/// Removes what these roles have granted if they have no ADMIN option left, and so on. Says whether there was any.
+fn remove_unfounded(grants: &mut Vec<PgAuthMembers>, roles: &[Oid]) -> bool {
+    let (mut pending, count) = (roles.to_vec(), grants.len());
+    while let Some(role) = pending.pop() {
+        if role != BOOTSTRAP_SUPERUSER && !has_admin(grants, role) {
+            pending.extend(grants.extract_if(.., |row| row.grantor == role).map(|row| row.member));
+        }
+    }
+    grants.len() < count
+}
+
+fn grant_in_words(scope: &StatementScope<'_>, adverb: &str, who: [Oid; 3]) -> PgResult<String> {
+    let [member, role, grantor] = who.map(|oid| scope.tx.role_name(scope, oid));
+    Ok(format!(
+        "role \"{}\" has {adverb} been granted membership in role \"{}\" by role \"{}\"",
+        member?, role?, grantor?
+    ))
+}

@@ -1,0 +1,438 @@
+//! CREATE AGGREGATE (PostgreSQL's `DefineAggregate` and `AggregateCreate`).
+
+use super::create_function::{INTERNAL_LANGUAGE, check_may_replace, new_row};
+use super::function_parameters::{Parameters, invalid, type_names};
+use super::operator::operator_between;
+use crate::ddl::objects::definition::Definition;
+use crate::ddl::place_for;
+use redoubt_analyze::{CalledFunction, is_polymorphic, resolve_function};
+use redoubt_catalog::ddl::{Ddl, NewFunction};
+use redoubt_catalog::rows::{PgAggregate, PgProc};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, io, types};
+use redoubt_sql::tree::{CreateAggregate, CreateFunction, ObjectName, ParameterMode, Persistence};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::transaction::Transaction;
+
+const ATTRIBUTES: &[(&str, &str)] = &[
+    ("sfunc", "sfunc"),
+    ("sfunc1", "sfunc"),
+    ("finalfunc", "finalfunc"),
+    ("combinefunc", "combinefunc"),
+    ("serialfunc", "serialfunc"),
+    ("deserialfunc", "deserialfunc"),
+    ("msfunc", "msfunc"),
+    ("minvfunc", "minvfunc"),
+    ("mfinalfunc", "mfinalfunc"),
+    ("finalfunc_extra", "finalfunc_extra"),
+    ("mfinalfunc_extra", "mfinalfunc_extra"),
+    ("finalfunc_modify", "finalfunc_modify"),
+    ("mfinalfunc_modify", "mfinalfunc_modify"),
+    ("sortop", "sortop"),
+    ("basetype", "basetype"),
+    ("hypothetical", "hypothetical"),
+    ("stype", "stype"),
+    ("stype1", "stype"),
+    ("sspace", "sspace"),
+    ("mstype", "mstype"),
+    ("msspace", "msspace"),
+    ("initcond", "initcond"),
+    ("initcond1", "initcond"),
+    ("minitcond", "minitcond"),
+    ("parallel", "parallel"),
+];
+
+/// What the functions of an aggregate are called with.
+struct Arguments {
+    /// Types of all arguments.
+    all: Vec<Oid>,
+    /// How many of them an ordered-set aggregate takes once.
+    direct: usize,
+    kind: char,
+}
+
+impl Arguments {
+    /// What the transition function takes behind the state.
+    fn aggregated(&self) -> &[Oid] {
+        // One VARIADIC parameter may stand for both kinds.
+        &self.all[self.direct.min(self.all.len().saturating_sub(1))..]
+    }
+
+    /// What the final function takes behind the state.
+    fn finals(&self, extra: bool) -> &[Oid] {
+        if extra { &self.all } else { &self.all[..self.direct] }
+    }
+}
+
+/// One way to compute an aggregate: the plain one, or that for moving windows.
+#[derive(Default)]
+struct Way {
+    transition: Oid,
+    inverse: Oid,
+    finalizer: Oid,
+    result: Oid,
+}
+
+/// CREATE AGGREGATE.
+pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let place = place_for(&scope, &create.name, Persistence::Permanent)?;
+    let said = Definition::read(tx, &create.definition, "aggregate", ATTRIBUTES)?;
+    let mut arguments = Arguments {
+        all: Vec::new(),
+        direct: create.direct.unwrap_or(0),
+        kind: if create.direct.is_some() { 'o' } else { 'n' },
+    };
+    if said.boolean("hypothetical")? {
+        if arguments.kind == 'n' {
+            return Err(invalid("only ordered-set aggregates can be hypothetical"));
+        }
+        arguments.kind = 'h';
+    }
+    check_completeness(&said)?;
+    let parameters = self::parameters(&scope, create, &said)?;
+    arguments.all = parameters.inputs.clone();
+    let state = state_type(&scope, &said, "stype")?;
+    let moving = said.get("mstype").map(|_| state_type(&scope, &said, "mstype")).transpose()?;
+    check_initial(&scope, &said, "initcond", state)?;
+    if let Some(moving) = moving {
+        check_initial(&scope, &said, "minitcond", moving)?;
+    }
+    if is_polymorphic(state) && !arguments.all.iter().any(|oid| is_polymorphic(*oid)) {
+        let shown = scope.catalog().format_type(state, None, &scope.path)?;
+        return Err(invalid("cannot determine transition data type").detail(format!(
+            "A result of type {shown} requires at least one input of type anyelement, anyarray, anynonarray, \
+             anyenum, anyrange, or anymultirange."
+        )));
+    }
+    if arguments.kind != 'n' && parameters.variadic != 0 && parameters.variadic != types::ANY {
+        let message = "a variadic ordered-set aggregate must use VARIADIC type ANY";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    let plain = way(&scope, &said, &arguments, state, "")?;
+    let second = moving.map(|state| way(&scope, &said, &arguments, state, "m")).transpose()?;
+    let second = second.unwrap_or_default();
+    if moving.is_some() && second.result != plain.result {
+        let shown = |oid| scope.catalog().format_type(oid, None, &scope.path);
+        return Err(invalid(format!(
+            "moving-aggregate implementation returns type {}, but plain implementation returns type {}",
+            shown(second.result)?,
+            shown(plain.result)?
+        )));
+    }
+    let modify = |name| finalizer_modifies(&said, name, arguments.kind);
+    let aggregate = PgAggregate {
+        aggfnoid: 0,
+        aggkind: arguments.kind,
+        aggnumdirectargs: arguments.direct as i16,
+        aggtransfn: plain.transition,
+        aggfinalfn: plain.finalizer,
+        aggcombinefn: combine_function(&scope, &said, state)?,
+        aggserialfn: serial_function(&scope, &said, "serialfunc", types::INTERNAL, types::BYTEA)?,
+        aggdeserialfn: serial_function(&scope, &said, "deserialfunc", types::BYTEA, types::INTERNAL)?,
+        aggmtransfn: second.transition,
+        aggminvtransfn: second.inverse,
+        aggmfinalfn: second.finalizer,
+        aggfinalextra: said.boolean("finalfunc_extra")?,
+        aggmfinalextra: said.boolean("mfinalfunc_extra")?,
+        aggfinalmodify: modify("finalfunc_modify")?,
+        aggmfinalmodify: modify("mfinalfunc_modify")?,
+        aggsortop: sort_operator(&scope, &said, &arguments)?,
+        aggtranstype: state,
+        aggtransspace: said.integer("sspace")?,
+        aggmtranstype: moving.unwrap_or(0),
+        aggmtransspace: said.integer("msspace")?,
+        agginitval: said.text("initcond")?.map(Into::into),
+        aggminitval: said.text("minitcond")?.map(Into::into),
+    };
+    check_result(&scope, plain.result, &arguments)?;
+    let parallel = match said.text("parallel")?.as_deref() {
+        None | Some("unsafe") => 'u',
+        Some("safe") => 's',
+        Some("restricted") => 'r',
+        Some(_) => {
+            let message = "parameter \"parallel\" must be SAFE, RESTRICTED, or UNSAFE";
+            return Err(PgError::new(code::SYNTAX_ERROR, message));
+        }
+    };
+    let row = PgProc {
+        prokind: 'a',
+        prorettype: plain.result,
+        provolatile: 'i',
+        proparallel: parallel,
+        prosrc: "aggregate_dummy".into(),
+        ..new_row(tx, 'a', &place.name, place.namespace, &parameters, INTERNAL_LANGUAGE)
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let replaced = ddl.find_function(place.namespace, &place.name, &parameters.inputs)?;
+    if let Some(oid) = replaced {
+        check_may_replace(&scope, oid, &row, create.or_replace)?;
+        check_same_kind(&scope, oid, &aggregate)?;
+    }
+    let new = NewFunction { row, aggregate: Some(aggregate), referenced: parameters.referenced };
+    ddl.create_function(&new, replaced).map(|_| ())
+}
+
+/// The arguments, of which the older form knows one at most.
+fn parameters(
+    scope: &StatementScope<'_>,
+    create: &CreateAggregate,
+    said: &Definition<'_>,
+) -> PgResult<Parameters> {
+    let Some(params) = &create.params else {
+        let Some(base) = said.text("basetype")? else {
+            return Err(invalid("aggregate input type must be specified"));
+        };
+        let inputs = match base.eq_ignore_ascii_case("any") {
+            true => Vec::new(),
+            false => said.type_name("basetype", scope)?.into_iter().collect(),
+        };
+        return Ok(Parameters { inputs, ..Parameters::default() });
+    };
+    if said.get("basetype").is_some() {
+        return Err(invalid("basetype is redundant with aggregate input type specification"));
+    }
+    if params.iter().any(|param| param.type_name.setof) {
+        return Err(invalid("aggregates cannot accept set arguments"));
+    }
+    let takes = |mode| matches!(mode, ParameterMode::Default | ParameterMode::In | ParameterMode::Variadic);
+    if !params.iter().all(|param| takes(param.mode)) {
+        return Err(invalid("aggregates cannot have output arguments"));
+    }
+    // Their parameters are read as a procedure's are: there is no result to be said.
+    let like = CreateFunction {
+        or_replace: create.or_replace,
+        is_procedure: true,
+        name: create.name.clone(),
+        params: params.clone(),
+        returns: None,
+        returns_table: false,
+        options: Vec::new(),
+        sql_body: None,
+    };
+    Parameters::read(&like, scope)
+}
+
+fn state_type(scope: &StatementScope<'_>, said: &Definition<'_>, name: &str) -> PgResult<Oid> {
+    let oid = said.type_name(name, scope)?.ok_or_else(|| invalid("aggregate stype must be specified"))?;
+    let is_pseudo = scope.catalog().type_info_must(oid)?.typtype == 'p';
+    if is_pseudo && !is_polymorphic(oid) && !(oid == types::INTERNAL && scope.facts().superuser()) {
+        let shown = scope.catalog().format_type(oid, None, &scope.path)?;
+        return Err(invalid(format!("aggregate transition data type cannot be {shown}")));
+    }
+    Ok(oid)
+}
+
+/// What must be said together, and what not.
+fn check_completeness(said: &Definition<'_>) -> PgResult<()> {
+    for (name, what) in [("stype", "stype"), ("sfunc", "sfunc")] {
+        if said.get(name).is_none() {
+            return Err(invalid(format!("aggregate {what} must be specified")));
+        }
+    }
+    let is_moving = said.get("mstype").is_some();
+    let needed = ["msfunc", "minvfunc"];
+    if is_moving && let Some(missing) = needed.iter().find(|name| said.get(name).is_none()) {
+        return Err(invalid(format!("aggregate {missing} must be specified when mstype is specified")));
+    }
+    let only_moving = ["msfunc", "minvfunc", "mfinalfunc", "msspace", "minitcond"];
+    if !is_moving && let Some(extra) = only_moving.iter().find(|name| said.get(name).is_some()) {
+        return Err(invalid(format!("aggregate {extra} must not be specified without mstype")));
+    }
+    if said.get("serialfunc").is_some() != said.get("deserialfunc").is_some() {
+        let message = "must specify both or neither of serialization and deserialization functions";
+        return Err(invalid(message));
+    }
+    Ok(())
+}
+
+/// An initial value must be one of the state's type.
+fn check_initial(scope: &StatementScope<'_>, said: &Definition<'_>, name: &str, state: Oid) -> PgResult<()> {
+    let Some(text) = said.text(name)? else { return Ok(()) };
+    if scope.catalog().type_info_must(state)?.typtype == 'p' {
+        return Ok(());
+    }
+    io::input(state, -1, &text, &scope.env()).map(|_| ())
+}
+
+/// `r`ead-only, `s`hareable or read-`w`rite: what a final function does to the state.
+fn finalizer_modifies(said: &Definition<'_>, name: &str, kind: char) -> PgResult<char> {
+    match said.text(name)?.as_deref() {
+        None => Ok(if kind == 'n' { 'r' } else { 'w' }),
+        Some("read_only") => Ok('r'),
+        Some("shareable") => Ok('s'),
+        Some("read_write") => Ok('w'),
+        Some(_) => {
+            let message = format!("parameter \"{name}\" must be READ_ONLY, SHAREABLE, or READ_WRITE");
+            Err(PgError::new(code::SYNTAX_ERROR, message))
+        }
+    }
+}
+
+fn check_result(scope: &StatementScope<'_>, result: Oid, arguments: &Arguments) -> PgResult<()> {
+    if is_polymorphic(result) && !arguments.all.iter().any(|oid| is_polymorphic(*oid)) {
+        let shown = scope.catalog().format_type(result, None, &scope.path)?;
+        return Err(invalid("cannot determine result data type").detail(format!(
+            "A result of type {shown} requires at least one input of type anyelement, anyarray, anynonarray, anyenum, \
+             anyrange, or anymultirange."
+        )));
+    }
+    if result == types::INTERNAL && !arguments.all.contains(&types::INTERNAL) {
+        return Err(invalid("unsafe use of pseudo-type \"internal\"")
+            .detail("A function returning \"internal\" must have at least one \"internal\" argument."));
+    }
+    Ok(())
+}
+
+/// An aggregate takes the place only of one that is called alike.
+fn check_same_kind(scope: &StatementScope<'_>, oid: Oid, new: &PgAggregate) -> PgResult<()> {
+    let Some(old) = scope.catalog().aggregate(oid)? else { return Ok(()) };
+    let name = scope.catalog().proc_by_oid(oid)?.map_or_else(String::new, |row| row.proname.to_string());
+    if old.aggkind != new.aggkind {
+        let word = match old.aggkind {
+            'n' => "an ordinary aggregate",
+            'o' => "an ordered-set aggregate",
+            _ => "a hypothetical-set aggregate",
+        };
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot change routine kind")
+            .detail(format!("\"{name}\" is {word} function.")));
+    }
+    if old.aggnumdirectargs != new.aggnumdirectargs {
+        let message = "cannot change number of direct arguments of an aggregate function";
+        return Err(invalid(message));
+    }
+    Ok(())
+}
+
+/// The functions of one way; `prefix` is `m` for moving windows.
+fn way(
+    scope: &StatementScope<'_>,
+    said: &Definition<'_>,
+    arguments: &Arguments,
+    state: Oid,
+    prefix: &str,
+) -> PgResult<Way> {
+    let named = |part: &str| said.function(&format!("{prefix}{part}"));
+    let is_moving = prefix == "m";
+    let takes: Vec<Oid> = [&[state], arguments.aggregated()].concat();
+    let name = named("sfunc")?.ok_or_else(|| invalid("aggregate sfunc must be specified"))?;
+    let transition = support_function(scope, &name, &takes)?;
+    check_returns(scope, &transition, &name, state, "transition")?;
+    let initial = if is_moving { "minitcond" } else { "initcond" };
+    if transition.proc.proisstrict && said.get(initial).is_none() {
+        let first = arguments.aggregated().first();
+        let fits = first.map(|oid| scope.catalog().is_binary_coercible(*oid, state)).transpose()?;
+        if fits != Some(true) {
+            return Err(invalid(
+                "must not omit initial value when transition function is strict and transition type is not \
+                     compatible with input type",
+            ));
+        }
+    }
+    let mut way = Way { transition: transition.proc.oid, result: state, ..Way::default() };
+    if is_moving {
+        let name = named("invfunc")?.ok_or_else(|| invalid("aggregate minvfunc must be specified"))?;
+        let inverse = support_function(scope, &name, &takes)?;
+        check_returns(scope, &inverse, &name, state, "inverse transition")?;
+        if inverse.proc.proisstrict != transition.proc.proisstrict {
+            let message = "strictness of aggregate's forward and inverse transition functions must match";
+            return Err(invalid(message));
+        }
+        way.inverse = inverse.proc.oid;
+    }
+    if let Some(name) = named("finalfunc")? {
+        let extra = said.boolean(&format!("{prefix}finalfunc_extra"))?;
+        let takes = [&[state], arguments.finals(extra)].concat();
+        let finalizer = support_function(scope, &name, &takes)?;
+        if extra && finalizer.proc.proisstrict {
+            return Err(invalid("final function with extra arguments must not be declared STRICT"));
+        }
+        (way.finalizer, way.result) = (finalizer.proc.oid, finalizer.result);
+    }
+    Ok(way)
+}
+
+/// A function that an aggregate calls with arguments of these types (`lookup_agg_function`).
+fn support_function(
+    scope: &StatementScope<'_>,
+    name: &ObjectName,
+    takes: &[Oid],
+) -> PgResult<CalledFunction> {
+    let signature =
+        || -> PgResult<String> { Ok(format!("{}({})", name.dotted(), type_names(scope, takes, ", ")?)) };
+    let found = with_analysis(scope, |context| resolve_function(name, takes, context))?;
+    let Some(found) = found.filter(|found| found.proc.prokind == 'f') else {
+        let message = format!("function {} does not exist", signature()?);
+        return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
+    };
+    if found.proc.proretset {
+        let message = format!("function {} returns a set", signature()?);
+        return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+    }
+    for (given, declared) in takes.iter().zip(&found.parameters) {
+        if !scope.catalog().is_binary_coercible(*given, *declared)? {
+            let declared = type_names(scope, &found.parameters, ", ")?;
+            let message = format!("function {}({declared}) requires run-time type coercion", name.dotted());
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+        }
+    }
+    redoubt_statement::privileges::check_execute(&scope.catalog(), scope.facts().user_oid(), found.proc.oid)?;
+    scope.check_type_usage(takes.iter().copied().chain([found.proc.prorettype]))?;
+    Ok(found)
+}
+
+fn check_returns(
+    scope: &StatementScope<'_>,
+    function: &CalledFunction,
+    name: &ObjectName,
+    wanted: Oid,
+    what: &str,
+) -> PgResult<()> {
+    if function.result == wanted {
+        return Ok(());
+    }
+    let shown = scope.catalog().format_type(wanted, None, &scope.path)?;
+    let message = format!("return type of {what} function {} is not {shown}", name.dotted());
+    Err(PgError::new(code::DATATYPE_MISMATCH, message))
+}
+
+fn combine_function(scope: &StatementScope<'_>, said: &Definition<'_>, state: Oid) -> PgResult<Oid> {
+    let Some(name) = said.function("combinefunc")? else { return Ok(0) };
+    let found = support_function(scope, &name, &[state, state])?;
+    check_returns(scope, &found, &name, state, "combine")?;
+    if state == types::INTERNAL && found.proc.proisstrict {
+        let message = "combine function with transition type internal must not be declared STRICT";
+        return Err(invalid(message));
+    }
+    Ok(found.proc.oid)
+}
+
+fn serial_function(
+    scope: &StatementScope<'_>,
+    said: &Definition<'_>,
+    part: &str,
+    from: Oid,
+    to: Oid,
+) -> PgResult<Oid> {
+    let Some(name) = said.function(part)? else { return Ok(0) };
+    if said.type_name("stype", scope)? != Some(types::INTERNAL) {
+        let message = "serialization functions may be specified only when the aggregate transition data type is \
+                           internal";
+        return Err(invalid(message));
+    }
+    let takes: &[Oid] = if part == "serialfunc" { &[from] } else { &[from, types::INTERNAL] };
+    let found = support_function(scope, &name, takes)?;
+    let what = if part == "serialfunc" { "serialization" } else { "deserialization" };
+    check_returns(scope, &found, &name, to, what)?;
+    Ok(found.proc.oid)
+}
+
+fn sort_operator(scope: &StatementScope<'_>, said: &Definition<'_>, arguments: &Arguments) -> PgResult<Oid> {
+    let Some(name) = said.operator("sortop")? else { return Ok(0) };
+    let [argument] = arguments.all[..] else {
+        return Err(invalid("sort operator can only be specified for single-argument aggregates"));
+    };
+    operator_between(scope, &name, argument, argument).map(|row| row.oid)
+}

@@ -1,0 +1,125 @@
+//! ALTER FUNCTION, PROCEDURE and ROUTINE.
+
+use super::function_options::FunctionOptions;
+use super::function_parameters::type_names;
+use crate::ddl::data_types::type_definition::check_owner_may_create;
+use crate::ddl::objects::find_object::find_object;
+use crate::ddl::roles::owner::check_object_owner;
+use crate::ddl::roles::role::role_oid;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{AlterFunction, Ident, ObjectRef, ObjectType, RoleSpec};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// The function that a statement names, which the current role owns.
+fn own_function(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectRef) -> PgResult<Arc<PgProc>> {
+    let address = find_object(scope, object, target)?;
+    let row = scope.catalog().proc_by_oid(address.object)?;
+    let row = row.ok_or_else(|| PgError::internal("a function that was found is there"))?;
+    // ALTER speaks of a function, also where it is an aggregate.
+    check_object_owner(scope, address, false).map_err(|error| {
+        PgError::new(error.code(), error.message().replacen("of aggregate", "of function", 1))
+    })?;
+    Ok(row)
+}
+
+/// ALTER FUNCTION with options.
+pub fn alter_function(tx: Transaction<'_>, alter: &AlterFunction) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let row = own_function(&scope, alter.object, &alter.target)?;
+    if row.prokind == 'a' {
+        let message = format!("\"{}\" is an aggregate function", row.proname);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    }
+    let options = FunctionOptions::read(&alter.options, row.prokind == 'p')?;
+    let mut new = (*row).clone();
+    options.apply(tx, &mut new)?;
+    Ddl::new(scope.store(), &scope.path).change_function(row.oid, |row| *row = new)
+}
+
+/// Whether the schema has another function of this name and these arguments.
+fn check_free(scope: &StatementScope<'_>, row: &PgProc, schema: Oid, name: &str) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    if ddl.find_function(schema, name, &row.proargtypes)?.is_none() {
+        return Ok(());
+    }
+    let catalog = scope.catalog();
+    let namespace = catalog.namespace_by_oid(schema)?;
+    let message = format!(
+        "function {name}({}) already exists in schema \"{}\"",
+        type_names(scope, &row.proargtypes, ", ")?,
+        namespace.map_or_else(String::new, |namespace| namespace.nspname.to_string())
+    );
+    Err(PgError::new(code::DUPLICATE_FUNCTION, message))
+}
+
+/// ALTER FUNCTION ... RENAME TO.
+pub fn rename_function(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+    new: &Ident,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let row = own_function(&scope, object, target)?;
+    check_free(&scope, &row, row.pronamespace, new.as_str())?;
+    scope.check_may_create_in(row.pronamespace)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_function(row.oid, |row| row.proname = new.name.clone())
+}
+
+/// ALTER FUNCTION ... OWNER TO.
+pub fn alter_function_owner(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+    owner: &RoleSpec,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let owner = role_oid(&scope, owner)?;
+    let row = own_function(&scope, object, target)?;
+    if row.proowner == owner {
+        return Ok(());
+    }
+    crate::ddl::objects::move_object::check_may_become(&scope, owner)?;
+    check_owner_may_create(&scope, owner, row.pronamespace)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_function(row.oid, |row| {
+        row.proacl = row.proacl.as_ref().map(|acl| acl.with_owner(row.proowner, owner));
+        row.proowner = owner;
+    })?;
+    ddl.change_owner_note(ObjectAddress::new(class::PROC, row.oid), owner)
+}
+
+/// ALTER FUNCTION ... SET SCHEMA.
+pub fn move_function(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+    schema: &Ident,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let row = own_function(&scope, object, target)?;
+    let schema = scope.schema_named(schema.as_str())?;
+    scope.check_may_create_in(schema)?;
+    if row.pronamespace == schema {
+        return Ok(());
+    }
+    check_free(&scope, &row, schema, &row.proname)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_function(row.oid, |row| row.pronamespace = schema)?;
+    let namespace = |oid| ObjectAddress::new(class::NAMESPACE, oid);
+    ddl.move_dependency(
+        ObjectAddress::new(class::PROC, row.oid),
+        namespace(row.pronamespace),
+        namespace(schema),
+    )
+}

@@ -1,0 +1,406 @@
+//! CREATE FUNCTION and CREATE PROCEDURE (PostgreSQL's src/backend/commands/functioncmds.c and pg_proc.c).
+
+use super::function_options::FunctionOptions;
+use super::function_parameters::{Parameters, Use, invalid, type_names};
+use super::library::check_c_function;
+use crate::ddl::objects::find_object::type_named;
+use crate::ddl::place_for;
+use crate::ddl::roles::owner::check_object_owner;
+use redoubt_analyze::is_polymorphic;
+use redoubt_analyze::{AnalyzeContext, Params, RoutineBody, references_of_query};
+use redoubt_catalog::ddl::{Ddl, NewFunction, ObjectAddress, class};
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::{Oid, types};
+use redoubt_routines::plpgsql;
+use redoubt_routines::routine::{self, PLPGSQL};
+use redoubt_sql::tree::{CreateFunction, Persistence, SqlBody};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::stored_text::{store_body, with_analysis};
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+pub(crate) const INTERNAL_LANGUAGE: Oid = 12;
+pub(crate) const C_LANGUAGE: Oid = 13;
+pub(crate) const SQL_LANGUAGE: Oid = 14;
+
+/// What a body says, by its language.
+#[derive(Default)]
+struct Body {
+    source: Arc<str>,
+    library: Option<Arc<str>>,
+    sql: Option<Arc<str>>,
+    referenced: Vec<ObjectAddress>,
+}
+
+/// CREATE FUNCTION and CREATE PROCEDURE.
+pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let place = place_for(&scope, &create.name, Persistence::Permanent)?;
+    let options = FunctionOptions::read(&create.options, create.is_procedure)?;
+    let language_name = match (&options.language, &create.sql_body) {
+        (Some(language), _) => language.clone(),
+        (None, Some(_)) => "sql".into(),
+        (None, None) => return Err(invalid("no language specified")),
+    };
+    let language = scope.catalog().language_by_name(&language_name)?.ok_or_else(|| {
+        let message = format!("language \"{language_name}\" does not exist");
+        PgError::new(code::UNDEFINED_OBJECT, message)
+    })?;
+    scope.check_language_usage(&language)?;
+    let is_plpgsql = language.lanispl;
+    if !is_plpgsql && !matches!(language.oid, INTERNAL_LANGUAGE | C_LANGUAGE | SQL_LANGUAGE) {
+        return Err(PgError::unsupported(format!("language {language_name}")));
+    }
+    let makes_shell = define_result_shell(&scope, create, language.oid)?;
+    let scope = if makes_shell { StatementScope::current(tx)? } else { scope };
+    let mut parameters = Parameters::read(create, &scope)?;
+    scope.check_type_usage(
+        parameters.all.as_ref().unwrap_or(&parameters.inputs).iter().copied().chain([parameters.result]),
+    )?;
+    if makes_shell {
+        // It was just said that there is no such type.
+        parameters.shells.retain(|(used, ..)| *used == Use::Argument);
+    }
+    note_shells(&scope, &parameters, language.oid)?;
+
+    check_result(&scope, &parameters)?;
+    let kind = if create.is_procedure {
+        'p'
+    } else if options.is_window {
+        'w'
+    } else {
+        'f'
+    };
+    let mut row = new_row(tx, kind, &place.name, place.namespace, &parameters, language.oid);
+    options.apply(tx, &mut row)?;
+    let body = self::body(&scope, create, &options, &row, language.oid)?;
+    row.prosrc = body.source;
+    row.probin = body.library;
+    row.prosqlbody = body.sql;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let replaced = ddl.find_function(place.namespace, &place.name, &parameters.inputs)?;
+    if let Some(oid) = replaced {
+        check_may_replace(&scope, oid, &row, create.or_replace)?;
+    }
+    let mut referenced = parameters.referenced;
+    referenced.extend(body.referenced);
+    ddl.create_function(&NewFunction { row: row.clone(), aggregate: None, referenced }, replaced)?;
+    if (is_plpgsql || language.oid == SQL_LANGUAGE) && tx.settings.bool(Parameter::CheckFunctionBodies) {
+        let offset = options.body_begins;
+        let checked = redoubt_routines::routine::with_settings_of(tx, &row, || {
+            // The body may call the function itself.
+            let scope = StatementScope::current(tx)?;
+            if is_plpgsql {
+                plpgsql::check_plpgsql_body(&scope, &row)
+            } else {
+                routine::check_sql_body(&scope, &row)
+            }
+        });
+        checked.map_err(|error| match offset {
+            Some(offset) => error.moved_by(offset),
+            None if error.fields().position.is_some() => error.in_internal_query(&*row.prosrc),
+            None => error,
+        })?;
+    }
+    Ok(())
+}
+
+/// A result type that does not exist becomes a shell, if the function can be one of its own. Says whether one was
+/// made.
+fn define_result_shell(scope: &StatementScope<'_>, create: &CreateFunction, language: Oid) -> PgResult<bool> {
+    let Some(name) = &create.returns else { return Ok(false) };
+    if !matches!(language, INTERNAL_LANGUAGE | C_LANGUAGE)
+        || name.pct_type
+        || !name.array_bounds.is_empty()
+        || type_named(scope, &name.name)?.is_some()
+    {
+        return Ok(false);
+    }
+    let shown = name.name.dotted();
+    if !name.typmods.is_empty() {
+        let message = format!("type modifier cannot be specified for shell type \"{shown}\"");
+        return Err(PgError::new(code::SYNTAX_ERROR, message));
+    }
+    let message = format!("type \"{shown}\" is not yet defined");
+    let notice = PgError::report(Severity::Notice, code::UNDEFINED_OBJECT, message);
+    scope.tx.notice(notice.detail("Creating a shell type definition."));
+    let place = place_for(scope, &name.name, Persistence::Permanent)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.create_shell_type(place.namespace, &place.name, scope.facts().user_oid())?;
+    scope.tx.txn().advance_command()?;
+    Ok(true)
+}
+
+/// Only functions of the server itself can be about types that are not defined yet.
+fn note_shells(scope: &StatementScope<'_>, parameters: &Parameters, language: Oid) -> PgResult<()> {
+    for (used, oid, pos) in &parameters.shells {
+        let shown = scope.catalog().format_type(*oid, None, &scope.path)?;
+        if language == SQL_LANGUAGE {
+            let does = if *used == Use::Argument { "accept" } else { "return" };
+            return Err(invalid(format!("SQL function cannot {does} shell type {shown}")));
+        }
+        let pos = Some(*pos).filter(|_| {
+            *used == Use::Argument && redoubt_version::Behavior::DefinitionErrorPositions.is_on()
+        });
+        let used = if *used == Use::Argument { "argument" } else { "return" };
+        let message = format!("{used} type {shown} is only a shell");
+        scope.tx.notice(
+            PgError::report(redoubt_error::Severity::Notice, code::WRONG_OBJECT_TYPE, message).at(pos),
+        );
+    }
+    Ok(())
+}
+
+/// The row of a new routine without a body.
+pub(crate) fn new_row(
+    tx: Transaction<'_>,
+    kind: char,
+    name: &str,
+    namespace: Oid,
+    parameters: &Parameters,
+    language: Oid,
+) -> PgProc {
+    let usual_cost = if matches!(language, INTERNAL_LANGUAGE | C_LANGUAGE) { 1.0 } else { 100.0 };
+    PgProc {
+        oid: 0,
+        proname: name.into(),
+        pronamespace: namespace,
+        proowner: tx.facts.user_oid(),
+        prolang: language,
+        procost: usual_cost,
+        prorows: if parameters.returns_set { 1000.0 } else { 0.0 },
+        provariadic: parameters.variadic,
+        prosupport: 0,
+        prokind: kind,
+        prosecdef: false,
+        proleakproof: false,
+        proisstrict: false,
+        proretset: parameters.returns_set,
+        provolatile: 'v',
+        proparallel: 'u',
+        pronargs: parameters.inputs.len() as i16,
+        pronargdefaults: parameters.default_count,
+        prorettype: parameters.result,
+        proargtypes: parameters.inputs.clone(),
+        proallargtypes: parameters.all.clone(),
+        proargmodes: parameters.modes.clone(),
+        proargnames: parameters.names.clone(),
+        proargdefaults: parameters.defaults.clone(),
+        protrftypes: None,
+        prosrc: "".into(),
+        probin: None,
+        prosqlbody: None,
+        proconfig: None,
+        proacl: None,
+    }
+}
+
+fn body(
+    scope: &StatementScope<'_>,
+    create: &CreateFunction,
+    options: &FunctionOptions,
+    row: &PgProc,
+    language: Oid,
+) -> PgResult<Body> {
+    if let Some(sql) = &create.sql_body {
+        if language != SQL_LANGUAGE {
+            return Err(invalid("inline SQL function body only valid for language SQL"));
+        }
+        if options.body.is_some() {
+            return Err(invalid("duplicate function body specified"));
+        }
+        return sql_body(scope, sql, row);
+    }
+    let Some(parts) = &options.body else { return Err(invalid("no function body specified")) };
+    let first: Arc<str> = parts[0].as_str().into();
+    if language == C_LANGUAGE {
+        let symbol = match parts.get(1).map(String::as_str) {
+            None | Some("-") => row.proname.clone(),
+            Some(symbol) => symbol.into(),
+        };
+        check_c_function(scope, &first, &symbol)?;
+        return Ok(Body { source: symbol, library: Some(first), ..Body::default() });
+    }
+    if parts.len() > 1 {
+        let name = match language {
+            SQL_LANGUAGE => "sql",
+            INTERNAL_LANGUAGE => "internal",
+            _ => PLPGSQL,
+        };
+        return Err(invalid(format!("only one AS item needed for language \"{name}\"")));
+    }
+    // `lag` is `window_lag`, `window_lag_with_offset` and so on.
+    let name = first.strip_prefix("window_").and_then(|rest| rest.split("_with_").next()).unwrap_or(&first);
+    if language == INTERNAL_LANGUAGE
+        && scope.tx.host.function(&first).is_none()
+        && scope.tx.host.set_function(&first).is_none()
+        && !scope
+            .catalog()
+            .procs_by_name(name)?
+            .iter()
+            .any(|row| row.prolang == language && *row.prosrc == *first)
+    {
+        let message = format!("there is no built-in function named \"{first}\"");
+        return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
+    }
+    if language == INTERNAL_LANGUAGE && row.prorettype != types::VOID {
+        check_returns_a_value(scope, &first)?;
+    }
+    Ok(Body { source: first, ..Body::default() })
+}
+
+/// PostgreSQL reads the result of a `void` function as a zero of whatever type is declared.
+fn check_returns_a_value(scope: &StatementScope<'_>, symbol: &str) -> PgResult<()> {
+    let is_void = |row: &PgProc| {
+        ObjectAddress::new(class::PROC, row.oid).is_pinned()
+            && &*row.prosrc == symbol
+            && row.prorettype == types::VOID
+    };
+    if redoubt_version::Behavior::VoidBuiltInsStayVoid.is_on()
+        && scope.catalog().scan::<PgProc>()?.iter().any(is_void)
+    {
+        return Err(PgError::unsupported(format!(
+            "a result other than void for built-in function \"{symbol}\""
+        )));
+    }
+    Ok(())
+}
+
+/// A SQL-standard body: what its names mean is settled now.
+fn sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> PgResult<Body> {
+    if row.proargtypes.iter().any(|oid| is_polymorphic(*oid)) {
+        let message = "SQL function with unquoted function body cannot have polymorphic arguments";
+        return Err(invalid(message));
+    }
+    let params = Params::named(row.proargtypes.clone(), Arc::new(routine::argument_names(row)));
+    loop {
+        let (scope, params) = (&StatementScope::current(scope.tx)?, params.clone());
+        let analyze = || {
+            with_analysis(scope, |context| RoutineBody::analyze(sql, AnalyzeContext { params, ..context }))
+        };
+        let Some(body) = scope.analyze_unlocked(analyze)? else { continue };
+        let referenced: Vec<_> =
+            body.statements.iter().flat_map(|(query, _)| references_of_query(query)).collect();
+        if !crate::ddl::views::view::lock_referenced(scope, &referenced)? {
+            scope.check_referenced_types(&referenced)?;
+            return Ok(Body { sql: Some(store_body(scope, &body)?), referenced, ..Body::default() });
+        }
+    }
+}
+
+/// Whether a function may take the place of another (`ProcedureCreate`).
+pub(crate) fn check_may_replace(
+    scope: &StatementScope<'_>,
+    oid: Oid,
+    new: &PgProc,
+    or_replace: bool,
+) -> PgResult<()> {
+    let catalog = scope.catalog();
+    let Some(old) = catalog.proc_by_oid(oid)? else { return Ok(()) };
+    if !or_replace {
+        let message = format!("function \"{}\" already exists with same argument types", new.proname);
+        return Err(PgError::new(code::DUPLICATE_FUNCTION, message));
+    }
+    check_object_owner(scope, ObjectAddress::new(class::PROC, oid), false)?;
+    if old.prokind != new.prokind {
+        let word = match old.prokind {
+            'a' => "an aggregate function",
+            'w' => "a window function",
+            'p' => "a procedure",
+            _ => "a function",
+        };
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot change routine kind")
+            .detail(format!("\"{}\" is {word}.", old.proname)));
+    }
+    let kind = match old.prokind {
+        'p' => "PROCEDURE",
+        'a' => "AGGREGATE",
+        _ => "FUNCTION",
+    };
+    let signature = format!("{}({})", old.proname, type_names(scope, &old.proargtypes, ",")?);
+    let hint = format!("Use DROP {kind} {signature} first.");
+    if old.prorettype != new.prorettype || old.proretset != new.proretset {
+        let message = match old.prokind {
+            'p' => "cannot change whether a procedure has output parameters",
+            _ => "cannot change return type of existing function",
+        };
+        return Err(invalid(message).hint(hint));
+    }
+    let outputs = |row: &PgProc| -> Vec<(char, Oid, Arc<str>)> {
+        let (Some(modes), Some(all)) = (&row.proargmodes, &row.proallargtypes) else { return Vec::new() };
+        let name =
+            |at: usize| row.proargnames.as_ref().and_then(|names| names.get(at).cloned()).unwrap_or_default();
+        let found = modes.iter().zip(all).enumerate();
+        let found = found.filter(|(_, (mode, _))| matches!(mode, 'o' | 'b' | 't'));
+        found.map(|(at, (mode, oid))| (*mode, *oid, name(at))).collect()
+    };
+    let row_type = |row: &PgProc| -> Vec<(Oid, Arc<str>)> {
+        outputs(row).into_iter().map(|(_, oid, name)| (oid, name)).collect()
+    };
+    if old.prorettype == types::RECORD && row_type(&old) != row_type(new) {
+        return Err(invalid("cannot change return type of existing function")
+            .detail("Row type defined by OUT parameters is different.")
+            .hint(hint));
+    }
+    let (old_names, new_names) = (
+        redoubt_routines::routine::argument_names(&old).names,
+        redoubt_routines::routine::argument_names(new).names,
+    );
+    for (at, name) in old_names.iter().enumerate().filter(|(_, name)| !name.name.is_empty()) {
+        if new_names.get(at).is_none_or(|new| new.name != name.name) {
+            let message = format!("cannot change name of input parameter \"{}\"", name.name);
+            return Err(invalid(message).hint(hint));
+        }
+    }
+    if new.pronargdefaults < old.pronargdefaults {
+        return Err(invalid("cannot remove parameter defaults from existing function").hint(hint));
+    }
+    Ok(())
+}
+
+/// A polymorphic result is found from a polymorphic argument.
+fn check_result(scope: &StatementScope<'_>, parameters: &Parameters) -> PgResult<()> {
+    let outputs = parameters.all.iter().flatten().zip(parameters.modes.iter().flatten());
+    let outputs = outputs.filter(|(_, mode)| matches!(mode, 'o' | 't')).map(|(oid, _)| *oid);
+    for result in std::iter::once(parameters.result).chain(outputs) {
+        let Some((sources, named)) = polymorphic_sources(result) else { continue };
+        if parameters.inputs.iter().any(|oid| sources.contains(oid)) {
+            continue;
+        }
+        let shown = scope.catalog().format_type(result, None, &scope.path)?;
+        return Err(invalid("cannot determine result data type")
+            .detail(format!("A result of type {shown} requires at least one input of type {named}.")));
+    }
+    Ok(())
+}
+
+/// The types of arguments that tell what a polymorphic result is, and how messages list them; nothing for other
+/// results. Several range types may be over one type, so only ranges tell which range it is.
+fn polymorphic_sources(result: Oid) -> Option<(&'static [Oid], &'static str)> {
+    use types::*;
+    const SIMPLE: &[Oid] = &[ANYRANGE, ANYMULTIRANGE, ANYELEMENT, ANYARRAY, ANYNONARRAY, ANYENUM];
+    const COMPATIBLE: &[Oid] = &[
+        ANYCOMPATIBLERANGE,
+        ANYCOMPATIBLEMULTIRANGE,
+        ANYCOMPATIBLE,
+        ANYCOMPATIBLEARRAY,
+        ANYCOMPATIBLENONARRAY,
+    ];
+    Some(match result {
+        ANYRANGE | ANYMULTIRANGE => (&SIMPLE[..2], "anyrange or anymultirange"),
+        ANYCOMPATIBLERANGE | ANYCOMPATIBLEMULTIRANGE => {
+            (&COMPATIBLE[..2], "anycompatiblerange or anycompatiblemultirange")
+        }
+        _ if SIMPLE.contains(&result) => {
+            (SIMPLE, "anyelement, anyarray, anynonarray, anyenum, anyrange, or anymultirange")
+        }
+        _ if COMPATIBLE.contains(&result) => (
+            COMPATIBLE,
+            "anycompatible, anycompatiblearray, anycompatiblenonarray, anycompatiblerange, or anycompatiblemultirange",
+        ),
+        _ => return None,
+    })
+}

@@ -1,0 +1,244 @@
+//! The parameters and the result of a new function (PostgreSQL's `interpret_function_parameter_list`).
+
+use crate::ddl::data_types::type_definition::unplaced;
+use crate::ddl::objects::find_object::type_named;
+use redoubt_analyze::{
+    AnalyzeContext, Params, Place, analyze_expression, is_polymorphic, references_of, resolve_type_name,
+};
+use redoubt_catalog::ddl::ObjectAddress;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, types};
+use redoubt_sql::tree::{CreateFunction, ParameterMode, TypeName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{store_expression, with_analysis};
+use std::sync::Arc;
+
+/// Parameters as `pg_proc` keeps them.
+#[derive(Debug, Default)]
+pub(crate) struct Parameters {
+    /// Types of the inputs.
+    pub inputs: Vec<Oid>,
+    /// All types, modes and names, where `pg_proc` needs them.
+    pub all: Option<Vec<Oid>>,
+    pub modes: Option<Vec<char>>,
+    pub names: Option<Vec<Arc<str>>>,
+    pub defaults: Option<Arc<str>>,
+    pub default_count: i16,
+    /// Element type of a VARIADIC parameter, or 0.
+    pub variadic: Oid,
+    /// The result, and whether there are many.
+    pub result: Oid,
+    pub returns_set: bool,
+    /// What the defaults refer to.
+    pub referenced: Vec<ObjectAddress>,
+    /// Types of which nothing is known yet, with what they are the type of and where they are named.
+    pub shells: Vec<(Use, Oid, usize)>,
+}
+
+/// What a signature uses a type for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Use {
+    Argument,
+    Result,
+}
+
+/// The type of this name, if it is only a shell.
+pub(crate) fn shell_type(name: &TypeName, scope: &StatementScope<'_>) -> PgResult<Option<Oid>> {
+    if name.pct_type {
+        return Ok(None);
+    }
+    let found = type_named(scope, &name.name)?;
+    Ok(found.filter(|found| !found.typisdefined && name.array_bounds.is_empty()).map(|found| found.oid))
+}
+
+pub(crate) fn invalid(message: impl Into<String>) -> PgError {
+    PgError::new(code::INVALID_FUNCTION_DEFINITION, message)
+}
+
+impl Parameters {
+    pub(crate) fn read(create: &CreateFunction, scope: &StatementScope<'_>) -> PgResult<Parameters> {
+        let mut read = Parameters::default();
+        let (mut all, mut modes, mut names) = (Vec::new(), Vec::new(), Vec::new());
+        let mut outputs = Vec::new();
+        let mut defaults: Vec<Arc<str>> = Vec::new();
+        for parameter in &create.params {
+            let placed = |error: PgError| crate::ddl::revised_position(error.at(Some(parameter.pos)));
+            let invalid = |message| placed(invalid(message));
+            if parameter.type_name.setof {
+                return Err(match create.is_procedure {
+                    true => invalid("procedures cannot accept set arguments"),
+                    false => invalid("functions cannot accept set arguments"),
+                });
+            }
+            let oid = read.type_or_shell(&parameter.type_name, Use::Argument, scope)?;
+            let mode = match parameter.mode {
+                ParameterMode::Default | ParameterMode::In => 'i',
+                ParameterMode::Out => 'o',
+                ParameterMode::InOut => 'b',
+                ParameterMode::Variadic => 'v',
+                ParameterMode::Table => 't',
+            };
+            let is_input = matches!(mode, 'i' | 'b' | 'v');
+            if is_input && read.variadic != 0 {
+                return Err(invalid("VARIADIC parameter must be the last input parameter"));
+            }
+            if create.is_procedure && read.variadic != 0 {
+                return Err(invalid("VARIADIC parameter must be the last parameter"));
+            }
+            if mode == 'v' {
+                read.variadic = match oid {
+                    types::ANY => types::ANY,
+                    types::ANYARRAY => types::ANYELEMENT,
+                    types::ANYCOMPATIBLEARRAY => types::ANYCOMPATIBLE,
+                    _ => match scope.catalog().type_info_must(oid)? {
+                        info if info.is_array() => info.elem,
+                        _ => return Err(invalid("VARIADIC parameter must be an array")),
+                    },
+                };
+            }
+            if is_input {
+                read.inputs.push(oid);
+            } else if create.is_procedure && !defaults.is_empty() && mode == 'o' {
+                return Err(invalid("procedure OUT parameters cannot appear after one with a default value"));
+            }
+            if matches!(mode, 'o' | 'b' | 't') {
+                outputs.push(oid);
+            }
+            let name: Arc<str> = parameter.name.as_ref().map_or_else(|| "".into(), |name| name.name.clone());
+            check_name(&name, mode, &names, &modes).map_err(placed)?;
+            all.push(oid);
+            modes.push(mode);
+            names.push(name);
+            match &parameter.default {
+                Some(_) if !is_input => {
+                    return Err(invalid("only input parameters can have default values"));
+                }
+                Some(raw) => defaults.push(read.default_text(raw, oid, scope)?),
+                None if is_input && !defaults.is_empty() => {
+                    let message = "input parameters after one with a default value must also have defaults";
+                    return Err(invalid(message));
+                }
+                None => {}
+            }
+        }
+        read.default_count = defaults.len() as i16;
+        if !defaults.is_empty() {
+            read.defaults = Some(redoubt_catalog::join_expressions(&defaults).into());
+        }
+        read.say_result(create, scope, &outputs)?;
+        if names.iter().any(|name| !name.is_empty()) {
+            read.names = Some(names);
+        }
+        if modes.iter().any(|mode| *mode != 'i') {
+            (read.all, read.modes) = (Some(all), Some(modes));
+        }
+        Ok(read)
+    }
+
+    /// A type that may still be a shell, as those are whose functions come first.
+    fn type_or_shell(&mut self, name: &TypeName, used: Use, scope: &StatementScope<'_>) -> PgResult<Oid> {
+        if let Some(shell) = shell_type(name, scope)? {
+            self.shells.push((used, shell, name.pos));
+            return Ok(shell);
+        }
+        type_of(name, scope).map_err(|error| match used {
+            Use::Argument if error.code() == code::UNDEFINED_OBJECT => {
+                let array = if name.array_bounds.is_empty() { "" } else { "[]" };
+                PgError::new(error.code(), format!("type {}{array} does not exist", name.name.dotted()))
+            }
+            _ => error,
+        })
+    }
+
+    /// A default: analyzed, cast to its parameter's type, as the catalogs keep it.
+    fn default_text(
+        &mut self,
+        raw: &redoubt_sql::tree::Expr,
+        oid: Oid,
+        scope: &StatementScope<'_>,
+    ) -> PgResult<Arc<str>> {
+        let mut expr = match is_polymorphic(oid) {
+            // What becomes of it depends on the call.
+            true => with_analysis(scope, |context| analyze_expression(raw, Place::Other, None, context))?,
+            false => {
+                let attribute = redoubt_functions::Attribute::new("default", oid);
+                with_analysis(scope, |context| redoubt_analyze::analyze_default(raw, &attribute, context))?
+            }
+        };
+        // A bare literal takes its type from the other arguments.
+        if let redoubt_analyze::query::Expr::Const { ty, .. } = &mut expr
+            && is_polymorphic(oid)
+            && ty.type_oid == types::TEXT
+            && !matches!(raw, redoubt_sql::tree::Expr::Cast { .. })
+        {
+            (ty.type_oid, ty.collation) = (types::UNKNOWN, 0);
+        }
+        scope.check_expression_types(raw, &expr)?;
+        self.referenced.extend(references_of(&expr).objects);
+        store_expression(scope, &expr)
+    }
+
+    fn say_result(
+        &mut self,
+        create: &CreateFunction,
+        scope: &StatementScope<'_>,
+        outputs: &[Oid],
+    ) -> PgResult<()> {
+        let by_outputs = match outputs {
+            [] => None,
+            // A procedure's outputs are always a row.
+            [only] if !create.is_procedure => Some(*only),
+            _ => Some(types::RECORD),
+        };
+        self.returns_set = create.returns_table || create.returns.as_ref().is_some_and(|name| name.setof);
+        let declared = create.returns.as_ref();
+        let declared = declared.map(|name| self.type_or_shell(name, Use::Result, scope)).transpose()?;
+        self.result = match (declared, by_outputs) {
+            (Some(declared), Some(required)) if declared != required => {
+                let shown = scope.catalog().format_type(required, None, &scope.path)?;
+                let message = format!("function result type must be {shown} because of OUT parameters");
+                return Err(invalid(message));
+            }
+            (Some(declared), _) => declared,
+            (None, Some(required)) => required,
+            (None, None) if create.is_procedure => types::VOID,
+            (None, None) => return Err(invalid("function result type must be specified")),
+        };
+        Ok(())
+    }
+}
+
+/// Inputs and outputs are two lists of names, in each of which a name comes once.
+fn check_name(name: &str, mode: char, names: &[Arc<str>], modes: &[char]) -> PgResult<()> {
+    let is_input = |mode: char| matches!(mode, 'i' | 'v');
+    let is_output = |mode: char| matches!(mode, 'o' | 't');
+    let clash = names.iter().zip(modes).any(|(other, other_mode)| {
+        **other == *name
+            // A pure input and a pure output may share a name.
+            && !(is_input(mode) && is_output(*other_mode))
+            && !(is_output(mode) && is_input(*other_mode))
+    });
+    if clash && !name.is_empty() {
+        return Err(invalid(format!("parameter name \"{name}\" used more than once")));
+    }
+    Ok(())
+}
+
+/// The names of types, as signatures show them.
+pub(crate) fn type_names(scope: &StatementScope<'_>, types: &[Oid], separator: &str) -> PgResult<String> {
+    let names: PgResult<Vec<String>> =
+        types.iter().map(|oid| scope.catalog().format_type(*oid, None, &scope.path)).collect();
+    Ok(names?.join(separator))
+}
+
+pub(crate) fn type_of(name: &TypeName, scope: &StatementScope<'_>) -> PgResult<Oid> {
+    let env = scope.env();
+    let context = AnalyzeContext {
+        catalog: scope.catalog(),
+        env: &env,
+        path: &scope.path,
+        params: Params::fixed(Vec::new()),
+    };
+    let single = TypeName { setof: false, ..name.clone() };
+    Ok(resolve_type_name(&single, context).map_err(unplaced)?.0)
+}

@@ -1,0 +1,77 @@
+//! Libraries. None can be loaded: PL/pgSQL and the functions of the suite's `regress` are built in.
+
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// The libraries that CREATE FUNCTION can name.
+const WITH_FUNCTIONS: &[&str] = &[
+    "amcheck",
+    "autoinc",
+    "aws_s3",
+    "dblink",
+    "lo",
+    "moddatetime",
+    "pg_buffercache",
+    "pg_cron",
+    "pg_prewarm",
+    "pgaudit",
+    "pgrowlocks",
+    "pgstattuple",
+    "plpgsql",
+    "regress",
+    "sslinfo",
+    "tablefunc",
+    "unaccent",
+];
+
+/// LOAD.
+pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
+    if !tx.facts.superuser() {
+        return Err(PgError::new(
+            code::INSUFFICIENT_PRIVILEGE,
+            format!("access to library \"{library}\" is not allowed"),
+        ));
+    }
+    if check_built_in(library, &["auto_explain"]).is_ok() {
+        tx.state.has_loaded_auto_explain.set(true);
+        return Ok(());
+    }
+    check_built_in(library, &["regress", "plpgsql"])
+}
+
+/// What SECURITY LABEL answers: a provider would come from a library.
+pub fn no_label_provider(provider: Option<&str>) -> PgError {
+    let message = match provider {
+        Some(name) => format!("security label provider \"{name}\" is not loaded"),
+        None => "no security label providers have been loaded".into(),
+    };
+    PgError::new(code::INVALID_PARAMETER_VALUE, message)
+}
+
+pub(crate) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol: &str) -> PgResult<()> {
+    check_built_in(library, WITH_FUNCTIONS)?;
+    if !redoubt_routines::routine::is_library_trigger(symbol)
+        && scope.tx.host.function(symbol).is_none()
+        && scope.tx.host.set_function(symbol).is_none()
+    {
+        return Err(PgError::new(
+            code::UNDEFINED_FUNCTION,
+            format!("could not find function \"{symbol}\" in file \"{library}\""),
+        ));
+    }
+    Ok(())
+}
+
+pub(crate) fn has_functions(library: &str) -> bool {
+    check_built_in(library, WITH_FUNCTIONS).is_ok()
+}
+
+fn check_built_in(library: &str, known: &[&str]) -> PgResult<()> {
+    let file = library.rsplit('/').next().unwrap_or(library);
+    if known.contains(&file.strip_suffix(".so").unwrap_or(file)) {
+        return Ok(());
+    }
+    let message = format!("could not access file \"{library}\": No such file or directory");
+    Err(PgError::new(code::UNDEFINED_FILE, message))
+}

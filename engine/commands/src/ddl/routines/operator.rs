@@ -1,0 +1,332 @@
+//! CREATE, ALTER and DROP OPERATOR (PostgreSQL's operatorcmds.c).
+
+use super::function_parameters::{invalid, type_names, type_of};
+use crate::ddl::data_types::base_type::function_with;
+use crate::ddl::objects::definition::Definition;
+use crate::ddl::place_for;
+use crate::ddl::roles::owner::check_object_owner;
+use redoubt_catalog::ddl::{Ddl, NewOperator, ObjectAddress, OperatorKey, class};
+use redoubt_catalog::rows::{PgOperator, PgProc};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, types};
+use redoubt_sql::tree::{CreateOperator, DefElem, DefValue, ObjectName, ObjectRef, OpName, Persistence};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
+use std::sync::Arc;
+
+const ATTRIBUTES: &[(&str, &str)] = &[
+    ("leftarg", "leftarg"),
+    ("rightarg", "rightarg"),
+    ("function", "function"),
+    ("procedure", "function"),
+    ("commutator", "commutator"),
+    ("negator", "negator"),
+    ("restrict", "restrict"),
+    ("join", "join"),
+    ("hashes", "hashes"),
+    ("merges", "merges"),
+    // What said the same before MERGES did.
+    ("sort1", "sorts"),
+    ("sort2", "sorts"),
+    ("ltcmp", "sorts"),
+    ("gtcmp", "sorts"),
+];
+
+/// CREATE OPERATOR.
+pub fn create_operator(tx: Transaction<'_>, create: &CreateOperator) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let mut parts = create.name.schema.clone();
+    parts.push(redoubt_sql::tree::Ident { name: create.name.symbol.clone(), pos: create.pos });
+    let place = place_for(&scope, &ObjectName { parts }, Persistence::Permanent)?;
+    let said = Definition::read(tx, &create.definition, "operator", ATTRIBUTES)?;
+    for side in ["leftarg", "rightarg"] {
+        if let Some(DefElem { value: Some(DefValue::Type(name)), .. }) = said.get(side)
+            && name.setof
+        {
+            return Err(invalid("SETOF type not allowed for operator argument"));
+        }
+    }
+    let Some(function) = said.function("function")? else {
+        return Err(invalid("operator function must be specified"));
+    };
+    let (left, right) =
+        (said.type_name("leftarg", &scope)?.unwrap_or(0), said.type_name("rightarg", &scope)?);
+    let Some(right) = right else {
+        return Err(match left {
+            0 => invalid("operator argument types must be specified"),
+            _ => invalid("operator right argument type must be specified")
+                .detail("Postfix operators are not supported."),
+        });
+    };
+    let arguments: Vec<Oid> = [left, right].into_iter().filter(|oid| *oid != 0).collect();
+    scope.check_type_usage(arguments.iter().copied())?;
+    let function = exact_function(&scope, &function, &arguments)?;
+    redoubt_statement::privileges::check_execute(&scope.catalog(), tx.facts.user_oid(), function.oid)?;
+    scope.check_type_usage([function.prorettype])?;
+    let restrict = said.function("restrict")?;
+    let join = said.function("join")?;
+    let row = PgOperator {
+        oid: 0,
+        oprname: place.name.as_str().into(),
+        oprnamespace: place.namespace,
+        oprowner: tx.facts.user_oid(),
+        oprkind: if left == 0 { 'l' } else { 'b' },
+        oprcanmerge: said.boolean("merges")? || said.get("sorts").is_some(),
+        oprcanhash: said.boolean("hashes")?,
+        oprleft: left,
+        oprright: right,
+        oprresult: function.prorettype,
+        oprcom: 0,
+        oprnegate: 0,
+        oprcode: function.oid,
+        oprrest: restrict.map(|name| estimator(&scope, &name, false)).transpose()?.unwrap_or(0),
+        oprjoin: join.map(|name| estimator(&scope, &name, true)).transpose()?.unwrap_or(0),
+    };
+    let (commutator, negator) = (said.operator("commutator")?, said.operator("negator")?);
+    check_kind(&row, commutator.is_some(), negator.is_some())?;
+    let key = |name: OpName, left, right| -> PgResult<OperatorKey> {
+        operator_key(&scope, &name, left, right, place.namespace)
+    };
+    let new = NewOperator {
+        key: OperatorKey { namespace: place.namespace, name: place.name.as_str().into(), left, right },
+        row,
+        commutator: commutator.map(|name| key(name, right, left)).transpose()?,
+        negator: negator.map(|name| key(name, left, right)).transpose()?,
+    };
+    Ddl::new(scope.store(), &scope.path).create_operator(&new).map(|_| ())
+}
+
+/// ALTER OPERATOR ... SET.
+pub fn alter_operator(tx: Transaction<'_>, target: &ObjectRef, options: &[DefElem]) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let address = operator_named(&scope, target)?;
+    check_object_owner(&scope, address, false)?;
+    let found = scope.catalog().operator_by_oid(address.object)?;
+    let found = found.ok_or_else(|| PgError::internal("an operator that was found is gone"))?;
+    let (mut restrict, mut join) = (found.oprrest, found.oprjoin);
+    for option in options {
+        let name = || match &option.value {
+            None | Some(DefValue::None) => Ok(None),
+            _ => crate::ddl::objects::definition::function_name(option).map(Some),
+        };
+        match option.name.as_str() {
+            "restrict" => {
+                restrict = name()?.map(|name| estimator(&scope, &name, false)).transpose()?.unwrap_or(0);
+            }
+            "join" => join = name()?.map(|name| estimator(&scope, &name, true)).transpose()?.unwrap_or(0),
+            "commutator" | "negator" | "hashes" | "merges" if Behavior::AlterOperatorLinks.is_on() => {}
+            "leftarg" | "rightarg" | "function" | "procedure" | "commutator" | "negator" | "hashes"
+            | "merges" => {
+                let message = format!("operator attribute \"{}\" cannot be changed", option.name.name);
+                return Err(PgError::new(code::SYNTAX_ERROR, message));
+            }
+            other => {
+                let message = format!("operator attribute \"{other}\" not recognized");
+                return Err(PgError::new(code::SYNTAX_ERROR, message));
+            }
+        }
+    }
+    let mut row = PgOperator { oprrest: restrict, oprjoin: join, ..(*found).clone() };
+    add_properties(&scope, &Definition::read(tx, options, "operator", ATTRIBUTES)?, &mut row)?;
+    check_kind(&row, row.oprcom != found.oprcom, row.oprnegate != found.oprnegate)?;
+    Ddl::new(scope.store(), &scope.path).alter_operator(&row)
+}
+
+/// Plans may rely on these properties, so each can be set only once.
+fn add_properties(scope: &StatementScope<'_>, said: &Definition<'_>, row: &mut PgOperator) -> PgResult<()> {
+    let fixed =
+        |name| invalid(format!("operator attribute \"{name}\" cannot be changed if it has already been set"));
+    for (name, link, left, right) in [
+        ("commutator", &mut row.oprcom, row.oprright, row.oprleft),
+        ("negator", &mut row.oprnegate, row.oprleft, row.oprright),
+    ] {
+        let Some(named) = said.operator(name)? else { continue };
+        let key = operator_key(scope, &named, left, right, row.oprnamespace)?;
+        let found = Ddl::new(scope.store(), &scope.path).find_operator(&key)?;
+        let Some(other) = found.filter(|other| other.oprcode != 0) else {
+            let operands: Vec<Oid> = [left, right].into_iter().filter(|oid| *oid != 0).collect();
+            let shown = type_names(scope, &operands, &format!(" {} ", key.name))?;
+            return Err(PgError::new(code::UNDEFINED_FUNCTION, format!("operator does not exist: {shown}")));
+        };
+        check_object_owner(scope, ObjectAddress::new(class::OPERATOR, other.oid), false)?;
+        if name == "negator" && other.oid == row.oid {
+            return Err(invalid("operator cannot be its own negator"));
+        }
+        if ![0, other.oid].contains(link) {
+            return Err(fixed(name));
+        }
+        *link = other.oid;
+    }
+    for (name, flag) in [("merges", &mut row.oprcanmerge), ("hashes", &mut row.oprcanhash)] {
+        if *flag && said.get(name).is_some() && !said.boolean(name)? {
+            return Err(fixed(name));
+        }
+        *flag |= said.boolean(name)?;
+    }
+    Ok(())
+}
+
+/// Which properties go with which operators.
+fn check_kind(row: &PgOperator, commutator: bool, negator: bool) -> PgResult<()> {
+    let refuse = |who: &str, what: &str| Err(invalid(format!("only {who} operators can {what}")));
+    if row.oprleft == 0 {
+        if commutator {
+            return refuse("binary", "have commutators");
+        }
+        if row.oprjoin != 0 {
+            return refuse("binary", "have join selectivity");
+        }
+        if row.oprcanmerge {
+            return refuse("binary", "merge join");
+        }
+        if row.oprcanhash {
+            return refuse("binary", "hash");
+        }
+    }
+    if row.oprresult != types::BOOL {
+        if negator {
+            return refuse("boolean", "have negators");
+        }
+        if row.oprrest != 0 {
+            return refuse("boolean", "have restriction selectivity");
+        }
+        if row.oprjoin != 0 {
+            return refuse("boolean", "have join selectivity");
+        }
+        if row.oprcanmerge {
+            return refuse("boolean", "merge join");
+        }
+        if row.oprcanhash {
+            return refuse("boolean", "hash");
+        }
+    }
+    Ok(())
+}
+
+/// The function of this name with exactly these argument types, which must be there.
+///
+/// # Errors
+/// `42883` when there is none.
+pub(crate) fn exact_function(
+    scope: &StatementScope<'_>,
+    name: &ObjectName,
+    arguments: &[Oid],
+) -> PgResult<Arc<PgProc>> {
+    if let Some(found) = function_with(scope, name, arguments)? {
+        return Ok(found);
+    }
+    let arguments = type_names(scope, arguments, ", ")?;
+    let message = format!("function {}({arguments}) does not exist", name.dotted());
+    Err(PgError::new(code::UNDEFINED_FUNCTION, message))
+}
+
+/// A function that estimates how many rows an operator lets through.
+fn estimator(scope: &StatementScope<'_>, name: &ObjectName, join: bool) -> PgResult<Oid> {
+    use types::{INT2, INT4, INTERNAL, OID};
+    let (what, forms): (&str, &[&[Oid]]) = match join {
+        false => ("restriction", &[&[INTERNAL, OID, INTERNAL, INT4]]),
+        true => ("join", &[&[INTERNAL, OID, INTERNAL, INT2, INTERNAL], &[INTERNAL, OID, INTERNAL, INT2]]),
+    };
+    let mut found = None;
+    for form in forms {
+        found = match found {
+            None => function_with(scope, name, form)?,
+            found => found,
+        };
+    }
+    let found = match found {
+        Some(found) => found,
+        None => exact_function(scope, name, forms[0])?,
+    };
+    if found.prorettype == types::FLOAT8 {
+        return Ok(found.oid);
+    }
+    let message = format!("{what} estimator function {} must return type double precision", name.dotted());
+    Err(invalid(message))
+}
+
+/// What an operator that another one names is: one that is there, or one to come in the same schema.
+fn operator_key(
+    scope: &StatementScope<'_>,
+    name: &OpName,
+    left: Oid,
+    right: Oid,
+    own: Oid,
+) -> PgResult<OperatorKey> {
+    let rows = scope.catalog().operators_by_name(&name.symbol)?;
+    let schemas = match name.schema.last() {
+        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+        None => scope.catalog().routine_path(&scope.path),
+    };
+    let fits = |row: &&Arc<PgOperator>, schema| {
+        row.oprnamespace == schema && row.oprleft == left && row.oprright == right
+    };
+    let found = schemas.iter().copied().find(|schema| rows.iter().any(|row| fits(&row, *schema)));
+    let namespace = match (found, name.schema.is_empty()) {
+        (Some(schema), _) => schema,
+        (None, true) => own,
+        (None, false) => schemas[0],
+    };
+    if found.is_none() {
+        scope.check_may_create_in(namespace)?;
+    }
+    Ok(OperatorKey { namespace, name: name.symbol.clone(), left, right })
+}
+
+/// The operator that a statement names with its operands' types.
+///
+/// # Errors
+/// `42883` when there is none; those of the types.
+pub(crate) fn operator_named(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
+    let mut sides = [0, 0];
+    for (side, argument) in sides.iter_mut().zip(target.args.iter().flatten()) {
+        let name = &argument.type_name.name;
+        let is_none = name.parts.len() == 1 && name.last().as_str() == "none";
+        *side = if is_none { 0 } else { type_of(&argument.type_name, scope)? };
+    }
+    let [left, right] = sides;
+    if right == 0 {
+        let message = "postfix operators are not supported";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    let (symbol, schema) = target.name.parts.split_last().expect("a name has parts");
+    let name = OpName { schema: schema.to_vec(), symbol: symbol.name.clone() };
+    operator_between(scope, &name, left, right).map(|row| ObjectAddress::new(class::OPERATOR, row.oid))
+}
+
+/// The operator of this name with exactly these operands; `left` is 0 for a prefix operator.
+///
+/// # Errors
+/// `42883` when there is none.
+pub(crate) fn operator_between(
+    scope: &StatementScope<'_>,
+    name: &OpName,
+    left: Oid,
+    right: Oid,
+) -> PgResult<Arc<PgOperator>> {
+    let rows = scope.catalog().operators_by_name(&name.symbol)?;
+    let schemas = match name.schema.last() {
+        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+        None => scope.catalog().routine_path(&scope.path),
+    };
+    let found = schemas.iter().find_map(|schema| {
+        let fits = |row: &&Arc<PgOperator>| {
+            row.oprnamespace == *schema && row.oprleft == left && row.oprright == right
+        };
+        rows.iter().find(fits)
+    });
+    if let Some(found) = found {
+        return Ok(found.clone());
+    }
+    let shown = |oid| scope.catalog().format_type(oid, None, &scope.path);
+    let schema = name.schema.iter().map(|part| format!("{}.", part.name)).collect::<String>();
+    let name = format!("{schema}{}", name.symbol);
+    let signature = match left {
+        0 => format!("{name} {}", shown(right)?),
+        left => format!("{} {name} {}", shown(left)?, shown(right)?),
+    };
+    Err(PgError::new(code::UNDEFINED_FUNCTION, format!("operator does not exist: {signature}")))
+}

@@ -1,0 +1,4 @@
+//! Sequences.
+
+pub(crate) mod sequence;
+pub(crate) mod sequence_options;

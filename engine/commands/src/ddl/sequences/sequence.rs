@@ -1,0 +1,226 @@
+//! CREATE and ALTER SEQUENCE.
+
+use super::sequence_options::{Definition, define};
+use crate::ddl::place_for;
+use crate::ddl::roles::owner::check_object_owner;
+use crate::sequence::{ROW, SequenceRow};
+use redoubt_access::{FetchBuf, InsertOptions};
+use redoubt_analyze::{AnalyzeContext, Params, resolve_type_name};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, NewRelation, NewSequence, ObjectAddress};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
+use redoubt_functions::{Oid, types};
+use redoubt_sql::tree::{AlterSequence, CreateSequence, ObjectName, SequenceOption, TypeName};
+use redoubt_statement::object_names::cannot_open;
+use redoubt_statement::object_names::relation_words;
+use redoubt_statement::open::LockedRelation;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// A sequence to be made, by CREATE SEQUENCE or for a serial or identity column.
+pub(crate) struct SequenceToMake<'a> {
+    pub oid: Option<Oid>,
+    pub namespace: Oid,
+    pub name: &'a str,
+    pub owner: Oid,
+    /// `pg_class.relpersistence`.
+    pub persistence: char,
+    pub options: &'a [SequenceOption],
+    /// The type unless the options say one.
+    pub type_oid: Oid,
+    pub for_identity: bool,
+}
+
+/// CREATE SEQUENCE.
+pub fn create_sequence(tx: Transaction<'_>, create: &CreateSequence) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let place = place_for(&scope, &create.name, create.persistence)?;
+    if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
+        crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
+        tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
+        return Ok(());
+    }
+    let new = SequenceToMake {
+        oid: None,
+        namespace: place.namespace,
+        name: &place.name,
+        owner: tx.facts.user_oid(),
+        persistence: place.persistence,
+        options: &create.options,
+        type_oid: types::INT8,
+        for_identity: false,
+    };
+    let (oid, owned_by) = make_sequence(&scope, &new)?;
+    if let Some(column) = owned_by {
+        let scope = StatementScope::current(tx)?;
+        set_owned_by(&scope, oid, &column)?;
+    }
+    Ok(())
+}
+
+/// Makes a sequence with its row and gives its OID and what OWNED BY said. A serial or identity
+/// column's owner note is the caller's: [`Ddl::set_sequence_owner_column`].
+pub(crate) fn make_sequence(
+    scope: &StatementScope<'_>,
+    new: &SequenceToMake<'_>,
+) -> PgResult<(Oid, Option<ObjectName>)> {
+    let Definition { parameters, row, owned_by } =
+        define(new.options, None, new.type_oid, new.for_identity, |name| sequence_type(scope, name))?;
+    let mut relation = NewRelation::new('S', new.namespace, new.name, new.owner);
+    relation.persistence = new.persistence;
+    relation.oid = new.oid;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let oid = ddl.create_sequence(&NewSequence { relation, parameters })?;
+    let row = row.expect("a new sequence has a row to write");
+    write_sequence_row(scope, oid, row)?;
+    Ok((oid, owned_by))
+}
+
+/// Writes the row of a sequence into new storage. All snapshots see it, as they see its later values.
+fn write_sequence_row(scope: &StatementScope<'_>, oid: Oid, row: SequenceRow) -> PgResult<()> {
+    let tid =
+        scope.open(oid)?.heap.insert_frozen(scope.tx.txn(), &mut row.form()?, InsertOptions::default())?;
+    assert_eq!(tid, ROW, "a sequence's row is the first of its storage");
+    Ok(())
+}
+
+/// ALTER SEQUENCE.
+pub fn alter_sequence(tx: Transaction<'_>, alter: &AlterSequence) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    if alter.if_exists && scope.find_relation(&alter.name)?.is_none() {
+        let name = relation_words(&alter.name);
+        tx.note(code::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
+        return Ok(());
+    }
+    let sequence = scope.relation_named(&alter.name)?;
+    if sequence.kind != 'S' {
+        return Err(cannot_open(&sequence.name, sequence.kind, "is not a sequence"));
+    }
+    check_object_owner(&scope, ObjectAddress::relation(sequence.oid), false)?;
+    if tx.lock_relation(&scope, sequence.oid, LockMode::ShareRowExclusive)? {
+        // The name may mean another by now.
+        return alter_sequence(tx, alter);
+    }
+    redefine_sequence(&scope, sequence.oid, &alter.options, false)
+}
+
+/// Applies options to a sequence: its parameters change with the transaction, and so does its row,
+/// which is written into new storage.
+pub(crate) fn redefine_sequence(
+    scope: &StatementScope<'_>,
+    oid: Oid,
+    options: &[SequenceOption],
+    for_identity: bool,
+) -> PgResult<()> {
+    let sequence = scope.open_relation(oid, LockMode::ShareRowExclusive)?;
+    let old = sequence.sequence.as_ref().ok_or_else(|| PgError::internal(format!("{oid} is no sequence")))?;
+    let row = sequence_row(scope, &sequence)?;
+    let new =
+        define(options, Some((old, row)), old.seqtypid, for_identity, |name| sequence_type(scope, name))?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    if let Some(row) = new.row {
+        ddl.replace_storage(oid)?;
+        ddl.change_relation(oid, |class| {
+            class.relpages = 1;
+            class.reltuples = 1.0;
+        })?;
+        write_sequence_row(scope, oid, row)?;
+        ddl.change_sequence(oid, |parameters| *parameters = new.parameters.clone())?;
+    }
+    match &new.owned_by {
+        Some(column) => set_owned_by(scope, oid, column),
+        None => Ok(()),
+    }
+}
+
+/// Sets a sequence to its start, as TRUNCATE ... RESTART IDENTITY does.
+pub(crate) fn restart_sequence(scope: &StatementScope<'_>, sequence: &Relation) -> PgResult<()> {
+    let start = sequence.sequence.as_ref().map_or(1, |parameters| parameters.seqstart);
+    Ddl::new(scope.store(), &scope.path).replace_storage(sequence.oid)?;
+    write_sequence_row(scope, sequence.oid, SequenceRow::starting_at(start))
+}
+
+fn sequence_row(scope: &StatementScope<'_>, sequence: &LockedRelation) -> PgResult<SequenceRow> {
+    let heap = scope.heap_of(sequence)?;
+    let mut found = FetchBuf::default();
+    if !heap.fetch_any(ROW, &mut found)? {
+        let message = format!("sequence \"{}\" has no row", sequence.name);
+        return Err(PgError::new(code::DATA_CORRUPTED, message));
+    }
+    SequenceRow::read(found.tuple())
+}
+
+/// OWNED BY: ties the sequence to a column, or to none.
+fn set_owned_by(scope: &StatementScope<'_>, oid: Oid, column: &ObjectName) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let gone = || PgError::internal(format!("could not open relation with OID {oid}"));
+    let sequence = scope.catalog().relation_by_oid(oid)?.ok_or_else(gone)?;
+    let target = owning_column(scope, &sequence, column)?;
+    for row in ddl.dependencies_of(ObjectAddress::relation(oid))? {
+        if row.deptype == 'i' && row.refclassid == redoubt_catalog::ddl::class::RELATION {
+            let table = scope.catalog().relation_by_oid(row.refobjid)?.ok_or_else(gone)?;
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                "cannot change ownership of identity sequence",
+            )
+            .detail(format!("Sequence \"{}\" is linked to table \"{}\".", sequence.name, table.name)));
+        }
+    }
+    ddl.set_sequence_owner_column(oid, target, false)
+}
+
+fn owning_column(
+    scope: &StatementScope<'_>,
+    sequence: &Relation,
+    column: &ObjectName,
+) -> PgResult<Option<(Oid, i16)>> {
+    let [qualifiers @ .., last] = column.parts.as_slice() else {
+        unreachable!("a name has at least one part")
+    };
+    if qualifiers.is_empty() {
+        if last.as_str() == "none" {
+            return Ok(None);
+        }
+        return Err(PgError::new(code::SYNTAX_ERROR, "invalid OWNED BY option")
+            .hint("Specify OWNED BY table.column or OWNED BY NONE."));
+    }
+    let table: Arc<Relation> = crate::ddl::objects::lookup::lock_existing(
+        scope.tx,
+        &ObjectName { parts: qualifiers.to_vec() },
+        LockMode::AccessShare,
+    )?;
+    if !matches!(table.kind, 'r' | 'f' | 'v' | 'p') {
+        let message = format!("sequence cannot be owned by relation \"{}\"", table.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
+            .detail(redoubt_statement::object_names::not_for(table.kind)));
+    }
+    let unfit = |what: &str| {
+        let message = format!("sequence must {what} as table it is linked to");
+        Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+    };
+    if table.owner != sequence.owner {
+        return unfit("have same owner");
+    }
+    if table.namespace != sequence.namespace {
+        return unfit("be in same schema");
+    }
+    let found = table.attributes.iter().find(|row| !row.attisdropped && *row.attname == *last.name);
+    let attnum = found.map(|row| row.attnum).ok_or_else(|| {
+        let message = format!("column \"{}\" of relation \"{}\" does not exist", last.name, table.name);
+        PgError::new(code::UNDEFINED_COLUMN, message)
+    })?;
+    Ok(Some((table.oid, attnum)))
+}
+
+/// AS type.
+fn sequence_type(scope: &StatementScope<'_>, name: &TypeName) -> PgResult<Oid> {
+    let env = scope.env();
+    let params = Params::fixed(Vec::new());
+    let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+    Ok(resolve_type_name(name, context)?.0)
+}

@@ -1,0 +1,266 @@
+//! What ALTER TABLE says of a relation as a whole or of how a column is treated: storage parameters, statistics
+//! targets, persistence; VALIDATE CONSTRAINT and DROP EXPRESSION.
+
+use super::alter_table::current;
+use super::row_check::{check_no_nulls, check_rows_satisfy, schema_of};
+use super::storage_options::{column_options, index_options, table_options, without};
+use crate::ddl::columns::alter_column::column_number;
+use crate::ddl::columns::generated::{not_for_virtual, not_generated, remove_expression};
+use crate::ddl::constraints::alter_constraint::validate_foreign_key;
+use crate::ddl::objects::move_object::lock_owned_sequences;
+use crate::ddl::views::view::view_options;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{DefElem, Ident};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// The largest statistics target (PostgreSQL's `MAX_STATISTICS_TARGET`).
+const MAX_STATISTICS_TARGET: i32 = 10_000;
+
+/// VALIDATE CONSTRAINT: the rows that are there are checked now.
+pub(crate) fn validate_constraint(tx: Transaction<'_>, table: Oid, name: &Ident) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let found = relation.constraints.iter().find(|row| *row.conname == *name.name);
+    let Some(constraint) = found else {
+        let message =
+            format!("constraint \"{}\" of relation \"{}\" does not exist", name.name, relation.name);
+        return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+    };
+    if !matches!(constraint.contype, 'c' | 'f' | 'n') {
+        if redoubt_version::Behavior::CannotValidateMessage.is_on() {
+            let message =
+                format!("cannot validate constraint \"{}\" of relation \"{}\"", name.name, relation.name);
+            return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
+                .detail("This operation is not supported for this type of constraint."));
+        }
+        let message = format!(
+            "constraint \"{}\" of relation \"{}\" is not a foreign key or check constraint",
+            name.name, relation.name
+        );
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    }
+    if !constraint.conenforced {
+        return Err(PgError::new(
+            code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "cannot validate NOT ENFORCED constraint",
+        ));
+    }
+    if constraint.convalidated {
+        return Ok(());
+    }
+    match (&constraint.conbin, relation.not_null_column(constraint)) {
+        (Some(condition), _) => check_rows_satisfy(tx, &relation, name.as_str(), condition)?,
+        (_, Some(column)) => check_no_nulls(tx, &relation, &column.attname)?,
+        _ => return validate_foreign_key(tx, constraint),
+    }
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_constraint(constraint.oid, |row| row.convalidated = true)
+}
+
+/// DROP EXPRESSION: a generated column keeps its values and becomes an ordinary one.
+pub(crate) fn drop_expression(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    if_exists: bool,
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let attnum = column_number(&relation, name)?;
+    match relation.attributes[attnum as usize - 1].attgenerated {
+        's' => {}
+        'v' => return Err(not_for_virtual("DROP", "", &relation, name)),
+        _ if if_exists => {
+            tx.note(
+                code::SUCCESSFUL_COMPLETION,
+                format!("{}, skipping", not_generated(&relation, name).message()),
+            );
+            return Ok(());
+        }
+        _ => return Err(not_generated(&relation, name)),
+    }
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    remove_expression(&ddl, &relation, attnum)?;
+    ddl.change_column(table, attnum, |row| row.attgenerated = '\0')
+}
+
+/// SET STATISTICS, by name or for an index's column by number.
+pub(crate) fn set_statistics_target(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: Option<&Ident>,
+    number: Option<i32>,
+    target: i32,
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let is_index = matches!(relation.kind, 'i' | 'I');
+    if !is_index && name.is_none() {
+        let message = "cannot refer to non-index column by number";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    let target = statistics_target(tx, target)?;
+    let attnum = match (name, number) {
+        (Some(name), _) => column_number(&relation, name)?,
+        (None, number) => number.unwrap_or(0) as i16,
+    };
+    if attnum as usize > relation.attributes.len() {
+        let message = format!("column number {attnum} of relation \"{}\" does not exist", relation.name);
+        return Err(PgError::new(code::UNDEFINED_COLUMN, message));
+    }
+    let scope = StatementScope::current(tx)?;
+    if is_index {
+        let index = scope.catalog().index_by_oid(table)?;
+        let column = index.as_ref().map(|index| &index.columns[attnum as usize - 1]);
+        let is_key = index.as_ref().is_some_and(|index| attnum as usize <= index.key_columns);
+        let shown = &relation.attributes[attnum as usize - 1].attname;
+        let refuse = |what: &str, index: &str| {
+            let message = format!("cannot alter statistics on {what}column \"{shown}\" of index \"{index}\"");
+            PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+        };
+        if !is_key {
+            return Err(refuse("included ", &relation.name));
+        }
+        if column.is_some_and(|column| column.attnum != 0) {
+            return Err(
+                refuse("non-expression ", &relation.name).hint("Alter statistics on table column instead.")
+            );
+        }
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_column(table, attnum, |row| row.attstattarget = target)
+}
+
+/// A target within the limits.
+pub(crate) fn statistics_target(tx: Transaction<'_>, target: i32) -> PgResult<i32> {
+    if target < -1 {
+        return Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            format!("statistics target {target} is too low"),
+        ));
+    }
+    if target > MAX_STATISTICS_TARGET {
+        let message = format!("lowering statistics target to {MAX_STATISTICS_TARGET}");
+        tx.notice(PgError::report(Severity::Warning, code::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(target.min(MAX_STATISTICS_TARGET))
+}
+
+/// ALTER COLUMN ... SET (...) and RESET (...).
+pub(crate) fn set_column_options(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &Ident,
+    options: &[DefElem],
+    reset: bool,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let attnum = column_number(&relation, name)?;
+    let before = relation.attributes[attnum as usize - 1].attoptions.as_deref();
+    let after = if reset { without(before, options) } else { column_options(before, options)? };
+    Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attoptions = after)
+}
+
+/// SET (...) and RESET (...).
+pub(crate) fn set_relation_options(
+    tx: Transaction<'_>,
+    relation: Oid,
+    options: &[DefElem],
+    reset: bool,
+) -> PgResult<()> {
+    let relation = current(tx, relation)?;
+    let scope = StatementScope::current(tx)?;
+    let before = relation.class.reloptions.as_deref();
+    let after = match (reset, relation.kind) {
+        (true, _) => {
+            if options.iter().any(|option| option.value.is_some()) {
+                let message = "RESET must not include values for parameters";
+                return Err(PgError::new(code::SYNTAX_ERROR, message));
+            }
+            without(before, options)
+        }
+        (false, 'i' | 'I') => index_options(relation.class.relam, before, options)?,
+        (false, 'v') => {
+            let checked = checks_rows(options);
+            if checked {
+                check_updatable(&scope, &relation)?;
+            }
+            let mut all = without(before, options).unwrap_or_default();
+            all.extend(view_options(options, None)?);
+            Some(all)
+        }
+        (false, 'p') => {
+            super::storage_options::check_for_partitioned(options).and(table_options(before, options))?
+        }
+        (false, _) => table_options(before, options)?,
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_relation(relation.oid, |row| row.reloptions = after)
+}
+
+/// A view that checks the rows that are changed through it must be one that can be changed through.
+fn check_updatable(scope: &StatementScope<'_>, view: &Relation) -> PgResult<()> {
+    let query = redoubt_statement::stored_text::read_query(scope, view)?;
+    match redoubt_analyze::not_updatable(&query) {
+        None => Ok(()),
+        Some(reason) => {
+            let message = "WITH CHECK OPTION is supported only on automatically updatable views";
+            Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint(reason))
+        }
+    }
+}
+
+/// SET LOGGED and SET UNLOGGED. All that a table holds is in the log either way, which is the database; what
+/// changes is what the catalogs say and which tables may refer to each other.
+pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let word = if persistence == 'p' { "logged" } else { "unlogged" };
+    if relation.persistence == 't' {
+        let message =
+            format!("cannot change logged status of table \"{}\" because it is temporary", relation.name);
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    if relation.persistence == persistence {
+        return Ok(());
+    }
+    let scope = StatementScope::current(tx)?;
+    crate::ddl::publication::check_unpublished(&scope, &relation)?;
+    let own = relation.foreign_keys().map(|row| (row.confrelid, "references"));
+    let mut others: Vec<(Oid, &str)> = own.collect();
+    let keys = Ddl::new(scope.store(), &scope.path).foreign_keys_to(table)?;
+    others.extend(keys.iter().map(|key| (key.conrelid, "is referenced by")));
+    for (oid, how) in others {
+        let other = scope.relation(oid)?;
+        // A permanent table refers to permanent ones only.
+        let clash = match (persistence, how) {
+            ('p', "references") => other.persistence != 'p',
+            ('u', "references") => false,
+            ('u', _) => other.persistence == 'p',
+            _ => false,
+        };
+        if clash && oid != table {
+            let status = if other.persistence == 'p' { "logged" } else { "unlogged" };
+            let message = format!(
+                "could not change table \"{}\" to {word} because it references {status} table \"{}\"",
+                relation.name, other.name
+            );
+            return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message)
+                .table(schema_of(tx, &relation)?, &*relation.name));
+        }
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let sequences = lock_owned_sequences(&scope, &ddl, &relation)?;
+    for oid in std::iter::once(&relation.oid).chain(&relation.indexes).chain(&sequences) {
+        ddl.change_relation(*oid, |row| row.relpersistence = persistence)?;
+    }
+    Ok(())
+}
+
+/// Whether options ask for a check option.
+fn checks_rows(options: &[DefElem]) -> bool {
+    options.iter().any(|option| option.name.as_str() == "check_option")
+}

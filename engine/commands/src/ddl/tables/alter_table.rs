@@ -1,0 +1,282 @@
+//! ALTER TABLE, and what ALTER INDEX, VIEW, SEQUENCE and MATERIALIZED VIEW share with it.
+
+use super::alter_actions::Pass;
+use super::alter_actions::{check_kind, described, lock_of, pass_of};
+use super::alter_settings::{
+    drop_expression, set_column_options, set_persistence, set_relation_options, set_statistics_target,
+};
+use super::inheritance::{add_parent, locked_tree, remove_parent, tree_locked_in};
+use super::policy::set_row_security;
+use super::replica_identity::set_replica_identity;
+use super::trigger::enable_triggers;
+use super::truncate::check_not_in_use;
+use super::{foreign_table, typed_table};
+use crate::ddl::columns::alter_column::{
+    drop_column, drop_constraint, drop_not_null, set_column_default, set_column_not_null,
+};
+use crate::ddl::columns::alter_type::TypeChanges;
+use crate::ddl::columns::column_storage;
+use crate::ddl::columns::identity::{add_identity, drop_identity, set_identity, with_partitions};
+use crate::ddl::columns::inherited_columns::add_column_to_tree;
+use crate::ddl::constraints::alter_constraint::alter_constraint;
+use crate::ddl::constraints::inherited_constraints::{add_constraint_to_tree, validate_in_tree};
+use crate::ddl::constraints::not_null;
+use crate::ddl::objects::move_object::change_owner;
+use crate::ddl::objects::rename::relation_to_alter;
+use crate::ddl::partitions::attach_partition::{attach_partition, detach_partition};
+use crate::ddl::partitions::concurrent_detach::{self, check_no_pending_detach, finalize_detach};
+use crate::ddl::partitions::partition_index::attach_named_index;
+use crate::vacuum::cluster::set_clustered;
+use redoubt_catalog::Relation;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{
+    AlterTable, AlterTableCommand, Ident, ObjectType, TableConstraint, TableConstraintKind,
+};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::{Transaction, not_from_inside};
+use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
+
+/// Carries out the actions of ALTER TABLE on a relation.
+pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let mode = alter.commands.iter().map(lock_of).max().unwrap_or(LockMode::AccessExclusive);
+    let found = relation_to_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?;
+    let Some(relation) = found else { return Ok(()) };
+    if alter.object == ObjectType::Index && !matches!(relation.kind, 'i' | 'I') {
+        let message = format!("\"{}\" is not an index", relation.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    }
+    check_not_in_use(tx, &relation, "ALTER TABLE")?;
+    check_no_pending_detach(tx, &relation)?;
+    alter.commands.iter().try_for_each(|command| check_kind(command, &relation))?;
+
+    if alter
+        .commands
+        .iter()
+        .filter(|command| matches!(command, AlterTableCommand::SetAccessMethod(_)))
+        .count()
+        > 1
+    {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "cannot have multiple SET ACCESS METHOD subcommands",
+        ));
+    }
+    let mut commands: Vec<&AlterTableCommand> = alter.commands.iter().collect();
+    commands.sort_by_key(|command| pass_of(command));
+    let typed =
+        if relation.kind == 'c' { typed_table::tables_of(tx, &relation, alter.cascade)? } else { Vec::new() };
+    let (only, roots) = (!alter.relation.inherit, [&[relation.oid][..], &typed].concat());
+    let (mut types, mut others) = (TypeChanges::default(), Vec::new());
+    for command in commands {
+        if !types.add(tx, &roots, command, only)? {
+            others.push(command);
+        }
+    }
+    let run = |command: &&AlterTableCommand| {
+        alter_one(tx, &relation, command, only)?;
+        typed.iter().try_for_each(|table| alter_one(tx, &*current(tx, *table)?, command, false))
+    };
+    let (drops, rest) = others.split_at(others.partition_point(|command| pass_of(command) == Pass::Drop));
+    drops.iter().try_for_each(run)?;
+    types.carry_out(tx)?;
+    rest.iter().try_for_each(run)?;
+    // ADD COLUMN sees to that itself.
+    let only_adds = alter.commands.iter().all(|command| pass_of(command) == Pass::AddColumn);
+    if mode == LockMode::AccessExclusive && !only_adds {
+        super::toast::settle(tx, relation.oid, &[], false)
+    } else {
+        Ok(())
+    }
+}
+
+/// `only` spares the tables that inherit from this one, where that is possible.
+fn alter_one(
+    tx: Transaction<'_>,
+    relation: &Relation,
+    command: &AlterTableCommand,
+    only: bool,
+) -> PgResult<()> {
+    use AlterTableCommand as C;
+    let oid = relation.oid;
+    match command {
+        C::AddConstraint(constraint) => add_constraint_with_not_null(tx, oid, constraint, only),
+        C::AddColumn { if_not_exists, column } => {
+            let is_new = relation.desc.position(column.name.as_str()).is_none() || !if_not_exists;
+            add_column_to_tree(tx, oid, column, *if_not_exists, only)?;
+            foreign_table::set_options(
+                tx,
+                oid,
+                Some(&column.name),
+                if is_new { &column.options } else { &[] },
+            )
+        }
+        C::DropColumn { if_exists, name, behavior } => {
+            drop_column(tx, oid, name, *if_exists, *behavior, only)
+        }
+        C::DropConstraint { name, if_exists, behavior } => {
+            drop_constraint(tx, oid, name, *if_exists, *behavior, only)
+        }
+        C::ValidateConstraint { name } => validate_in_tree(tx, oid, name, only),
+        C::AttachPartition { bound: Some(_), .. } if relation.kind == 'I' => Err(PgError::new(
+            code::INVALID_OBJECT_DEFINITION,
+            format!("\"{}\" is not a partitioned table", relation.name),
+        )),
+        C::AttachPartition { partition, bound: Some(bound) } => {
+            attach_partition(tx, relation, partition, bound)
+        }
+        C::AttachPartition { partition, bound: None } if relation.kind == 'I' => {
+            attach_named_index(tx, relation, partition)
+        }
+        C::DetachPartition { concurrently: true, .. } => Err(not_from_inside(concurrent_detach::STATEMENT)),
+        C::DetachPartition { partition, finalize: true, .. } => finalize_detach(tx, relation, partition),
+        C::DetachPartition { partition, .. } => detach_partition(tx, relation, partition),
+        C::Inherit(parent) => add_parent(tx, relation, parent),
+        C::NoInherit(parent) => remove_parent(tx, relation, parent),
+        C::SetDefault { name, expr } => {
+            in_tree(tx, oid, only, |oid| set_column_default(tx, oid, name, Some(expr)))
+        }
+        C::DropDefault { name } => in_tree(tx, oid, only, |oid| set_column_default(tx, oid, name, None)),
+        C::SetNotNull { name } => set_not_null_in_tree(tx, oid, name, only),
+        C::DropExpression { name, if_exists } => {
+            crate::ddl::columns::generated::check_may_drop_expression(tx, oid, name, only)?;
+            in_tree(tx, oid, only, |oid| drop_expression(tx, oid, name, *if_exists))
+        }
+        C::SetStatistics { name, number, target } => tree_locked_in(tx, oid, only, lock_of(command))?
+            .into_iter()
+            .try_for_each(|(oid, _)| set_statistics_target(tx, oid, name.as_ref(), *number, *target)),
+        C::AlterType { .. } => {
+            let mut again = TypeChanges::default();
+            again.add(tx, &[oid], command, only)?;
+            again.carry_out(tx)
+        }
+        C::OwnerTo(role) => change_owner(tx, oid, role),
+        C::SetColumnOptions { name, options } => set_column_options(tx, oid, name, options, false),
+        C::ResetColumnOptions { name, options } => set_column_options(tx, oid, name, options, true),
+        C::SetOptions(options) | C::ResetOptions(options) => {
+            let reset = matches!(command, C::ResetOptions(_));
+            set_relation_options(tx, oid, options, reset)?;
+            super::toast::settle(tx, oid, options, reset)
+        }
+        // There are no OIDs in rows to be without.
+        C::SetWithoutOids => Ok(()),
+        C::SetStorage { name, storage } => {
+            in_tree(tx, oid, only, |oid| column_storage::set_storage(tx, oid, name, storage))
+        }
+        other => alter_property(tx, oid, other, only),
+    }
+}
+
+/// The actions that change one fact in the catalogs.
+fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, only: bool) -> PgResult<()> {
+    use AlterTableCommand as C;
+    match command {
+        C::SetTablespace(name) => crate::ddl::databases::tablespace::place(tx, oid, Some(name)),
+        C::SetCompression { name, method } => column_storage::set_compression(tx, oid, name, method),
+        C::ForeignOptions { column, options } => {
+            foreign_table::set_options(tx, oid, column.as_ref(), options)
+        }
+        C::OfType(name) => typed_table::set_type(tx, oid, Some(name)),
+        C::SetExpression { name, expr } => {
+            crate::ddl::columns::generated::set_expression(tx, oid, name, expr, only)
+        }
+        C::AlterConstraint { name, inherit, attributes } => {
+            alter_constraint(tx, oid, name, *inherit, *attributes, only)
+        }
+        C::DropNotNull { name } => {
+            in_tree(tx, oid, only || Behavior::NamedNotNull.is_on(), |oid| drop_not_null(tx, oid, name, only))
+        }
+        C::AddIdentity { name, always, options } => {
+            with_partitions(tx, oid, only, "add identity to a", || {
+                add_identity(tx, oid, name, *always, options)
+            })
+        }
+        C::SetIdentity { name, always, options } => with_partitions(tx, oid, only, "change identity", || {
+            set_identity(tx, oid, name, *always, options)
+        }),
+        C::DropIdentity { name, if_exists } => with_partitions(tx, oid, only, "drop identity from a", || {
+            drop_identity(tx, oid, name, *if_exists)
+        }),
+        C::NotOf => typed_table::set_type(tx, oid, None),
+        C::Rule { name, state } => {
+            crate::ddl::views::rule::enable(tx, &*current(tx, oid)?, name.as_str(), *state)
+        }
+        C::SetAccessMethod(name) => crate::ddl::indexes::access_method::set(tx, oid, name.as_ref()),
+        C::Trigger { name, state } => enable_triggers(tx, &*current(tx, oid)?, name, *state, only),
+        C::ReplicaIdentity(identity) => set_replica_identity(tx, oid, identity),
+        C::ClusterOn { index } => set_clustered(tx, oid, Some(index)),
+        C::SetWithoutCluster => set_clustered(tx, oid, None),
+        C::RowSecurity { enable } => set_row_security(tx, oid, |row| row.relrowsecurity = *enable),
+        C::ForceRowSecurity { force } => set_row_security(tx, oid, |row| row.relforcerowsecurity = *force),
+        C::SetLogged => set_persistence(tx, oid, 'p'),
+        C::SetUnlogged => set_persistence(tx, oid, 'u'),
+        other => Err(PgError::unsupported(format!("ALTER TABLE ... {}", described(other).0))),
+    }
+}
+
+/// Does something to a table and, unless it is for `only` this one, to all that inherit from it.
+fn in_tree(
+    tx: Transaction<'_>,
+    table: Oid,
+    only: bool,
+    change: impl Fn(Oid) -> PgResult<()>,
+) -> PgResult<()> {
+    locked_tree(tx, table, only)?.iter().try_for_each(|(oid, _)| {
+        crate::ddl::objects::lookup::check_child_owner(tx, *oid)?;
+        change(*oid)
+    })
+}
+
+/// SET NOT NULL. With ONLY, a table's partitions must have it already.
+fn set_not_null_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
+    if Behavior::NamedNotNull.is_on() {
+        return not_null::set_not_null(tx, table, name, only);
+    }
+    in_tree(tx, table, only, |oid| set_column_not_null(tx, oid, name))?;
+    if !only || current(tx, table)?.kind != 'p' {
+        return Ok(());
+    }
+    in_tree(tx, table, false, |oid| {
+        let partition = current(tx, oid)?;
+        if partition.desc.attrs.iter().any(|column| column.name == name.name && column.not_null) {
+            return Ok(());
+        }
+        Err(PgError::new(code::INVALID_TABLE_DEFINITION, "constraint must be added to child tables too")
+            .detail(format!(
+                "Column \"{}\" of relation \"{}\" is not already NOT NULL.",
+                name.name, partition.name
+            ))
+            .hint("Do not specify the ONLY keyword."))
+    })
+}
+
+/// ADD CONSTRAINT. Children do not inherit a primary key, but they do inherit its NOT NULL.
+fn add_constraint_with_not_null(
+    tx: Transaction<'_>,
+    table: Oid,
+    constraint: &TableConstraint,
+    only: bool,
+) -> PgResult<()> {
+    if Behavior::NamedNotNull.is_on() {
+        if only && let TableConstraintKind::PrimaryKey { columns, .. } = &constraint.kind {
+            not_null::check_children_fit_key(tx, table, columns)?;
+        }
+        return add_constraint_to_tree(tx, table, constraint, only);
+    }
+    let had_key = current(tx, table)?.primary_key.is_some();
+    add_constraint_to_tree(tx, table, constraint, only)?;
+    let relation = current(tx, table)?;
+    let indexes = StatementScope::current(tx)?.catalog().indexes_of(&relation)?;
+    let Some(key) = indexes.iter().find(|index| index.row.indisprimary && !had_key) else { return Ok(()) };
+    key.columns[..key.key_columns].iter().try_for_each(|column| {
+        let name = relation.desc.attrs[column.attnum as usize - 1].name.clone();
+        set_not_null_in_tree(tx, table, &Ident { name, pos: 0 }, only)
+    })
+}
+
+/// A relation as it is now.
+pub(crate) fn current(tx: Transaction<'_>, relation: Oid) -> PgResult<std::sync::Arc<Relation>> {
+    StatementScope::current(tx)?.relation(relation)
+}

@@ -1,0 +1,167 @@
+//! CREATE TABLE.
+
+use super::like::{AfterLike, finish_like, take_like};
+use super::merge_parents::{lock_parents, merge_parents};
+use super::storage_options::table_options;
+use super::typed_table;
+use crate::ddl::columns::identity::add_identities;
+use crate::ddl::columns::new_column::{Constraints, add_defaults, new_column};
+use crate::ddl::columns::serial::add_serials;
+use crate::ddl::constraints::check_constraint::add_checks;
+use crate::ddl::constraints::exclusion_constraint::add_exclusion;
+use crate::ddl::constraints::foreign_key::add_foreign_key;
+use crate::ddl::constraints::key_constraint::{add_key, settle_keys};
+use crate::ddl::partitions::partition::{NewPartition, columns_of_partition, join_parent, lock_partitioned};
+use crate::ddl::partitions::partition_key::set_partition_key;
+use crate::ddl::place_for;
+use redoubt_catalog::ddl::{Ddl, NewRelation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{CreateTable, OnCommit, TableElement};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
+
+/// Makes a table with its constraints and indexes.
+pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
+    make_table(tx, create, if create.partition_by.is_some() { 'p' } else { 'r' }, |_| Ok(()))
+}
+
+/// Makes a table of any kind. `register` is called as soon as it has its columns.
+pub(crate) fn make_table(
+    tx: Transaction<'_>,
+    create: &CreateTable,
+    kind: char,
+    register: impl FnOnce(Oid) -> PgResult<()>,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let position = Some(create.name.pos());
+    let place = place_for(&scope, &create.name, create.persistence).map_err(|error| error.at(position))?;
+    if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
+        crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
+        tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
+        return Ok(());
+    }
+    if !create.inherits.is_empty() && create.partition_by.is_some() {
+        let message = "cannot create partitioned table as inheritance child";
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
+    let partition = match &create.partition_of {
+        Some((parent, bound)) => {
+            Some(NewPartition { parent: lock_partitioned(tx, parent, place.persistence)?, bound })
+        }
+        None => None,
+    };
+    let (mut constraints, mut after) = (Constraints::default(), AfterLike::default());
+    let mut columns = Vec::with_capacity(create.elements.len());
+    let mut said = Vec::new();
+    for element in &create.elements {
+        match element {
+            TableElement::Column(column) if column.type_name.is_none() => said.push(column),
+            TableElement::Column(column) => {
+                columns.push(new_column(&scope, column, columns.len(), &place.name, &mut constraints)?);
+            }
+            TableElement::Constraint(constraint) => constraints.take(constraint)?,
+            TableElement::Like(like) => {
+                take_like(tx, like, kind, &mut columns, &mut constraints, &mut after)?;
+            }
+        }
+    }
+    let parents = lock_parents(tx, &create.inherits, place.persistence)?;
+    if !parents.is_empty() {
+        columns = merge_parents(tx, &parents, columns, &mut constraints)?;
+    }
+    if let Some(partition) = &partition {
+        columns = columns_of_partition(&scope, &partition.parent, &said, &mut constraints)?;
+    }
+
+    let mut relation = NewRelation::new(kind, place.namespace, &*place.name, tx.facts.user_oid());
+    if let Some(of) = create.of_type.as_ref().map(|name| typed_table::lock_type(tx, name)).transpose()? {
+        columns = typed_table::columns_of(&scope, &of, &said, &mut constraints)?;
+        relation.of_type = of.class.reltype;
+    }
+    relation.columns = columns;
+    let parent = partition.as_ref().map(|partition| &*partition.parent);
+    relation.method =
+        crate::ddl::indexes::access_method::for_kind(&scope, kind, create.access_method.as_ref(), parent)?;
+    relation.options = table_options(None, &create.options)?;
+    relation.persistence = place.persistence;
+    check_definition(create, place.persistence)?;
+    scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    // Lists of objects go by OID, and have the sequences before their table.
+    let sequences = constraints.serials.iter().map(|_| ddl.allocate_oid()).collect::<PgResult<Vec<_>>>()?;
+    let table = ddl.create_relation(&relation)?;
+    register(table)?;
+    for (at, parent) in parents.iter().enumerate() {
+        ddl.add_inheritance(table, parent.oid, at as i32 + 1, false)?;
+    }
+    tx.state.temporary.at_commit(table, create.on_commit);
+    if let Some(spec) = &create.partition_by {
+        set_partition_key(tx, table, spec)?;
+    }
+    if let Some(partition) = &partition {
+        join_parent(tx, table, &place.name, partition)?;
+    }
+    place_rows(tx, table, create, kind)?;
+    add_serials(tx, table, &constraints.serials, &sequences)?;
+    add_parts(tx, table, &place.name, constraints, &after)?;
+    finish_like(tx, table, after)
+}
+
+fn check_definition(create: &CreateTable, persistence: char) -> PgResult<()> {
+    if create.partition_by.is_some() {
+        if persistence == 'u' && Behavior::NoUnloggedPartitionedTables.is_on() {
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "partitioned tables cannot be unlogged"));
+        }
+        super::storage_options::check_for_partitioned(&create.options)?;
+    }
+    if create.on_commit != OnCommit::None && persistence != 't' {
+        let message = "ON COMMIT can only be used on temporary tables";
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    Ok(())
+}
+
+/// Gives a new, empty table what its definition says beyond its columns.
+fn add_parts(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &str,
+    constraints: Constraints,
+    like: &AfterLike,
+) -> PgResult<()> {
+    add_identities(tx, table, &constraints.identities)?;
+    add_defaults(tx, table, &constraints.defaults)?;
+    add_checks(tx, table, &constraints.checks, false)?;
+    if Behavior::NamedNotNull.is_on() {
+        crate::ddl::constraints::not_null::define_not_nulls(tx, table, &constraints)?;
+    }
+    for key in settle_keys(constraints.keys, name)? {
+        add_key(tx, table, &key, false)?;
+    }
+    for exclusion in &constraints.exclusions {
+        add_exclusion(tx, table, exclusion, false)?;
+    }
+    super::like::add_like_keys(tx, table, like)?;
+    for key in &constraints.foreign_keys {
+        add_foreign_key(tx, table, key, false)?;
+    }
+    Ok(())
+}
+
+/// What says where the rows are: the tablespace, or the options of a foreign table's columns.
+fn place_rows(tx: Transaction<'_>, table: Oid, create: &CreateTable, kind: char) -> PgResult<()> {
+    for element in &create.elements {
+        if let TableElement::Column(column) = element {
+            super::foreign_table::set_options(tx, table, Some(&column.name), &column.options)?;
+        }
+    }
+    super::toast::settle(tx, table, &create.options, false)?;
+    if kind == 'f' {
+        Ok(())
+    } else {
+        crate::ddl::databases::tablespace::place(tx, table, create.tablespace.as_ref())
+    }
+}

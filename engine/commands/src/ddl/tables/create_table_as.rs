@@ -1,0 +1,198 @@
+//! CREATE TABLE AS and SELECT INTO: a table with the columns of a query, and its rows
+//! (PostgreSQL's src/backend/commands/createas.c).
+//!
+//! The query is planned before there is a table, so that no name in it can mean the new one. Its rows go straight into
+//! the heap: a new table has no indexes, no constraints and nobody else who sees it.
+
+use super::storage_options::table_options;
+use crate::ddl::place_for;
+use crate::ddl::views::materialized_view::create_materialized_view;
+use redoubt_access::form_tuple;
+use redoubt_analyze::query::ColumnType;
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
+use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExecContext, Execution, Relations, Storage};
+use redoubt_functions::{Datum, Oid, types};
+use redoubt_sql::tree::{
+    CreateTableAs, CreateTableAsSource, DmlStatement, Execute, Ident, IntoClause, OnCommit,
+};
+use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// What EXPLAIN ANALYZE wants to know of the query that fills a new relation.
+pub struct Explained {
+    /// Whether nodes are timed.
+    pub timing: bool,
+    /// The query, once it has run.
+    pub execution: Option<Execution>,
+}
+
+/// Makes the table and gives the command tag: `SELECT n` if rows were asked for. `bind` gives the plan and the
+/// values of a prepared query.
+pub fn create_table_as(
+    tx: Transaction<'_>,
+    create: &CreateTableAs,
+    bound: Bound<'_>,
+    explained: Option<&mut Explained>,
+    bind: impl FnOnce(&Execute) -> PgResult<(Planned, Vec<Datum>)>,
+) -> PgResult<String> {
+    const TAG: &str = "CREATE TABLE AS";
+    tx.ensure_transaction()?;
+    let into = &create.into;
+
+    if create.materialized_view {
+        check_no_parameters(tx, create, bound)?;
+        return create_materialized_view(tx, create, explained);
+    }
+    if relation_is_there(tx, create)? {
+        return Ok(TAG.into());
+    }
+    let (planned, values) = match &create.source {
+        CreateTableAsSource::Query(query) => {
+            (tx.plan(&DmlStatement::Select(query.clone()), &bound.params())?, bound.values.to_vec())
+        }
+        CreateTableAsSource::Execute(execute) => bind(execute)?,
+    };
+    // A query of the catalogs does not find the table that it fills.
+    let before = Some(StatementScope::current(tx)?.snapshot.clone()).filter(|_| planned.plan.read_only);
+    let table = make_table_for(tx, into, &planned)?;
+    if !create.with_data {
+        return Ok(
+            if matches!(create.source, CreateTableAsSource::Execute(_)) { "SELECT 0" } else { TAG }.into()
+        );
+    }
+    let scope = StatementScope::current(tx)?;
+    let (relation, target, mut tuple) = (scope.relation(table)?, scope.open(table)?, Vec::new());
+    let rows = fill_from(tx, table, &planned, &values, before, explained, &mut |row| {
+        form_tuple(&relation.desc, row, &mut tuple)?;
+        target.heap.insert(tx.txn(), &mut tuple, target.insert_options())?;
+        scope.log_row(table, None, Some(row))
+    })?;
+    Ok(format!("SELECT {rows}"))
+}
+
+/// Whether IF NOT EXISTS leaves nothing to do; the client is told. Without it, the name must be free.
+pub fn relation_is_there(tx: Transaction<'_>, create: &CreateTableAs) -> PgResult<bool> {
+    let into = &create.into;
+    let scope = StatementScope::current(tx)?;
+    let place = place_for(&scope, &into.name, into.persistence)?;
+    if scope.catalog().relation_oid(place.namespace, &place.name)?.is_none() {
+        return Ok(false);
+    }
+    if !create.if_not_exists {
+        return Err(PgError::new(
+            code::DUPLICATE_TABLE,
+            format!("relation \"{}\" already exists", place.name),
+        ));
+    }
+    crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
+    tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
+    Ok(true)
+}
+
+fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &Planned) -> PgResult<Oid> {
+    let found = planned.plan.columns.iter().map(|column| (column.name.clone(), column.ty));
+    let columns = new_columns(&into.columns, found)?;
+    let scope = StatementScope::current(tx)?;
+    let place = place_for(&scope, &into.name, into.persistence)?;
+    if into.on_commit != OnCommit::None && place.persistence != 't' {
+        let message = "ON COMMIT can only be used on temporary tables";
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    let mut relation = NewRelation::new('r', place.namespace, &*place.name, tx.facts.user_oid());
+    relation.persistence = place.persistence;
+    relation.columns = columns;
+    relation.method = crate::ddl::indexes::access_method::for_table(&scope, into.access_method.as_ref())?;
+    relation.options = table_options(None, &into.options)?;
+    scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
+    let table = Ddl::new(scope.store(), &scope.path).create_relation(&relation)?;
+    super::toast::settle(tx, table, &into.options, false)?;
+    crate::ddl::databases::tablespace::place(tx, table, into.tablespace.as_ref())?;
+    tx.state.temporary.at_commit(table, into.on_commit);
+    Ok(table)
+}
+
+/// Hands the rows of a plan to `store`, and counts them as inserted into a table.
+pub(crate) fn fill_from(
+    tx: Transaction<'_>,
+    table: Oid,
+    planned: &Planned,
+    params: &[Datum],
+    snapshot: Option<redoubt_txn::Snapshot>,
+    explained: Option<&mut Explained>,
+    store: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+) -> PgResult<u64> {
+    let scope = StatementScope::current(tx)?;
+    let env = scope.env();
+    let datafusion = tx.datafusion_for(&planned.plan);
+    let storage = Storage {
+        offload: datafusion.as_ref().map(|datafusion| datafusion as _),
+        snapshot: snapshot.unwrap_or_else(|| scope.snapshot.clone()),
+        ..scope.storage()
+    };
+    let context = ExecContext { env: &env, storage: &storage };
+    let execution = match explained {
+        Some(Explained { timing, execution }) => {
+            execution.insert(Execution::measured(planned.plan.clone(), params, *timing))
+        }
+        None => &mut Execution::new(planned.plan.clone(), params),
+    };
+    let mut row = Vec::new();
+    if !execution.is_measured() {
+        tx.begin_auto_explain(execution);
+    }
+    let mut audit = tx.audit_plan(&planned.plan, None, Bound::numbered(&planned.param_types, params))?;
+    let mut rows = 0;
+    redoubt_buffer::blocking(|| {
+        while execution.next(&context)? {
+            execution.row().clone_into(&mut row);
+            row.iter_mut().try_for_each(|value| value.conform(&env))?;
+            store(&row)?;
+            rows += 1;
+        }
+        scope.end_auto_explain(execution, None);
+        audit.finish(rows);
+        tx.count_changes(table, redoubt_exec::Changes::inserted(rows));
+        Ok(rows)
+    })
+}
+
+/// The columns of a relation that a query makes: named by the statement as far as it goes, then by the query.
+///
+/// # Errors
+/// `42601` when the statement names more than there are.
+pub(crate) fn new_columns(
+    names: &[Ident],
+    columns: impl ExactSizeIterator<Item = (Arc<str>, ColumnType)>,
+) -> PgResult<Vec<NewColumn>> {
+    if names.len() > columns.len() {
+        return Err(PgError::new(code::SYNTAX_ERROR, "too many column names were specified"));
+    }
+    let column = |(at, (own, ty)): (usize, (Arc<str>, ColumnType))| {
+        let name = names.get(at).map_or(own, |name| name.name.clone());
+        let type_oid = if ty.type_oid == types::UNKNOWN { types::TEXT } else { ty.type_oid };
+        NewColumn::new(name, type_oid, ty.typmod, ty.collation)
+    };
+    Ok(columns.enumerate().map(column).collect())
+}
+
+/// A materialized view's query is run again when the values are gone.
+fn check_no_parameters(tx: Transaction<'_>, create: &CreateTableAs, bound: Bound<'_>) -> PgResult<()> {
+    let (CreateTableAsSource::Query(query), [_, ..]) = (&create.source, bound.types) else { return Ok(()) };
+    let (scope, select) = (StatementScope::current(tx)?, DmlStatement::Select(query.clone()));
+    let is_valid = |params| {
+        with_analysis(&scope, |context| analyze_statement(&select, AnalyzeContext { params, ..context }))
+            .is_ok()
+    };
+    if is_valid(Params::default()) || !is_valid(bound.params()) {
+        return Ok(());
+    }
+    Err(PgError::new(
+        code::FEATURE_NOT_SUPPORTED,
+        "materialized views may not be defined using bound parameters",
+    ))
+}

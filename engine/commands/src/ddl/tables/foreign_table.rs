@@ -1,0 +1,134 @@
+//! What CREATE and ALTER do to a foreign table beyond what they do to any table.
+
+use crate::ddl::foreign::{options_under, usable_server};
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::PgForeignTable;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{
+    AlterTableCommand, ColumnConstraintKind, ColumnDef, CreateTable, ForeignOption, Ident, TableConstraint,
+    TableConstraintKind, TableElement,
+};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
+
+pub(crate) fn create(
+    tx: Transaction<'_>,
+    create: &CreateTable,
+    server: &Ident,
+    options: &[ForeignOption],
+) -> PgResult<()> {
+    create.elements.iter().try_for_each(|element| match element {
+        TableElement::Column(column) => check_column(column),
+        TableElement::Constraint(constraint) => check_constraint(constraint),
+        TableElement::Like(_) if Behavior::ForeignTableLike.is_on() => Ok(()),
+        TableElement::Like(_) => Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "LIKE is not supported for creating foreign tables",
+        )),
+    })?;
+    super::create_table::make_table(tx, create, 'f', |table| {
+        let scope = StatementScope::current(tx)?;
+        let (ddl, ftserver) = (Ddl::new(scope.store(), &scope.path), usable_server(&scope, server)?);
+        let ftoptions = options_under(&scope, ftserver, class::FOREIGN_TABLE, None, options)?;
+        ddl.insert(&PgForeignTable { ftrelid: table, ftserver, ftoptions })?;
+        let server = ObjectAddress::new(class::FOREIGN_SERVER, ftserver);
+        ddl.record_dependency(ObjectAddress::relation(table), server, DependencyKind::Normal)
+    })
+}
+
+/// OPTIONS of a column or of the table.
+pub(crate) fn set_options(
+    tx: Transaction<'_>,
+    table: Oid,
+    column: Option<&Ident>,
+    changes: &[ForeignOption],
+) -> PgResult<()> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let scope = StatementScope::current(tx)?;
+    let (ddl, relation) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
+    let command = AlterTableCommand::ForeignOptions { column: column.cloned(), options: Vec::new() };
+    super::alter_actions::check_kind(&command, &relation)?;
+    let row = scope.catalog().foreign_table(table)?;
+    let Some(column) = column else {
+        let options = options_under(&scope, row.ftserver, class::FOREIGN_TABLE, row.ftoptions, changes)?;
+        return ddl
+            .change::<PgForeignTable>(index::FOREIGN_TABLE_RELID, table, |row| row.ftoptions = options);
+    };
+    let attnum = crate::ddl::columns::alter_column::column_number(&relation, column)?;
+    let before = relation.attributes[attnum as usize - 1].attfdwoptions.clone();
+    let options = options_under(&scope, row.ftserver, class::ATTRIBUTE, before, changes)?;
+    ddl.change_column(table, attnum, |row| row.attfdwoptions = options)
+}
+
+/// Keys cannot be enforced over rows that are elsewhere.
+pub(crate) fn check_partition(
+    tx: Transaction<'_>,
+    table: Oid,
+    parent: &redoubt_catalog::Relation,
+    is_new: bool,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let (table, name) = (scope.relation(table)?, &parent.name);
+    if table.kind != 'f' {
+        return Ok(());
+    }
+    let (message, detail) = match scope
+        .catalog()
+        .indexes_of(parent)?
+        .iter()
+        .any(|index| index.row.indisunique || index.row.indisexclusion)
+    {
+        true if is_new => (
+            format!("cannot create foreign partition of partitioned table \"{name}\""),
+            format!("Table \"{name}\" contains indexes that are unique."),
+        ),
+        true => (
+            format!(
+                "cannot attach foreign table \"{}\" as partition of partitioned table \"{name}\"",
+                table.name
+            ),
+            format!("Partitioned table \"{name}\" contains unique indexes."),
+        ),
+        false if parent.foreign_keys().next().is_none() => return Ok(()),
+        false => return refuse("foreign key", 0).map_err(redoubt_analyze::without_position),
+    };
+    Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail))
+}
+
+pub(crate) fn check_command(command: &AlterTableCommand) -> PgResult<()> {
+    match command {
+        AlterTableCommand::AddColumn { column, .. } => check_column(column),
+        AlterTableCommand::AddConstraint(constraint) => check_constraint(constraint),
+        _ => Ok(()),
+    }
+}
+
+fn check_column(column: &ColumnDef) -> PgResult<()> {
+    column.constraints.iter().try_for_each(|constraint| match constraint.kind {
+        ColumnConstraintKind::PrimaryKey(_) => refuse("primary key", constraint.pos),
+        ColumnConstraintKind::Unique(_) => refuse("unique", constraint.pos),
+        ColumnConstraintKind::References(_) => refuse("foreign key", constraint.pos),
+        _ => Ok(()),
+    })
+}
+
+fn check_constraint(constraint: &TableConstraint) -> PgResult<()> {
+    let kind = match constraint.kind {
+        TableConstraintKind::Check { .. } | TableConstraintKind::NotNull { .. } => return Ok(()),
+        TableConstraintKind::PrimaryKey { .. } => "primary key",
+        TableConstraintKind::Unique { .. } => "unique",
+        TableConstraintKind::ForeignKey { .. } => "foreign key",
+        TableConstraintKind::Exclude { .. } => "exclusion",
+    };
+    refuse(kind, constraint.pos)
+}
+
+fn refuse(kind: &str, position: usize) -> PgResult<()> {
+    let message = format!("{kind} constraints are not supported on foreign tables");
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)))
+}

@@ -1,0 +1,214 @@
+//! ALTER TABLE ... INHERIT and NO INHERIT (PostgreSQL's `ATExecAddInherit` and `ATExecDropInherit`), and the tables
+//! that a change of one table reaches.
+
+use super::merge_parents::{check_parent, named_twice};
+use super::truncate::check_not_in_use;
+use crate::ddl::objects::lookup::lock_existing;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::ObjectName;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::comparable;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
+use std::sync::Arc;
+
+/// The table and all that inherit from it, locked, each with the number of its parents among them; with `only`
+/// the table alone.
+pub(crate) fn locked_tree(tx: Transaction<'_>, table: Oid, only: bool) -> PgResult<Vec<(Oid, i32)>> {
+    tree_locked_in(tx, table, only, LockMode::AccessExclusive)
+}
+
+/// As [`locked_tree`], in any mode.
+pub(crate) fn tree_locked_in(
+    tx: Transaction<'_>,
+    table: Oid,
+    only: bool,
+    mode: LockMode,
+) -> PgResult<Vec<(Oid, i32)>> {
+    if only {
+        return Ok(vec![(table, 0)]);
+    }
+    let tree = lock_descendants(tx, table, mode)?;
+    let scope = StatementScope::current(tx)?;
+    for (oid, _) in &tree[1..] {
+        check_not_in_use(tx, &*scope.relation(*oid)?, "ALTER TABLE")?;
+    }
+    Ok(tree)
+}
+
+/// Locks all that inherit from a locked table, and returns its tree as it is then: while a lock is waited for, tables
+/// may be attached or detached further down.
+pub(crate) fn lock_descendants(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<Vec<(Oid, i32)>> {
+    lock_tree(tx, mode, |scope| scope.catalog().tree_of(table))
+}
+
+/// The same for the part of a tree that `list` gives, which begins with the root.
+pub(crate) fn lock_tree(
+    tx: Transaction<'_>,
+    mode: LockMode,
+    list: impl Fn(&StatementScope<'_>) -> PgResult<Vec<(Oid, i32)>>,
+) -> PgResult<Vec<(Oid, i32)>> {
+    let scope = StatementScope::current(tx)?;
+    scope.lock_listed(mode, || Ok(list(&scope)?[1..].iter().map(|(oid, _)| *oid).collect()))?;
+    list(&scope)
+}
+
+/// The tables that inherit directly from one, locked.
+pub(crate) fn locked_children(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<Arc<Relation>>> {
+    children_locked_in(tx, table, LockMode::AccessExclusive)
+}
+
+/// As [`locked_children`], in any mode.
+pub(crate) fn children_locked_in(
+    tx: Transaction<'_>,
+    table: Oid,
+    mode: LockMode,
+) -> PgResult<Vec<Arc<Relation>>> {
+    let scope = StatementScope::current(tx)?;
+    if !scope.relation(table)?.class.relhassubclass {
+        return Ok(Vec::new());
+    }
+    let mut children = Vec::new();
+    let list = || Ok(scope.catalog().children_of(table)?.iter().map(|row| row.inhrelid).collect());
+    for oid in scope.lock_listed(mode, list)? {
+        let child = scope.relation(oid)?;
+        check_not_in_use(tx, &child, "ALTER TABLE")?;
+        children.push(child);
+    }
+    Ok(children)
+}
+
+/// INHERIT.
+pub(crate) fn add_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectName) -> PgResult<()> {
+    check_may_change_parents(child)?;
+    let parent = lock_existing(tx, name, LockMode::ShareUpdateExclusive)?;
+    let scope = StatementScope::current(tx)?;
+    check_parent(&scope, &parent, child.persistence)?;
+    if scope.catalog().tree_of(child.oid)?.iter().any(|(oid, _)| *oid == parent.oid) {
+        return Err(PgError::new(code::DUPLICATE_TABLE, "circular inheritance not allowed")
+            .detail(format!("\"{}\" is already a child of \"{}\".", parent.name, child.name)));
+    }
+    let child = scope.relation(child.oid)?;
+    if child.parents.contains(&parent.oid) {
+        return Err(named_twice(&parent));
+    }
+    adopt_columns(&scope, &child, &parent)?;
+    adopt_checks(&scope, &child, &parent)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let last = ddl.parents_of(child.oid)?.iter().map(|row| row.inhseqno).max().unwrap_or(0);
+    ddl.add_inheritance(child.oid, parent.oid, last + 1, false)
+}
+
+/// The child must have the parent's columns already; from now on they are inherited.
+pub(crate) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent: &Relation) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    for row in parent.attributes.iter().filter(|row| !row.attisdropped) {
+        let name = &row.attname;
+        let own = child.attributes.iter().find(|own| !own.attisdropped && own.attname == *name);
+        let mismatch = |message: String| Err(PgError::new(code::DATATYPE_MISMATCH, message));
+        let Some(own) = own else {
+            return mismatch(format!("child table is missing column \"{name}\""));
+        };
+        if (own.atttypid, own.atttypmod) != (row.atttypid, row.atttypmod) {
+            let message = format!("child table \"{}\" has different type for column \"{name}\"", child.name);
+            return mismatch(message);
+        }
+        if own.attcollation != row.attcollation {
+            let message =
+                format!("child table \"{}\" has different collation for column \"{name}\"", child.name);
+            return Err(PgError::new(code::COLLATION_MISMATCH, message));
+        }
+        if parent.has_inheritable_not_null(row.attnum) && !own.attnotnull {
+            let table =
+                Behavior::NotNullMismatchNamesChild.choose(format!(" \"{}\"", child.name), String::new());
+            return mismatch(format!("column \"{name}\" in child table{table} must be marked NOT NULL"));
+        }
+        crate::ddl::columns::generated::check_adopted_column(row, own)?;
+        ddl.change_column(child.oid, own.attnum, |own| own.attinhcount += 1)?;
+    }
+    Ok(())
+}
+
+/// The same for CHECK and NOT NULL constraints.
+pub(crate) fn adopt_checks(scope: &StatementScope<'_>, child: &Relation, parent: &Relation) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    for row in parent.inheritable_constraints() {
+        let name = &row.conname;
+        let Some(own) = child.matching_constraint(parent, row) else {
+            let message = format!("child table is missing constraint \"{name}\"");
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+        };
+        let (name, mut conflict) = (&own.conname, None);
+        if row.contype == 'c'
+            && comparable(scope, own.conbin.as_deref().unwrap_or_default(), child)?
+                != comparable(scope, row.conbin.as_deref().unwrap_or_default(), parent)?
+        {
+            let message = format!(
+                "child table \"{}\" has different definition for check constraint \"{name}\"",
+                child.name
+            );
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+        }
+        if own.connoinherit {
+            conflict = Some("non-inherited");
+        } else if row.conenforced && !own.conenforced {
+            conflict = Some("NOT ENFORCED");
+        } else if row.convalidated && !own.convalidated {
+            conflict = Some("NOT VALID");
+        }
+        if let Some(kind) = conflict {
+            let message = format!(
+                "constraint \"{name}\" conflicts with {kind} constraint on child table \"{}\"",
+                child.name
+            );
+            return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+        }
+        ddl.change_constraint(own.oid, |own| own.coninhcount += 1)?;
+    }
+    Ok(())
+}
+
+/// NO INHERIT: what came from the parent alone is the child's own from now on.
+pub(crate) fn remove_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectName) -> PgResult<()> {
+    check_may_change_parents(child)?;
+    let parent = lock_existing(tx, name, LockMode::AccessShare)?;
+    let scope = StatementScope::current(tx)?;
+    let child = scope.relation(child.oid)?;
+    if !child.parents.contains(&parent.oid) {
+        let message = format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, child.name);
+        return Err(PgError::new(code::UNDEFINED_TABLE, message));
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.remove_inheritance(child.oid, parent.oid)?;
+    for row in child.attributes.iter().filter(|row| !row.attisdropped && row.attinhcount > 0) {
+        if parent.desc.position(&row.attname).is_some() {
+            ddl.change_column(child.oid, row.attnum, |row| {
+                row.attinhcount -= 1;
+                row.attislocal |= row.attinhcount == 0;
+            })?;
+        }
+    }
+    for other in parent.inheritable_constraints() {
+        if let Some(row) = child.matching_constraint(&parent, other).filter(|row| row.coninhcount > 0) {
+            ddl.change_constraint(row.oid, |row| {
+                row.coninhcount -= 1;
+                row.conislocal |= row.coninhcount == 0;
+            })?;
+        }
+    }
+    ddl.forget_dependency(ObjectAddress::relation(child.oid), ObjectAddress::relation(parent.oid))
+}
+
+fn check_may_change_parents(child: &Relation) -> PgResult<()> {
+    let what = match () {
+        () if child.class.reloftype != 0 => "typed table",
+        () if child.class.relispartition => "a partition",
+        () if child.kind == 'p' => "partitioned table",
+        () => return Ok(()),
+    };
+    Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot change inheritance of {what}")))
+}

@@ -1,0 +1,279 @@
+//! CREATE TABLE ... (LIKE source INCLUDING ...): a table's columns, and as much of what hangs on them as is asked for
+//! (PostgreSQL's `transformTableLikeClause` and `expandTableLikeClause`).
+
+use super::alter_table::current;
+use super::row_check::schema_of;
+use crate::ddl::columns::identity::{IdentitySpec, identity_owner, identity_sequence};
+use crate::ddl::columns::new_column::Constraints;
+use crate::ddl::columns::recreate::{comment_on, copied_constraint, copied_index, name_of};
+use crate::ddl::constraints::check_constraint::CheckSpec;
+use crate::ddl::constraints::not_null::NotNullSpec;
+use crate::ddl::indexes::create_index::make_index;
+use crate::ddl::objects::lookup::lock_existing;
+use redoubt_analyze::references_of;
+use redoubt_catalog::Relation;
+use redoubt_catalog::acl::Privileges;
+use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{
+    ConstraintAttributes, CreateIndex, LikeClause, LikeOption, SequenceOption, SequenceOptionKind as Kind,
+};
+use redoubt_statement::object_names::{kind_word, not_for};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{copied, read_expression};
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// What is to be added when the new table is there.
+#[derive(Default)]
+pub(crate) struct AfterLike {
+    /// The tables whose statistics objects are copied, and whether with their comments.
+    statistics: Vec<(Arc<Relation>, bool)>,
+    indexes: Vec<(CreateIndex, Option<Arc<str>>)>,
+    column_comments: Vec<(Arc<str>, Arc<str>)>,
+    /// Constraints that have indexes, with the indexes' comments.
+    keys: Vec<(redoubt_sql::tree::TableConstraint, Option<Arc<str>>)>,
+    constraint_comments: Vec<(Arc<str>, Arc<str>)>,
+}
+
+/// Adds the columns of a LIKE clause to those of a new table.
+pub(crate) fn take_like(
+    tx: Transaction<'_>,
+    like: &LikeClause,
+    kind: char,
+    columns: &mut Vec<NewColumn>,
+    constraints: &mut Constraints,
+    after: &mut AfterLike,
+) -> PgResult<()> {
+    let source = lock_existing(tx, &like.source, LockMode::AccessShare)
+        .map_err(|error| error.at(Some(like.source.pos())))?;
+    let scope = StatementScope::current(tx)?;
+    check_like_source(&scope, &source, like)?;
+    let mut including = included(like);
+    if kind == 'f' {
+        use LikeOption::{Compression, Identity, Indexes, Storage};
+        including.retain(|option| !matches!(option, Compression | Identity | Indexes | Storage));
+    }
+    // Dropped columns leave no gaps in the new table.
+    for row in source.attributes.iter().filter(|row| !row.attisdropped) {
+        let at = columns.len();
+        let mut new = NewColumn::new(row.attname.clone(), row.atttypid, row.atttypmod, row.attcollation);
+        new.dimensions = row.attndims;
+        new.not_null = row.attnotnull;
+        new.storage = including.contains(&LikeOption::Storage).then_some(row.attstorage);
+        if including.contains(&LikeOption::Compression) {
+            new.compression = row.attcompression;
+        }
+        let wanted = if row.attgenerated == '\0' { LikeOption::Defaults } else { LikeOption::Generated };
+        if let Some(default) = source.default_of(row.attnum).filter(|_| including.contains(&wanted)) {
+            if redoubt_version::Behavior::ReferencedTypesNeedUsage.is_on() {
+                let expr = read_expression(&scope, &default.expression, &source)?;
+                scope.check_referenced_types(&references_of(&expr).objects)?;
+            }
+            new.generated = row.attgenerated;
+            constraints.defaults.push((at, copied(&default.expression, source.oid)?));
+        }
+        if including.contains(&LikeOption::Identity)
+            && let (owner, attnum) = identity_owner(&scope, &source, row.attnum)?
+            && let Some(sequence) = identity_sequence(&scope, &owner, attnum)?
+        {
+            new.identity = row.attidentity;
+            let options = sequence_options(&*scope.relation(sequence)?);
+            constraints.identities.push(IdentitySpec { at, options });
+        }
+        if including.contains(&LikeOption::Comments)
+            && let Some(text) = comment_on(&scope, ObjectAddress::column(source.oid, row.attnum))?
+        {
+            after.column_comments.push((row.attname.clone(), text));
+        }
+        columns.push(new);
+    }
+    for row in &source.constraints {
+        let Some(spec) = NotNullSpec::of(&source, row) else { continue };
+        constraints.not_nulls.push(spec);
+        if including.contains(&LikeOption::Comments)
+            && let Some(text) = comment_on(&scope, ObjectAddress::new(class::CONSTRAINT, row.oid))?
+        {
+            after.constraint_comments.push((row.conname.clone(), text));
+        }
+    }
+    if including.contains(&LikeOption::Constraints) {
+        take_checks(&scope, &source, &including, constraints, after)?;
+    }
+    if including.contains(&LikeOption::Statistics) {
+        after.statistics.push((source.clone(), including.contains(&LikeOption::Comments)));
+    }
+    if including.contains(&LikeOption::Indexes) {
+        take_indexes(&scope, &source, &including, after)?;
+    }
+    Ok(())
+}
+
+fn check_like_source(scope: &StatementScope<'_>, source: &Relation, like: &LikeClause) -> PgResult<()> {
+    if !matches!(source.kind, 'r' | 'v' | 'm' | 'c' | 'f' | 'p') {
+        let message = format!("relation \"{}\" is invalid in LIKE clause", source.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
+            .detail(not_for(source.kind))
+            .at(Some(like.source.pos())));
+    }
+    let held = scope.catalog().privileges_on_relation(scope.facts().user_oid(), source)?;
+    if !held.contains(Privileges::SELECT) && !scope.facts().superuser() {
+        let message = format!("permission denied for {} {}", kind_word(source.kind), source.name);
+        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+    }
+    Ok(())
+}
+
+fn take_checks(
+    scope: &StatementScope<'_>,
+    source: &Relation,
+    including: &[LikeOption],
+    constraints: &mut Constraints,
+    after: &mut AfterLike,
+) -> PgResult<()> {
+    for row in source.checks() {
+        let text = row.conbin.as_deref().unwrap_or_default();
+        let references = references_of(&read_expression(scope, text, source)?);
+        scope.check_referenced_types(&references.objects)?;
+        if references.columns.contains(&0) {
+            let message = "cannot convert whole-row table reference";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(format!(
+                "Constraint \"{}\" contains a whole-row reference to table \"{}\".",
+                row.conname, source.name
+            )));
+        }
+        constraints.checks.push(CheckSpec {
+            name: Some(row.conname.clone()),
+            expr: copied(text, source.oid)?,
+            no_inherit: row.connoinherit,
+            attributes: ConstraintAttributes { enforced: Some(row.conenforced), ..Default::default() },
+            pos: 0,
+            inherited_count: 0,
+        });
+        let address = ObjectAddress::new(class::CONSTRAINT, row.oid);
+        if including.contains(&LikeOption::Comments)
+            && let Some(text) = comment_on(scope, address)?
+        {
+            after.constraint_comments.push((row.conname.clone(), text));
+        }
+    }
+    Ok(())
+}
+
+fn take_indexes(
+    scope: &StatementScope<'_>,
+    source: &Relation,
+    including: &[LikeOption],
+    after: &mut AfterLike,
+) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    for index in scope.catalog().indexes_of(source)? {
+        let comment = match including.contains(&LikeOption::Comments) {
+            true => comment_on(scope, ObjectAddress::relation(index.oid))?,
+            false => None,
+        };
+        let constraint = match ddl.constraint_of_index(index.oid)? {
+            Some(oid) => scope.catalog().constraint_by_oid(oid)?,
+            None => None,
+        };
+        match constraint {
+            Some(row) => {
+                let mut constraint = copied_constraint(scope, &row)?;
+                constraint.name = None;
+                after.keys.push((constraint, comment));
+            }
+            None => {
+                let mut create = copied_index(scope, &index)?;
+                create.name = None;
+                after.indexes.push((create, comment));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Adds what LIKE clauses ask for beyond columns and constraints.
+pub(crate) fn finish_like(tx: Transaction<'_>, table: Oid, after: AfterLike) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let schema = schema_of(tx, &relation)?;
+    for (mut create, comment) in after.indexes {
+        create.relation.name = name_of(&schema, &relation.name);
+        let made = make_index(tx, &create)?;
+        if let (Some(oid), Some(text)) = (made, comment) {
+            self::comment(tx, ObjectAddress::relation(oid), &text)?;
+        }
+    }
+    for (source, with_comments) in after.statistics {
+        super::statistics::copy_all(tx, &source, &relation, with_comments)?;
+    }
+    // Inherited columns may have come before them.
+    for (name, text) in after.column_comments {
+        let attnum = crate::ddl::indexes::index_columns::column_number(&relation, &name)?;
+        self::comment(tx, ObjectAddress::column(table, attnum), &text)?;
+    }
+    let relation = current(tx, table)?;
+    for (name, text) in after.constraint_comments {
+        if let Some(row) = relation.constraints.iter().find(|row| row.conname == name) {
+            self::comment(tx, ObjectAddress::new(class::CONSTRAINT, row.oid), &text)?;
+        }
+    }
+    Ok(())
+}
+
+fn comment(tx: Transaction<'_>, object: ObjectAddress, text: &str) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    Ddl::new(scope.store(), &scope.path).set_comment(object, Some(text))
+}
+
+/// What is to be copied: later options override earlier ones.
+fn included(like: &LikeClause) -> Vec<LikeOption> {
+    const ALL: [LikeOption; 9] = [
+        LikeOption::Comments,
+        LikeOption::Compression,
+        LikeOption::Constraints,
+        LikeOption::Defaults,
+        LikeOption::Generated,
+        LikeOption::Identity,
+        LikeOption::Indexes,
+        LikeOption::Statistics,
+        LikeOption::Storage,
+    ];
+    let mut including = Vec::new();
+    for (option, include) in &like.options {
+        let these: &[LikeOption] =
+            if *option == LikeOption::All { &ALL } else { std::slice::from_ref(option) };
+        including.retain(|known| !these.contains(known));
+        if *include {
+            including.extend_from_slice(these);
+        }
+    }
+    including
+}
+
+/// A sequence's parameters, said as options.
+fn sequence_options(sequence: &Relation) -> Vec<SequenceOption> {
+    let Some(of) = &sequence.sequence else { return Vec::new() };
+    let kinds = [
+        Kind::Cache(of.seqcache.to_string()),
+        Kind::Cycle(of.seqcycle),
+        Kind::Increment(of.seqincrement.to_string()),
+        Kind::MaxValue(Some(of.seqmax.to_string())),
+        Kind::MinValue(Some(of.seqmin.to_string())),
+        Kind::Start(of.seqstart.to_string()),
+    ];
+    kinds.into_iter().map(|kind| SequenceOption { kind, pos: 0 }).collect()
+}
+
+/// Copies the keys. They come after the table's own, and before foreign keys that may refer to them.
+pub(crate) fn add_like_keys(tx: Transaction<'_>, table: Oid, after: &AfterLike) -> PgResult<()> {
+    for (key, text) in &after.keys {
+        crate::ddl::constraints::add_constraint::add_constraint(tx, table, key, false)
+            .map_err(redoubt_analyze::without_position)?;
+        if let Some((index, text)) = current(tx, table)?.indexes.last().zip(text.as_ref()) {
+            comment(tx, ObjectAddress::relation(*index), text)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,311 @@
+//! CREATE TABLE ... INHERITS: the columns and constraints of the parents, merged with the new table's own
+//! (PostgreSQL's `MergeAttributes`).
+
+use crate::ddl::columns::new_column::Constraints;
+use crate::ddl::constraints::check_constraint::CheckSpec;
+use crate::ddl::objects::lookup::{check_not_system, lock_existing};
+use crate::ddl::roles::owner::check_object_owner;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{NewColumn, ObjectAddress};
+use redoubt_catalog::rows::PgAttribute;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_sql::tree::{ConstraintAttributes, ObjectName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{comparable, copied};
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// A column as it is put together.
+struct Merged {
+    column: NewColumn,
+    default: Inherited,
+}
+
+/// The default or generation expression that comes from parents.
+#[derive(Clone)]
+enum Inherited {
+    None,
+    /// With its canonical SQL, by which it is compared.
+    Expression(Box<redoubt_sql::tree::Expr>, Arc<str>),
+    /// Parents disagree: the table must say which.
+    Conflict,
+}
+
+/// The tables of an INHERITS list, locked against changes of their columns.
+///
+/// # Errors
+/// `42P07` for one that is named twice; `42809` for what nothing can inherit from; `42501`.
+pub(crate) fn lock_parents(
+    tx: Transaction<'_>,
+    names: &[ObjectName],
+    persistence: char,
+) -> PgResult<Vec<Arc<Relation>>> {
+    let mut parents: Vec<Arc<Relation>> = Vec::with_capacity(names.len());
+    for name in names {
+        let parent = lock_existing(tx, name, LockMode::ShareUpdateExclusive)?;
+        if parents.iter().any(|known| known.oid == parent.oid) {
+            return Err(named_twice(&parent));
+        }
+        parents.push(parent);
+    }
+    let scope = StatementScope::current(tx)?;
+    for parent in &parents {
+        check_parent(&scope, parent, persistence)?;
+    }
+    Ok(parents)
+}
+
+/// Whether a table that lives as long as `persistence` says can inherit from this one.
+pub(crate) fn check_parent(scope: &StatementScope<'_>, parent: &Relation, persistence: char) -> PgResult<()> {
+    let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    if parent.kind == 'p' {
+        return wrong(format!("cannot inherit from partitioned table \"{}\"", parent.name));
+    }
+    if parent.class.relispartition {
+        return wrong(format!("cannot inherit from partition \"{}\"", parent.name));
+    }
+    if !matches!(parent.kind, 'r' | 'f') {
+        return wrong(format!("inherited relation \"{}\" is not a table or foreign table", parent.name));
+    }
+    if parent.persistence == 't' && persistence != 't' {
+        return wrong(format!("cannot inherit from temporary relation \"{}\"", parent.name));
+    }
+    if parent.persistence == 't' && scope.own_temporary_schema() != Some(parent.namespace) {
+        return wrong("cannot inherit from temporary relation of another session".to_owned());
+    }
+    check_object_owner(scope, ObjectAddress::relation(parent.oid), false)?;
+    check_not_system(parent)
+}
+
+/// The columns of a table with these parents: theirs first. What `constraints` says of the table's own columns
+/// by place is moved along; defaults and CHECK constraints of the parents are added to it.
+///
+/// # Errors
+/// `42804`, `42611` and the like for columns that cannot be one.
+pub(crate) fn merge_parents(
+    tx: Transaction<'_>,
+    parents: &[Arc<Relation>],
+    own: Vec<NewColumn>,
+    constraints: &mut Constraints,
+) -> PgResult<Vec<NewColumn>> {
+    for (at, column) in own.iter().enumerate() {
+        if own[..at].iter().any(|other| other.name == column.name) {
+            let message = format!("column \"{}\" specified more than once", column.name);
+            return Err(PgError::new(code::DUPLICATE_COLUMN, message));
+        }
+    }
+    let scope = StatementScope::current(tx)?;
+    let mut merged: Vec<Merged> = Vec::new();
+    for parent in parents {
+        for row in parent.attributes.iter().filter(|row| !row.attisdropped) {
+            let stored = match parent.default_of(row.attnum).map(|default| &default.expression) {
+                Some(text) => {
+                    Inherited::Expression(copied(text, parent.oid)?.into(), comparable(&scope, text, parent)?)
+                }
+                None => Inherited::None,
+            };
+            let row = &PgAttribute { attnotnull: parent.has_inheritable_not_null(row.attnum), ..row.clone() };
+            merge_inherited(&scope, &mut merged, row, stored)?;
+        }
+    }
+    let mut places = Vec::with_capacity(own.len());
+    for (at, column) in own.into_iter().enumerate() {
+        let known = merged.iter().position(|known| known.column.name == column.name);
+        places.push(known.unwrap_or(merged.len()));
+        match known {
+            Some(known) => {
+                let has_default = constraints.defaults.iter().any(|(of, _)| *of == at)
+                    || constraints.serials.iter().any(|(of, _)| *of == at);
+                merge_own(&scope, &mut merged[known], column, (at, known), has_default)?;
+            }
+            None => merged.push(Merged { column, default: Inherited::None }),
+        }
+    }
+    constraints.defaults.iter_mut().for_each(|(at, _)| *at = places[*at]);
+    constraints.serials.iter_mut().for_each(|(at, _)| *at = places[*at]);
+    constraints.identities.iter_mut().for_each(|identity| identity.at = places[identity.at]);
+    for (at, column) in merged.iter().enumerate() {
+        match &column.default {
+            Inherited::None => {}
+            Inherited::Expression(raw, _) => constraints.defaults.push((at, (**raw).clone())),
+            Inherited::Conflict => return Err(conflicting_defaults(&column.column)),
+        }
+    }
+    let checks = inherited_checks(&scope, parents)?;
+    constraints.checks.splice(0..0, checks);
+    Ok(merged.into_iter().map(|merged| merged.column).collect())
+}
+
+/// Takes a parent's column.
+fn merge_inherited(
+    scope: &StatementScope<'_>,
+    merged: &mut Vec<Merged>,
+    row: &PgAttribute,
+    default: Inherited,
+) -> PgResult<()> {
+    let Some(known) = merged.iter_mut().find(|known| known.column.name == row.attname) else {
+        let mut column = NewColumn::new(row.attname.clone(), row.atttypid, row.atttypmod, row.attcollation);
+        column.dimensions = row.attndims;
+        column.not_null = row.attnotnull;
+        column.generated = row.attgenerated;
+        column.storage = Some(row.attstorage);
+        column.compression = row.attcompression;
+        (column.is_local, column.inherited_count) = (false, 1);
+        merged.push(Merged { column, default });
+        return Ok(());
+    };
+    let name = &row.attname;
+    let message = format!("merging multiple inherited definitions of column \"{name}\"");
+    scope.tx.note(code::SUCCESSFUL_COMPLETION, message);
+    let column = &mut known.column;
+    check_same_type(scope, column, (row.atttypid, row.atttypmod, row.attcollation), "inherited column")?;
+    check_same_storage(column, row.attstorage, "inherited column")?;
+    if column.generated != row.attgenerated {
+        let message = format!("inherited column \"{name}\" has a generation conflict");
+        return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+    }
+    crate::ddl::columns::column_storage::merge_compression(column, row.attcompression)?;
+    column.inherited_count += 1;
+    column.not_null |= row.attnotnull;
+    let default = match (&known.default, default) {
+        (known, Inherited::None) => known.clone(),
+        (Inherited::None, new) => new,
+        (Inherited::Expression(_, old), Inherited::Expression(_, new)) if *old == new => {
+            known.default.clone()
+        }
+        _ => Inherited::Conflict,
+    };
+    known.default = default;
+    Ok(())
+}
+
+/// Takes a column of the table's own that parents have as well. `places` are where it was written and where it
+/// goes.
+fn merge_own(
+    scope: &StatementScope<'_>,
+    merged: &mut Merged,
+    own: NewColumn,
+    places: (usize, usize),
+    has_default: bool,
+) -> PgResult<()> {
+    let name = &own.name;
+    let mut notice = PgError::report(
+        redoubt_error::Severity::Notice,
+        code::SUCCESSFUL_COMPLETION,
+        format!("merging column \"{name}\" with inherited definition"),
+    );
+    if places.0 != places.1 {
+        let message = format!("moving and merging column \"{name}\" with inherited definition");
+        notice = PgError::report(redoubt_error::Severity::Notice, code::SUCCESSFUL_COMPLETION, message)
+            .detail("User-specified column moved to the position of the inherited column.");
+    }
+    scope.tx.notice(notice);
+    let column = &mut merged.column;
+    check_same_type(scope, column, (own.type_oid, own.typmod, own.collation), "column")?;
+    if let Some(storage) = own.storage {
+        check_same_storage(column, storage, "column")?;
+    }
+    crate::ddl::columns::generated::check_own_column(column, &own, has_default)?;
+    crate::ddl::columns::column_storage::merge_compression(column, own.compression)?;
+    column.is_local = true;
+    column.not_null |= own.not_null;
+    column.identity = own.identity;
+    if own.generated != '\0' {
+        column.generated = own.generated;
+    }
+    if has_default {
+        merged.default = Inherited::None;
+    }
+    Ok(())
+}
+
+/// The parents' CHECK constraints that children have too, those of one name and meaning once.
+fn inherited_checks(scope: &StatementScope<'_>, parents: &[Arc<Relation>]) -> PgResult<Vec<CheckSpec>> {
+    let mut found: Vec<(Arc<str>, CheckSpec)> = Vec::new();
+    for row in parents.iter().flat_map(|parent| parent.checks()).filter(|row| !row.connoinherit) {
+        let stored = row.conbin.as_deref().unwrap_or_default();
+        let text = comparable(scope, stored, &*scope.relation(row.conrelid)?)?;
+        let known = found.iter_mut().find(|(_, spec)| spec.name.as_ref() == Some(&row.conname));
+        if let Some((known, spec)) = known {
+            if *known != text {
+                let message = format!(
+                    "check constraint name \"{}\" appears multiple times but with different expressions",
+                    row.conname
+                );
+                return Err(PgError::new(code::DUPLICATE_OBJECT, message));
+            }
+            spec.inherited_count += 1;
+            spec.attributes.enforced = Some(spec.attributes.is_enforced() || row.conenforced);
+            continue;
+        }
+        let spec = CheckSpec {
+            name: Some(row.conname.clone()),
+            expr: copied(stored, row.conrelid)?,
+            no_inherit: false,
+            attributes: ConstraintAttributes { enforced: Some(row.conenforced), ..Default::default() },
+            pos: 0,
+            inherited_count: 1,
+        };
+        found.push((text, spec));
+    }
+    Ok(found.into_iter().map(|(_, spec)| spec).collect())
+}
+
+fn check_same_type(
+    scope: &StatementScope<'_>,
+    column: &NewColumn,
+    (type_oid, typmod, collation): (u32, i32, u32),
+    what: &str,
+) -> PgResult<()> {
+    let catalog = scope.catalog();
+    if (column.type_oid, column.typmod) != (type_oid, typmod) {
+        let shown = |oid, typmod| catalog.format_type(oid, Some(typmod), &scope.path);
+        let detail =
+            format!("{} versus {}", shown(column.type_oid, column.typmod)?, shown(type_oid, typmod)?);
+        let message = format!("{what} \"{}\" has a type conflict", column.name);
+        return Err(PgError::new(code::DATATYPE_MISMATCH, message).detail(detail));
+    }
+    if column.collation != collation {
+        let name = |oid| -> PgResult<String> {
+            Ok(catalog.collation_by_oid(oid)?.map_or_else(String::new, |row| row.collname.to_string()))
+        };
+        let detail = format!("\"{}\" versus \"{}\"", name(column.collation)?, name(collation)?);
+        let message = format!("{what} \"{}\" has a collation conflict", column.name);
+        return Err(PgError::new(code::COLLATION_MISMATCH, message).detail(detail));
+    }
+    Ok(())
+}
+
+fn check_same_storage(column: &NewColumn, storage: char, what: &str) -> PgResult<()> {
+    let Some(known) = column.storage.filter(|known| *known != storage) else { return Ok(()) };
+    let word = |letter| match letter {
+        'p' => "PLAIN",
+        'm' => "MAIN",
+        'x' => "EXTENDED",
+        _ => "EXTERNAL",
+    };
+    let message = format!("{what} \"{}\" has a storage parameter conflict", column.name);
+    Err(PgError::new(code::DATATYPE_MISMATCH, message).detail(format!(
+        "{} versus {}",
+        word(known),
+        word(storage)
+    )))
+}
+
+fn conflicting_defaults(column: &NewColumn) -> PgError {
+    let (what, hint) = match column.generated {
+        '\0' => ("default values", "To resolve the conflict, specify a default explicitly."),
+        _ => {
+            ("generation expressions", "To resolve the conflict, specify a generation expression explicitly.")
+        }
+    };
+    let message = format!("column \"{}\" inherits conflicting {what}", column.name);
+    PgError::new(code::INVALID_COLUMN_DEFINITION, message).hint(hint)
+}
+
+/// `42P07`.
+pub(crate) fn named_twice(parent: &Relation) -> PgError {
+    let message = format!("relation \"{}\" would be inherited from more than once", parent.name);
+    PgError::new(code::DUPLICATE_TABLE, message)
+}

@@ -1,0 +1,79 @@
+//! ALTER TABLE ... REPLICA IDENTITY: what identifies a changed row to those who follow the changes
+//! (PostgreSQL's `ATExecReplicaIdentity`).
+
+use super::alter_table::current;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::{Index, Relation};
+use redoubt_error::{PgError, PgResult, SqlState, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{Ident, ReplicaIdentity};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+pub(crate) fn set_replica_identity(
+    tx: Transaction<'_>,
+    table: Oid,
+    identity: &ReplicaIdentity,
+) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    let scope = StatementScope::current(tx)?;
+    let (letter, chosen) = match identity {
+        ReplicaIdentity::Default => ('d', None),
+        ReplicaIdentity::Full => ('f', None),
+        ReplicaIdentity::Nothing => ('n', None),
+        ReplicaIdentity::Index(name) => ('i', Some(identifying_index(&scope, &relation, name)?)),
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_relation(table, |class| class.relreplident = letter)?;
+    for index in scope.catalog().indexes_of(&relation)? {
+        let is_chosen = chosen == Some(index.oid);
+        if index.row.indisreplident != is_chosen {
+            ddl.change_index(index.oid, |row| row.indisreplident = is_chosen)?;
+        }
+    }
+    Ok(())
+}
+
+/// The index of this name, if it can tell any row of the table from the others.
+fn identifying_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<Oid> {
+    let shown = &name.name;
+    let refuse = |code: SqlState, message: String| Err(PgError::new(code, message));
+    let Some(found) = scope.catalog().relation_by_name(table.namespace, name.as_str())? else {
+        let message = format!("index \"{shown}\" for table \"{}\" does not exist", table.name);
+        return refuse(code::UNDEFINED_OBJECT, message);
+    };
+    let index = scope.catalog().index_by_oid(found.oid)?.filter(|index| index.row.indrelid == table.oid);
+    let Some(index) = index else {
+        let message = format!("\"{shown}\" is not an index for table \"{}\"", table.name);
+        return refuse(code::WRONG_OBJECT_TYPE, message);
+    };
+    let unfit = |what: &str| format!("cannot use {what} index \"{shown}\" as replica identity");
+    if !index.row.indisunique {
+        return refuse(code::WRONG_OBJECT_TYPE, unfit("non-unique"));
+    }
+    if !index.row.indimmediate {
+        return refuse(code::FEATURE_NOT_SUPPORTED, unfit("non-immediate"));
+    }
+    if index.columns.iter().any(|column| column.expression.is_some()) {
+        return refuse(code::FEATURE_NOT_SUPPORTED, unfit("expression"));
+    }
+    if index.predicate.is_some() {
+        return refuse(code::FEATURE_NOT_SUPPORTED, unfit("partial"));
+    }
+    if let Some(column) = nullable_column(table, &index) {
+        let message = format!(
+            "index \"{shown}\" cannot be used as replica identity because column \"{column}\" is nullable"
+        );
+        return refuse(code::WRONG_OBJECT_TYPE, message);
+    }
+    Ok(index.oid)
+}
+
+fn nullable_column<'a>(table: &'a Relation, index: &Index) -> Option<&'a str> {
+    let mut keys = index.columns[..index.key_columns].iter();
+    let nullable = keys.find_map(|key| {
+        let column = &table.desc.attrs[key.attnum as usize - 1];
+        (!table.is_never_null(key.attnum)).then_some(column)
+    })?;
+    Some(&nullable.name)
+}

@@ -1,0 +1,213 @@
+//! Rewriting a table: every row is read from the old storage, changed, and written into new, which takes the old one's
+//! place when the transaction commits; then the indexes are made again (PostgreSQL's `ATRewriteTable`).
+
+use super::alter_table::current;
+use super::row_check::schema_of;
+use super::row_type::check_rows_stored_nowhere_else;
+use crate::ddl::index_builds::index_build::{build_index, tuple_of};
+use redoubt_access::{Direction, HeapScan, RowVersions, TupleRef, deform, form_tuple};
+use redoubt_analyze::query::Expr;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{Relations, RowEvaluator};
+use redoubt_functions::{Datum, Oid, TupleDesc};
+use redoubt_plan::facts::{PlannerContext, PlannerSettings};
+use redoubt_plan::{CatalogFacts, plan_row};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use redoubt_txn::progress::Param;
+
+/// Which versions of its rows a rewritten table gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Versions {
+    /// The latest, as new rows. The table looks empty to older snapshots, as in PostgreSQL: a conversion may fail for
+    /// a deleted row, or have effects.
+    Latest,
+    /// All that anybody may see, with their stamps. For commands that rewrite nothing in PostgreSQL.
+    All,
+}
+
+/// Computes an expression that reads no table, now.
+pub(crate) fn evaluate(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Datum> {
+    let columns = TupleDesc::new(Vec::new());
+    let mut evaluator = self::evaluator(scope, std::slice::from_ref(expr), &columns)?;
+    scope.with_executor(|context| evaluator.evaluate(context, &[]))?;
+    Ok(evaluator.output(0).clone())
+}
+
+pub(crate) fn evaluator(
+    scope: &StatementScope<'_>,
+    exprs: &[Expr],
+    desc: &TupleDesc,
+) -> PgResult<RowEvaluator> {
+    let env = scope.env();
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let settings = PlannerSettings::default();
+    let planner =
+        PlannerContext { catalog: &facts, env: &env, settings: &settings, params: None, tuple_fraction: 0.0 };
+    scope.check_may_compute(exprs)?;
+    Ok(RowEvaluator::new(plan_row(exprs, desc, &planner)?))
+}
+
+/// Rewrites a table that the transaction has locked. `values` are the columns that change, by attribute number,
+/// each an expression over the row as it was; `desc` is what rows are to be.
+///
+/// # Errors
+/// `23502` when a column that must have values gets none; those of the expressions and of the indexes.
+pub(crate) fn rewrite_table(
+    tx: Transaction<'_>,
+    table: Oid,
+    values: &[(i16, Expr)],
+    descs: [&TupleDesc; 2],
+    versions: Versions,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    check_rows_stored_nowhere_else(&scope, &*scope.relation(table)?)?;
+    let exprs: Vec<Expr> = values.iter().map(|(_, expr)| with_tableoid(expr.clone(), table)).collect();
+    let mut evaluator = self::evaluator(&scope, &exprs, descs[0])?;
+    scope.with_executor(|context| {
+        rewrite_rows(tx, table, descs, versions, |row| {
+            evaluator.evaluate(context, row)?;
+            for (at, (attnum, _)) in values.iter().enumerate() {
+                row[*attnum as usize - 1] = evaluator.output(at).clone();
+            }
+            Ok(())
+        })
+    })
+}
+
+/// `tableoid` is the same in all rows that are rewritten.
+fn with_tableoid(mut expr: Expr, table: Oid) -> Expr {
+    const TABLEOID: i16 = -6;
+    redoubt_analyze::visit::rewrite(&mut expr, 0, &mut |node, _| {
+        if matches!(node, Expr::Var(var) if var.attno == TABLEOID) {
+            *node = Expr::Const { value: Datum::Oid(table), ty: node.ty() };
+        }
+        true
+    });
+    expr
+}
+
+/// Passes every row through `change`. It is read as the first description says, and written as the second does.
+pub(crate) fn rewrite_rows(
+    tx: Transaction<'_>,
+    table: Oid,
+    descs: [&TupleDesc; 2],
+    versions: Versions,
+    change: impl FnMut(&mut [Datum]) -> PgResult<()>,
+) -> PgResult<()> {
+    // The rows of a partitioned table are its partitions', and a composite type has none.
+    if !current(tx, table)?.has_storage() {
+        return Ok(());
+    }
+    redoubt_buffer::blocking(|| move_rows(tx, table, descs, versions, change))
+}
+
+fn move_rows(
+    tx: Transaction<'_>,
+    table: Oid,
+    [before, desc]: [&TupleDesc; 2],
+    versions: Versions,
+    mut change: impl FnMut(&mut [Datum]) -> PgResult<()>,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let old = scope.open(table)?;
+    let options = old.insert_options();
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let heap = scope.new_heap_for(table)?;
+    let (mut row, mut tuple) = (Vec::with_capacity(desc.len()), Vec::new());
+    let mut convert = |found: TupleRef<'_>, is_live: bool, tuple: &mut Vec<u8>| {
+        tx.facts.backend.check_for_interrupts()?;
+        row.clear();
+        deform(found, before, before.len(), &mut row)?;
+        change(&mut row)?;
+        if is_live {
+            check_values(tx, &relation, desc, &row)?;
+        }
+        form_tuple(desc, &row, tuple)
+    };
+    match versions {
+        Versions::Latest => {
+            let mut scan = HeapScan::new(old.heap.clone(), tx.txn().latest_snapshot()?);
+            while let Some((_, found)) = scan.next(Direction::Forward)? {
+                convert(found, true, &mut tuple)?;
+                heap.insert(tx.txn(), &mut tuple, options)?;
+            }
+        }
+        Versions::All => {
+            let mut rows = RowVersions::new(old.heap.clone(), tx.txn());
+            while let Some(chain) = rows.next_row()? {
+                for (at, bytes) in chain.versions.iter().enumerate() {
+                    let found = tuple_of(bytes)?;
+                    convert(found, chain.live && at + 1 == chain.versions.len(), &mut tuple)?;
+                    heap.insert_converted(tx.txn(), found, &mut tuple, options)?;
+                }
+            }
+        }
+    }
+    ddl.adopt_storage(table, heap.node())?;
+    // Every row has all its columns now.
+    for attribute in relation.attributes.iter().filter(|attribute| attribute.atthasmissing) {
+        ddl.change_column(table, attribute.attnum, |row| {
+            row.atthasmissing = false;
+            row.attmissingval = Datum::Null;
+        })?;
+    }
+    Ok(())
+}
+
+fn check_values(tx: Transaction<'_>, relation: &Relation, desc: &TupleDesc, row: &[Datum]) -> PgResult<()> {
+    let mut columns = desc.attrs.iter().zip(row).zip(1..).filter(|((column, _), _)| !column.is_virtual());
+    let lacking = columns.find(|((_, value), attnum)| value.is_null() && relation.is_never_null(*attnum));
+    let Some(((column, _), _)) = lacking else { return Ok(()) };
+    let message =
+        format!("column \"{}\" of relation \"{}\" contains null values", column.name, relation.name);
+    Err(PgError::new(code::NOT_NULL_VIOLATION, message)
+        .table(schema_of(tx, relation)?, &*relation.name)
+        .column(&*column.name))
+}
+
+/// Makes the indexes of a table again.
+///
+/// # Errors
+/// `23505` when a unique index would have duplicates.
+pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    if relation.kind == 'p' {
+        return Ok(());
+    }
+    for index in &relation.indexes {
+        let scope = StatementScope::current(tx)?;
+        if scope
+            .catalog()
+            .index_by_oid(*index)?
+            .is_some_and(|index| index.row.indisready || index.row.indisvalid)
+        {
+            drop(scope);
+            rebuild_index(tx, table, *index)?;
+        } else {
+            // A failed concurrent build has left it. Nobody keeps it up, and the rows may not fit it.
+            tx.lock_relation(&scope, *index, LockMode::AccessExclusive)?;
+            Ddl::new(scope.store(), &scope.path).replace_storage(*index)?;
+        }
+        tx.facts.backend.progress.add(Param::CLUSTER_INDEX_REBUILD_COUNT, 1);
+    }
+    Ok(())
+}
+
+/// Makes one index again.
+///
+/// # Errors
+/// As [`rebuild_indexes`].
+pub(crate) fn rebuild_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    tx.lock_relation(&scope, index, LockMode::AccessExclusive)?;
+    ddl.replace_storage(index)?;
+    ddl.change_index(index, |row| row.indcheckxmin = false)?;
+    drop(scope);
+    build_index(tx, table, index)
+}

@@ -1,0 +1,178 @@
+//! Checking the rows that a table has already: queries that look for one that breaks a rule.
+
+use redoubt_analyze::query::Expr as Analyzed;
+use redoubt_analyze::{Params, analyze_statement, equal};
+use redoubt_catalog::Relation;
+use redoubt_catalog::names::{quote_identifier, quote_qualified};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExecContext, Execution};
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::tree::{DmlStatement, Expr, QueryBody};
+use redoubt_statement::executor::Origin;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::transaction::Transaction;
+
+/// Runs a query of the server's own over the latest rows, and gives up to `limit` of its rows. Names in the text
+/// are qualified unless they are in `pg_catalog`.
+pub(crate) fn query_latest(tx: Transaction<'_>, text: &str, limit: usize) -> PgResult<Vec<Vec<Datum>>> {
+    run_latest(tx, &parsed(text)?, limit)
+}
+
+/// Whether a stored condition is false for one of the latest rows of a FROM item.
+pub(crate) fn any_row_fails(tx: Transaction<'_>, from: &str, condition: &str) -> PgResult<bool> {
+    let mut dml = parsed(&format!("SELECT 1 FROM {from}"))?;
+    if let DmlStatement::Select(query) = &mut dml
+        && let QueryBody::Select(select) = &mut query.body
+    {
+        select.where_clause =
+            Some(Expr::Not { arg: Box::new(redoubt_sql::parse_expression(condition)?), pos: 0 });
+    }
+    Ok(!run_latest(tx, &dml, 1)?.is_empty())
+}
+
+pub(crate) fn parsed(text: &str) -> PgResult<DmlStatement> {
+    let statements = redoubt_sql::parse(text)?;
+    let [statement] = statements.as_slice() else {
+        return Err(PgError::internal("an internal query is one statement"));
+    };
+    statement.kind.as_dml().ok_or_else(|| PgError::internal("an internal query reads rows"))
+}
+
+fn run_latest(tx: Transaction<'_>, dml: &DmlStatement, limit: usize) -> PgResult<Vec<Vec<Datum>>> {
+    const PG_CATALOG: Oid = 11;
+    let (scope, planned) = loop {
+        let mut scope = StatementScope::latest(tx)?;
+        scope.path = vec![PG_CATALOG];
+        scope.validates = true;
+        let planned = tx.plan_under(&scope, dml, &Params::fixed(Vec::new()), Origin::Server)?;
+        // Partitions of a referenced table may not be locked yet.
+        if !scope.lock_unlocked_tables(&planned.plan)? {
+            break (scope, planned);
+        }
+    };
+    scope.check_may_call(&planned.guarded_functions)?;
+    let env = scope.env();
+    let storage = scope.storage();
+    let context = ExecContext { env: &env, storage: &storage };
+    let mut execution = Execution::new(planned.plan.clone(), &[]);
+    let mut rows = Vec::new();
+    redoubt_buffer::blocking(|| {
+        while rows.len() < limit && execution.next(&context)? {
+            rows.push(execution.row().to_vec());
+        }
+        Ok(rows)
+    })
+}
+
+/// Whether a column has no NULLs.
+///
+/// # Errors
+/// `23502` when it has.
+pub(crate) fn check_no_nulls(tx: Transaction<'_>, table: &Relation, column: &str) -> PgResult<()> {
+    let text = format!(
+        "SELECT 1 FROM ONLY {} WHERE {} IS NOT DISTINCT FROM NULL",
+        qualified(tx, table)?,
+        quote_identifier(column)
+    );
+    // What is said of a foreign table's rows is believed.
+    if table.kind == 'f' || is_checked_not_null(tx, table, column)? || query_latest(tx, &text, 1)?.is_empty()
+    {
+        return Ok(());
+    }
+    let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
+    Err(PgError::new(code::NOT_NULL_VIOLATION, message)
+        .table(schema_of(tx, table)?, &*table.name)
+        .column(column))
+}
+
+/// Whether a valid CHECK says so. The column itself may have been marked NOT NULL already.
+fn is_checked_not_null(tx: Transaction<'_>, table: &Relation, column: &str) -> PgResult<bool> {
+    let scope = StatementScope::current(tx)?;
+    let is_column = |expr: &Analyzed| matches!(expr, Analyzed::Var(var) if table.desc.position(column).is_some_and(|at| at as i16 + 1 == var.attno));
+    Ok(valid_checks(&scope, table)?
+        .iter()
+        .any(|known| matches!(known, Analyzed::IsNull { arg, negated: true, .. } if is_column(arg))))
+}
+
+/// Conditions that are false for no row of a table.
+fn valid_checks(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Vec<Analyzed>> {
+    let mut known = Vec::new();
+    for row in table.checks().filter(|row| row.convalidated) {
+        let rules = scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
+            context.catalog.table_rules(table.oid)
+        })?;
+        for (_, check) in rules.checks.iter().filter(|(name, _)| **name == *row.conname) {
+            add_conjuncts(check.clone(), &mut known);
+        }
+    }
+    Ok(known)
+}
+
+fn add_conjuncts(condition: Analyzed, to: &mut Vec<Analyzed>) {
+    match condition {
+        Analyzed::And(parts) => parts.into_iter().for_each(|part| add_conjuncts(part, to)),
+        other => to.push(other),
+    }
+}
+
+/// Whether a table's constraints show that a partition's bound is false for none of its rows.
+pub(crate) fn constraints_imply(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    bound: &[Analyzed],
+) -> PgResult<bool> {
+    let (known, mut parts) = (valid_checks(scope, table)?, Vec::new());
+    add_conjuncts(Analyzed::And(bound.to_vec()), &mut parts);
+    let is_never_null = |expr: &Analyzed| {
+        matches!(expr, Analyzed::Var(var) if table.is_never_null(var.attno))
+            || known.iter().any(|known| {
+                matches!(known, Analyzed::IsNull { arg, negated: true, .. } if equal::same(arg, expr))
+            })
+    };
+    let conditions = Vec::from_iter(&known);
+    let select = parsed("SELECT")?;
+    let (query, _) = with_analysis(scope, |context| analyze_statement(&select, context))?;
+    scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
+        parts.iter().try_fold(true, |all, part| {
+            Ok(all
+                && match part {
+                    // NULL passes a comparison in a CHECK, so none proves this.
+                    Analyzed::IsNull { arg, negated: true, .. } => is_never_null(arg),
+                    _ => redoubt_plan::is_implied(query.clone(), &conditions, part, context)?,
+                })
+        })
+    })
+}
+
+/// Whether all rows satisfy a CHECK constraint.
+///
+/// # Errors
+/// `23514` when one does not.
+pub(crate) fn check_rows_satisfy(
+    tx: Transaction<'_>,
+    table: &Relation,
+    constraint: &str,
+    condition: &str,
+) -> PgResult<()> {
+    if table.kind == 'f' || !any_row_fails(tx, &format!("ONLY {}", qualified(tx, table)?), condition)? {
+        return Ok(());
+    }
+    let message =
+        format!("check constraint \"{constraint}\" of relation \"{}\" is violated by some row", table.name);
+    Err(PgError::new(code::CHECK_VIOLATION, message)
+        .table(schema_of(tx, table)?, &*table.name)
+        .constraint(constraint))
+}
+
+/// A table's name with its schema.
+pub(crate) fn qualified(tx: Transaction<'_>, table: &Relation) -> PgResult<String> {
+    Ok(quote_qualified(Some(&schema_of(tx, table)?), &table.name))
+}
+
+/// The name of a table's schema.
+pub(crate) fn schema_of(tx: Transaction<'_>, table: &Relation) -> PgResult<String> {
+    let scope = StatementScope::current(tx)?;
+    let schema = scope.catalog().namespace_by_oid(table.namespace)?;
+    Ok(schema.map_or_else(String::new, |schema| schema.nspname.to_string()))
+}

@@ -1,0 +1,143 @@
+//! What hangs on the row type of a table: columns of other tables, whose values are whole rows of it
+//! (PostgreSQL's `find_composite_type_dependencies` and `CheckAttributeType`).
+
+use crate::ddl::objects::lookup::lock_object;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::{Index, Relation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::collections::BTreeSet;
+
+/// Refuses to change the rows of a table that are stored in columns of other tables, too.
+///
+/// # Errors
+/// `0A000` when there is such a column, also of an array of rows, or of a domain over them.
+pub(crate) fn check_rows_stored_nowhere_else(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
+    let Some((other, attnum)) = stored_columns(scope, table)?.into_iter().next() else { return Ok(()) };
+    let (what, used) = (
+        redoubt_statement::object_names::kind_word(table.kind),
+        if table.kind == 'c' { "it" } else { "its row type" },
+    );
+    let column = &other.attributes[attnum as usize - 1].attname;
+    let message = format!(
+        "cannot alter {what} \"{}\" because column \"{}.{column}\" uses {used}",
+        table.name, other.name
+    );
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+}
+
+/// Waits for the open transactions that have made a column or type of one that holds rows of `table`, and keeps others from that.
+pub(crate) fn lock_row_types(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+    loop {
+        let mut any_new = false;
+        for oid in users_of(&StatementScope::current(tx)?, table)?.types.into_iter().filter(|oid| *oid != 0) {
+            any_new |= lock_object(tx, ObjectAddress::type_(oid), LockMode::Exclusive)?;
+        }
+        if !any_new {
+            return Ok(());
+        }
+    }
+}
+
+/// The columns of tables whose values are, or contain, rows of `table`.
+pub(crate) fn stored_columns(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+) -> PgResult<Vec<(std::sync::Arc<Relation>, i16)>> {
+    Ok(users_of(scope, table)?.columns)
+}
+
+/// The indexes with an expression whose values are, or contain, rows of `table`.
+pub(crate) fn indexes_of_rows(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+) -> PgResult<Vec<std::sync::Arc<Index>>> {
+    let (users, mut found) = (users_of(scope, table)?, Vec::new());
+    for oid in users.relations {
+        found.extend(scope.catalog().index_by_oid(oid)?.filter(|index| {
+            index.columns.iter().any(|column| column.attnum == 0 && users.types.contains(&column.type_oid))
+        }));
+    }
+    Ok(found)
+}
+
+/// What depends on a row type, directly or through other types and functions.
+struct Users {
+    columns: Vec<(std::sync::Arc<Relation>, i16)>,
+    relations: BTreeSet<Oid>,
+    types: BTreeSet<Oid>,
+}
+
+fn users_of(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Users> {
+    let mut relations = BTreeSet::from_iter(table.indexes.iter().copied());
+    let (ddl, mut open) =
+        (Ddl::new(scope.store(), &scope.path), vec![ObjectAddress::type_(table.class.reltype)]);
+    let (mut seen, mut found) = (BTreeSet::from([0]), Vec::new());
+    while let Some(object) = open.pop() {
+        match object.class {
+            class::TYPE if seen.insert(object.object) => {
+                open.extend(ddl.dependents_of(object)?.iter().rev().map(|row| ObjectAddress {
+                    class: row.classid,
+                    object: row.objid,
+                    sub: row.objsubid,
+                }))
+            }
+            class::RELATION if object.sub > 0 => {
+                let other = scope.relation(object.object)?;
+                open.push(ObjectAddress::type_(other.class.reltype));
+                found.extend(matches!(other.kind, 'r' | 'm' | 'p').then_some((other, object.sub as i16)));
+            }
+            class::RELATION => relations.extend([object.object]),
+            class::PROC => relations.extend(
+                ddl.dependents_of(object)?
+                    .iter()
+                    .filter(|row| row.classid == class::RELATION)
+                    .map(|row| row.objid),
+            ),
+            _ => {}
+        }
+    }
+    Ok(Users { columns: found, relations, types: seen })
+}
+
+/// Refuses a column whose type holds rows of its own table.
+///
+/// # Errors
+/// `42P16`.
+pub(crate) fn check_no_member_of_itself(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    type_oid: Oid,
+) -> PgResult<()> {
+    let catalog = scope.catalog();
+    let mut types = vec![type_oid];
+    let mut done = 0;
+    while let Some(one) = types.get(done).copied() {
+        done += 1;
+        if one == table.class.reltype && one != 0 {
+            let shown = catalog.format_type(one, None, &scope.path)?;
+            let message = format!("composite type {shown} cannot be made a member of itself");
+            return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+        }
+        let base = catalog.base_type(one, -1)?.0;
+        let mut inner = vec![base];
+        inner.extend(catalog.array_element(base)?);
+        inner.extend(catalog.range_type(base)?.map(|range| range.subtype));
+        if let Some(found) = catalog.type_by_oid(base)?
+            && found.row.typrelid != 0
+            && let Some(relation) = catalog.relation_by_oid(found.row.typrelid)?
+        {
+            let live = relation.attributes.iter().filter(|row| !row.attisdropped);
+            inner.extend(live.map(|row| row.atttypid));
+        }
+        for other in inner {
+            if !types.contains(&other) {
+                types.push(other);
+            }
+        }
+    }
+    Ok(())
+}

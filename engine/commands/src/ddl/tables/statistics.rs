@@ -1,0 +1,252 @@
+//! CREATE and ALTER STATISTICS.
+
+use crate::ddl::columns::recreate::{comment_on, name_of};
+use crate::ddl::objects::lookup::{check_owner, lock_existing};
+use crate::ddl::objects::named_object::{is_free, skipping};
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{
+    Place, analyze_expression, references_of, references_of_policy, visit, without_position,
+};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::PgStatisticExt;
+use redoubt_catalog::{BTREE, join_expressions, split_expressions};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::tree::{self as ast, CreateStatistics, Ident, ObjectName, ObjectRef, ObjectType};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{
+    as_sql, copied, read_expression, shape_of, store_expression, with_analysis,
+};
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+const MAX_KEYS: usize = 8;
+const KINDS: [(&str, char); 3] = [("ndistinct", 'd'), ("dependencies", 'f'), ("mcv", 'm')];
+
+pub(crate) fn create(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult<Option<Oid>> {
+    let table = lock_existing(tx, &create.table, LockMode::ShareUpdateExclusive)?;
+    let scope = StatementScope::current(tx)?;
+    if !matches!(table.kind, 'r' | 'm' | 'f' | 'p') {
+        let message = format!("cannot define statistics for relation \"{}\"", table.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)
+            .detail(redoubt_statement::object_names::not_for(table.kind)));
+    }
+    check_owner(&scope, &table)?;
+    let name = match &create.name {
+        Some(name) => name.clone(),
+        None => choose_name(&scope, &table, &create.keys)?,
+    };
+    let namespace = crate::ddl::place_for(&scope, &name, ast::Persistence::Permanent)?.namespace;
+    if !is_free(&scope, class::STATISTIC_EXT, Some(namespace), name.last(), create.if_not_exists)? {
+        return Ok(None);
+    }
+    if create.keys.len() > MAX_KEYS {
+        return Err(PgError::new(
+            code::TOO_MANY_COLUMNS,
+            format!("cannot have more than {MAX_KEYS} columns in statistics"),
+        ));
+    }
+    let (mut stxkeys, mut texts, mut goes_with) = (Vec::new(), Vec::new(), Vec::new());
+    for raw in &create.keys {
+        let key = analyzed_key(&scope, &table, raw, create.keys.len() > 1)?;
+        scope.check_expression_types(raw, &key)?;
+        goes_with.extend(references_of_policy(&key, table.oid));
+        match key {
+            Expr::Var(var) => push_new(&mut stxkeys, var.attno, "column name")?,
+            _ => push_new(&mut texts, store_expression(&scope, &key)?, "expression")?,
+        }
+    }
+    stxkeys.sort_unstable();
+    goes_with.extend(stxkeys.is_empty().then_some(ObjectAddress::relation(table.oid)));
+    let (goes_with, needs): (Vec<_>, Vec<_>) =
+        goes_with.into_iter().partition(|part| part.object == table.oid);
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
+    let row = PgStatisticExt {
+        oid: ddl.allocate_oid()?,
+        stxrelid: table.oid,
+        stxname: name.last().name.clone(),
+        stxnamespace: namespace,
+        stxowner: owner,
+        stxstattarget: -1,
+        stxkeys,
+        stxkind: kinds(create, !texts.is_empty())?,
+        stxexprs: (!texts.is_empty()).then(|| join_expressions(&texts).into()),
+    };
+    ddl.create_object(
+        &row,
+        row.oid,
+        &ObjectTies { namespace, owner, needs: &needs, goes_with: &goes_with, part_of: None },
+    )?;
+    Ok(Some(row.oid))
+}
+
+/// A free name in the table's schema, made of the table's and the keys'.
+fn choose_name(scope: &StatementScope<'_>, table: &Relation, keys: &[ast::Expr]) -> PgResult<ObjectName> {
+    let words = Vec::from_iter(keys.iter().map(|key| match key {
+        ast::Expr::Column(column) if column.parts.len() == 1 => column.parts[0].as_str(),
+        _ => "expr",
+    }));
+    let catalog = scope.catalog();
+    let name = catalog.choose_name(&table.name, Some(&words.join("_")), "stat", |name| {
+        Ok(catalog.object_named(class::STATISTIC_EXT, Some(table.namespace), &[], name)?.0.is_none())
+    })?;
+    Ok(name_of(&super::row_check::schema_of(scope.tx, table)?, &name))
+}
+
+pub(crate) fn set_target(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    if_exists: bool,
+    target: i32,
+) -> PgResult<()> {
+    let target = super::alter_settings::statistics_target(tx, target)?;
+    let found =
+        crate::ddl::text_search::lock_own(tx, ObjectType::Statistics, &ObjectRef::named(name.clone()));
+    let changed = found.and_then(|(scope, address)| {
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        ddl.change::<PgStatisticExt>(index::STATISTIC_EXT_OID, address.object, |row| {
+            row.stxstattarget = target
+        })
+    });
+    skipping(tx, if_exists, changed)
+}
+
+/// LIKE ... INCLUDING STATISTICS.
+pub(crate) fn copy_all(
+    tx: Transaction<'_>,
+    source: &Relation,
+    table: &Relation,
+    with_comments: bool,
+) -> PgResult<()> {
+    let (scope, schema) = (StatementScope::current(tx)?, super::row_check::schema_of(tx, table)?);
+    for row in objects_on(&scope, source.oid)? {
+        let words: Vec<&str> =
+            row.stxkeys.iter().map(|attnum| &*source.desc.attrs[*attnum as usize - 1].name).collect();
+        let mut texts: Vec<Arc<str>> =
+            words.iter().map(|name| redoubt_catalog::names::quote_identifier(name).into()).collect();
+        texts.extend(split_expressions(row.stxexprs.as_deref().unwrap_or_default()));
+        let kinds = KINDS.iter().filter(|(_, letter)| row.stxkind.contains(letter));
+        let copy = CreateStatistics {
+            name: None,
+            if_not_exists: false,
+            kinds: kinds.map(|(word, _)| Ident { name: (*word).into(), pos: 0 }).collect(),
+            keys: texts.iter().map(|text| copied(text, source.oid)).collect::<PgResult<_>>()?,
+            table: name_of(&schema, &table.name),
+        };
+        if let Some(oid) = create(tx, &copy)?.filter(|_| with_comments) {
+            let [old, new] = [row.oid, oid].map(|oid| ObjectAddress::new(class::STATISTIC_EXT, oid));
+            Ddl::new(scope.store(), &scope.path).set_comment(new, comment_on(&scope, old)?.as_deref())?;
+        }
+    }
+    Ok(())
+}
+
+/// Analyzes the SQL of the expressions over these columns again, after they have changed their types.
+pub(crate) fn retype_expressions(tx: Transaction<'_>, table: Oid, columns: &[i16]) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
+    for row in objects_on(&scope, table.oid)? {
+        let Some(mut texts) = row.stxexprs.as_deref().map(split_expressions) else { continue };
+        for text in &mut texts {
+            let read = references_of(&read_expression(&scope, text, &table)?).columns;
+            if read.iter().any(|attnum| columns.contains(attnum)) {
+                let expr = read_expression(&scope, &as_sql(&scope, text, &table)?, &table)
+                    .map_err(without_position)?;
+                *text = store_expression(&scope, &expr)?;
+                let address = ObjectAddress::new(class::STATISTIC_EXT, row.oid);
+                crate::ddl::upgrades::bind_texts::add_dependencies(
+                    &ddl,
+                    address,
+                    references_of(&expr).objects,
+                )?;
+            }
+        }
+        ddl.change::<PgStatisticExt>(index::STATISTIC_EXT_OID, row.oid, |row| {
+            row.stxexprs = Some(join_expressions(&texts).into())
+        })?;
+    }
+    Ok(())
+}
+
+pub(crate) fn objects_on(scope: &StatementScope<'_>, table: Oid) -> PgResult<Vec<PgStatisticExt>> {
+    scope.catalog().probe(index::STATISTIC_EXT_RELID, &[Datum::Oid(table)])
+}
+
+fn analyzed_key(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    raw: &ast::Expr,
+    is_sorted: bool,
+) -> PgResult<Expr> {
+    if let ast::Expr::Column(column) = raw
+        && let [name] = column.parts.as_slice()
+        && redoubt_catalog::ddl::system_column(name.as_str()).is_none()
+    {
+        crate::ddl::indexes::index_columns::column_number(table, name.as_str())?;
+    }
+    let key = with_analysis(scope, |context| {
+        analyze_expression(raw, Place::IndexExpression, Some(&shape_of(table)), context)
+    })?;
+    if visit::any(&key, &mut |node, _| matches!(node, Expr::Var(var) if var.attno <= 0)) {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "statistics creation on system columns is not supported",
+        ));
+    }
+    if crate::ddl::columns::generated::has_virtual(table, &redoubt_analyze::references_of(&key).columns) {
+        let message = "statistics creation on virtual generated columns is not supported";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    if !is_sorted || scope.catalog().default_opclass(BTREE, key.ty().type_oid)?.is_some() {
+        return Ok(key);
+    }
+    let what = match &key {
+        Expr::Var(var) => {
+            format!("column \"{}\" cannot be used in", table.desc.attrs[var.attno as usize - 1].name)
+        }
+        _ => "expression cannot be used in multivariate".into(),
+    };
+    let shown = scope.catalog().format_type(key.ty().type_oid, None, &scope.path)?;
+    let message = format!("{what} statistics because its type {shown} has no default btree operator class");
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+}
+
+fn kinds(create: &CreateStatistics, has_expressions: bool) -> PgResult<Vec<char>> {
+    if let Some(unknown) =
+        create.kinds.iter().find(|kind| KINDS.iter().all(|(word, _)| *word != kind.as_str()))
+    {
+        return Err(PgError::new(
+            code::SYNTAX_ERROR,
+            format!("unrecognized statistics kind \"{}\"", unknown.name),
+        ));
+    }
+    let is_single = create.keys.len() == 1;
+    if is_single && !has_expressions {
+        return Err(PgError::new(
+            code::INVALID_OBJECT_DEFINITION,
+            "extended statistics require at least 2 columns",
+        ));
+    }
+    if is_single && !create.kinds.is_empty() {
+        let message =
+            "when building statistics on a single expression, statistics kinds may not be specified";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    let is_wanted = |word| create.kinds.is_empty() || create.kinds.iter().any(|kind| kind.as_str() == word);
+    let chosen = KINDS.iter().filter(|(word, _)| !is_single && is_wanted(*word)).map(|(_, letter)| *letter);
+    Ok(chosen.chain(has_expressions.then_some('e')).collect())
+}
+
+fn push_new<T: PartialEq>(keys: &mut Vec<T>, key: T, what: &str) -> PgResult<()> {
+    if keys.contains(&key) {
+        return Err(PgError::new(
+            code::DUPLICATE_COLUMN,
+            format!("duplicate {what} in statistics definition"),
+        ));
+    }
+    keys.push(key);
+    Ok(())
+}

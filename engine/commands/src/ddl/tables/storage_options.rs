@@ -1,0 +1,301 @@
+//! WITH (...) of tables and indexes: which parameters there are, and what values they take
+//! (PostgreSQL's reloptions.c).
+//!
+//! A parameter is taken only if it is obeyed, or if nothing there is could go against it: rows are never frozen (their
+//! transaction numbers have 64 bits), no statement runs in parallel workers, no output plugin reads a user's table.
+
+use redoubt_catalog::{BLOOM, BRIN, GIN, GIST, HASH, HNSW, IVFFLAT, SPGIST};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, parse_bool};
+use redoubt_sql::tree::DefElem;
+use redoubt_version::Behavior;
+use std::sync::Arc;
+
+/// What a parameter's value must be.
+#[derive(Clone, Copy)]
+enum Kind {
+    Bool,
+    Int(i64, i64),
+    Real(f64, f64),
+    OneOf(&'static [&'static str]),
+}
+
+const CLEANUP: Kind = Kind::OneOf(&["auto", "on", "off", "true", "false", "yes", "no", "1", "0"]);
+
+const TABLE: &[(&str, Kind)] = &[
+    ("fillfactor", Kind::Int(10, 100)),
+    ("toast_tuple_target", Kind::Int(128, 8160)),
+    ("parallel_workers", Kind::Int(0, 1024)),
+    ("user_catalog_table", Kind::Bool),
+    ("vacuum_index_cleanup", CLEANUP),
+    ("vacuum_truncate", Kind::Bool),
+    ("autovacuum_enabled", Kind::Bool),
+    ("autovacuum_vacuum_threshold", Kind::Int(0, i32::MAX as i64)),
+    ("autovacuum_vacuum_insert_threshold", Kind::Int(-1, i32::MAX as i64)),
+    ("autovacuum_analyze_threshold", Kind::Int(0, i32::MAX as i64)),
+    ("autovacuum_vacuum_cost_limit", Kind::Int(1, 10000)),
+    ("autovacuum_vacuum_cost_delay", Kind::Real(0.0, 100.0)),
+    ("autovacuum_vacuum_scale_factor", Kind::Real(0.0, 100.0)),
+    ("autovacuum_vacuum_insert_scale_factor", Kind::Real(0.0, 100.0)),
+    ("autovacuum_analyze_scale_factor", Kind::Real(0.0, 100.0)),
+    ("autovacuum_freeze_min_age", Kind::Int(0, 1_000_000_000)),
+    ("autovacuum_freeze_max_age", Kind::Int(100_000, 2_000_000_000)),
+    ("autovacuum_freeze_table_age", Kind::Int(0, 2_000_000_000)),
+    ("autovacuum_multixact_freeze_min_age", Kind::Int(0, 1_000_000_000)),
+    ("autovacuum_multixact_freeze_max_age", Kind::Int(10_000, 2_000_000_000)),
+    ("autovacuum_multixact_freeze_table_age", Kind::Int(0, 2_000_000_000)),
+    ("log_autovacuum_min_duration", Kind::Int(-1, i32::MAX as i64)),
+];
+
+const ADDED_TABLE: &[(&str, Kind)] = &[
+    ("autovacuum_vacuum_max_threshold", Kind::Int(-1, i32::MAX as i64)),
+    ("vacuum_max_eager_freeze_failure_rate", Kind::Real(0.0, 1.0)),
+];
+
+/// The last is there for old dumps, and has no effect in PostgreSQL either.
+const BTREE_OPTIONS: &[(&str, Kind)] = &[
+    ("fillfactor", Kind::Int(10, 100)),
+    ("deduplicate_items", Kind::Bool),
+    ("vacuum_cleanup_index_scale_factor", Kind::Real(0.0, 1e10)),
+];
+/// An index is built by insertions; to buffer them or not leaves no trace.
+const GIST_OPTIONS: &[(&str, Kind)] =
+    &[("fillfactor", Kind::Int(10, 100)), ("buffering", Kind::OneOf(&["on", "off", "auto"]))];
+/// Entries go straight into the tree: the pending list is always empty, and so within any limit.
+const GIN_OPTIONS: &[(&str, Kind)] =
+    &[("fastupdate", Kind::Bool), ("gin_pending_list_limit", Kind::Int(64, i32::MAX as i64))];
+/// Every range is summarized at all times, with `autosummarize` or without.
+const BRIN_OPTIONS: &[(&str, Kind)] =
+    &[("pages_per_range", Kind::Int(1, 131_072)), ("autosummarize", Kind::Bool)];
+const FILL_OPTION: &[(&str, Kind)] = &[("fillfactor", Kind::Int(10, 100))];
+
+/// Parameters that TOAST tables have as well.
+fn is_toast_option(name: &str) -> bool {
+    name.starts_with("autovacuum_") && !name.contains("analyze")
+        || Behavior::VacuumCapParameters.is_on() && ADDED_TABLE.iter().any(|(known, _)| *known == name)
+        || matches!(name, "vacuum_index_cleanup" | "vacuum_truncate" | "log_autovacuum_min_duration")
+}
+
+/// `reloptions` of a table: those before, overridden by the new ones.
+///
+/// # Errors
+/// `22023` for what is no parameter, or a value that it cannot have.
+pub(crate) fn table_options(
+    before: Option<&[Arc<str>]>,
+    options: &[DefElem],
+) -> PgResult<Option<Vec<Arc<str>>>> {
+    merged(before, options, &[TABLE, Behavior::VacuumCapParameters.choose(ADDED_TABLE, &[])].concat())
+}
+
+/// A partitioned table has no storage to have parameters for.
+pub(crate) fn check_for_partitioned(options: &[DefElem]) -> PgResult<()> {
+    if !Behavior::NoPartitionedStorageParameters.is_on() || table_options(None, options)?.is_none() {
+        return Ok(());
+    }
+    Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot specify storage parameters for a partitioned table")
+        .hint("Specify storage parameters for its leaf partitions instead."))
+}
+
+/// `reloptions` of an index with this access method.
+///
+/// # Errors
+/// As for [`table_options`].
+pub(crate) fn index_options(
+    method: Oid,
+    before: Option<&[Arc<str>]>,
+    options: &[DefElem],
+) -> PgResult<Option<Vec<Arc<str>>>> {
+    let known = match redoubt_catalog::IndexMethod::behind(method) {
+        HASH | SPGIST => FILL_OPTION,
+        BRIN => BRIN_OPTIONS,
+        HNSW => &[("m", Kind::Int(2, 100)), ("ef_construction", Kind::Int(4, 1000))],
+        IVFFLAT => &[("lists", Kind::Int(1, 32768))],
+        BLOOM => {
+            let names = Vec::from_iter((1..=32).map(|column| format!("col{column}")));
+            let columns = names.iter().map(|name| (name.as_str(), Kind::Int(1, 4095)));
+            return merged(before, options, &Vec::from_iter(columns.chain([("length", Kind::Int(1, 4096))])));
+        }
+        GIN => GIN_OPTIONS,
+        GIST => GIST_OPTIONS,
+        _ => BTREE_OPTIONS,
+    };
+    merged(before, options, known)
+}
+
+/// `attoptions` of a column.
+///
+/// # Errors
+/// As for [`table_options`].
+pub(crate) fn column_options(
+    before: Option<&[Arc<str>]>,
+    options: &[DefElem],
+) -> PgResult<Option<Vec<Arc<str>>>> {
+    const DISTINCT: Kind = Kind::Real(-1.0, f64::MAX);
+    merged(before, options, &[("n_distinct", DISTINCT), ("n_distinct_inherited", DISTINCT)])
+}
+
+/// `reloptions` without some parameters.
+pub(crate) fn without(before: Option<&[Arc<str>]>, options: &[DefElem]) -> Option<Vec<Arc<str>>> {
+    let gone = |option: &str| {
+        options.iter().any(|reset| reset.namespace.is_none() && has_name(option, reset.name.as_str()))
+    };
+    let left: Vec<Arc<str>> =
+        before.unwrap_or_default().iter().filter(|option| !gone(option)).cloned().collect();
+    (!left.is_empty()).then_some(left)
+}
+
+fn has_name(option: &str, name: &str) -> bool {
+    option.strip_prefix(name).is_some_and(|rest| rest.starts_with('='))
+}
+
+fn merged(
+    before: Option<&[Arc<str>]>,
+    options: &[DefElem],
+    known: &[(&str, Kind)],
+) -> PgResult<Option<Vec<Arc<str>>>> {
+    let mut all = without(before, options).unwrap_or_default();
+    let mut given: Vec<&str> = Vec::new();
+    for option in options {
+        let name = option.name.as_str();
+        if let Some(space) = &option.namespace {
+            check_toast(space.as_str(), name)?;
+
+            continue;
+        }
+        if given.contains(&name) {
+            let message = format!("parameter \"{name}\" specified more than once");
+            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+        }
+        given.push(name);
+        if name == "oids" {
+            if option.string().is_some_and(|value| value == "false") {
+                continue;
+            }
+            let message = "tables declared WITH OIDS are not supported";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        let Some((_, kind)) = known.iter().find(|(known, _)| *known == name) else {
+            return Err(unrecognized(name));
+        };
+        let value = option.string().unwrap_or_else(|| "true".into());
+        check_value(name, &value, *kind)?;
+        all.push(format!("{name}={value}").into());
+    }
+    Ok((!all.is_empty()).then_some(all))
+}
+
+fn check_toast(space: &str, name: &str) -> PgResult<()> {
+    if space != "toast" {
+        let message = format!("unrecognized parameter namespace \"{space}\"");
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+    }
+    if is_toast_option(name) { Ok(()) } else { Err(unrecognized(name)) }
+}
+
+fn unrecognized(name: &str) -> PgError {
+    PgError::new(code::INVALID_PARAMETER_VALUE, format!("unrecognized parameter \"{name}\""))
+}
+
+fn check_value(name: &str, value: &str, kind: Kind) -> PgResult<()> {
+    let invalid = |what: &str| {
+        let message = format!("invalid value for {what} option \"{name}\": {value}");
+        PgError::new(code::INVALID_PARAMETER_VALUE, message)
+    };
+    let out_of_range = |detail: String| {
+        let message = format!("value {value} out of bounds for option \"{name}\"");
+        PgError::new(code::INVALID_PARAMETER_VALUE, message).detail(detail)
+    };
+    match kind {
+        Kind::Bool if parse_bool(value).is_some() => Ok(()),
+        Kind::Bool => Err(invalid("boolean")),
+        Kind::Int(low, high) => {
+            let number = value
+                .parse()
+                .ok()
+                .filter(|number: &f64| number.fract() == 0.0 || *number < low as f64 - 1.0)
+                .ok_or_else(|| invalid("integer"))? as i64;
+            if (low..=high).contains(&number) {
+                return Ok(());
+            }
+            Err(out_of_range(format!("Valid values are between \"{low}\" and \"{high}\".")))
+        }
+        Kind::Real(low, high) => {
+            let number: f64 = value.parse().map_err(|_| invalid("floating point"))?;
+            if (low..=high).contains(&number) {
+                return Ok(());
+            }
+            Err(out_of_range(format!("Valid values are between \"{low:.6}\" and \"{high:.6}\".")))
+        }
+        Kind::OneOf(values) if values.contains(&value.to_lowercase().as_str()) => Ok(()),
+        // PostgreSQL names only the canonical ones of its enumerations.
+        Kind::OneOf(_) => Err(invalid("enum").detail("Valid values are \"on\", \"off\", and \"auto\".")),
+    }
+}
+
+/// A tablespace's parameters.
+pub(crate) fn tablespace_options(
+    before: Option<&[Arc<str>]>,
+    options: &[DefElem],
+) -> PgResult<Option<Vec<Arc<str>>>> {
+    const COST: Kind = Kind::Real(0.0, f64::MAX);
+    const READS: Kind = Kind::Int(0, 1000);
+    merged(
+        before,
+        options,
+        &[
+            ("seq_page_cost", COST),
+            ("random_page_cost", COST),
+            ("effective_io_concurrency", READS),
+            ("maintenance_io_concurrency", READS),
+        ],
+    )
+}
+
+/// What the `toast.` options among a table's make of its TOAST table's. Their names have been checked.
+pub(crate) fn toast_options(
+    before: Option<&[Arc<str>]>,
+    options: &[DefElem],
+    reset: bool,
+) -> Option<Vec<Arc<str>>> {
+    let own: Vec<_> = options
+        .iter()
+        .filter(|option| option.namespace.is_some())
+        .map(|option| DefElem { namespace: None, ..option.clone() })
+        .collect();
+    let set = own.iter().filter(|_| !reset).map(|option| {
+        format!("{}={}", option.name.name, option.string().as_deref().unwrap_or("true")).into()
+    });
+    Some(Vec::from_iter(without(before, &own).into_iter().flatten().chain(set))).filter(|all| !all.is_empty())
+}
+
+/// `attoptions` of an index column.
+pub(crate) fn class_options(
+    class: &redoubt_catalog::rows::PgOpclass,
+    options: &[DefElem],
+) -> PgResult<Option<Vec<Arc<str>>>> {
+    let known: &[_] = match class.opcmethod {
+        _ if options.is_empty() => &[],
+        GIST if &*class.opcname == "gist__int_ops" => &[("numranges", Kind::Int(1, 252))],
+        GIST if &*class.opcname == "gist_ltree_ops" => &[("siglen", Kind::Int(4, 2024))],
+        GIST => &[("siglen", Kind::Int(1, 2024))],
+        BRIN if class.opcname.ends_with("_multi_ops") => &[("values_per_range", Kind::Int(8, 256))],
+        BRIN if class.opcname.ends_with("_bloom_ops") => &[
+            ("n_distinct_per_range", Kind::Real(-1.0, i32::MAX as f64)),
+            ("false_positive_rate", Kind::Real(0.0001, 0.25)),
+        ],
+        _ => {
+            return Err(PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                format!("operator class {} has no options", class.opcname),
+            ));
+        }
+    };
+    let all = merged(None, options, known)?;
+    let is_odd = |option: &DefElem| {
+        option.string().and_then(|text| text.parse::<u32>().ok()).is_some_and(|bytes| bytes % 4 != 0)
+    };
+    if &*class.opcname == "gist_ltree_ops" && options.iter().any(is_odd) {
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "siglen value must be a multiple of 4"));
+    }
+    Ok(all)
+}

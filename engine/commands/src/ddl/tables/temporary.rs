@@ -1,0 +1,96 @@
+//! Dropping and emptying temporary objects: ON COMMIT, DISCARD TEMP, and what a crash has left.
+
+use super::truncate::{empty, referencing};
+use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
+use redoubt_catalog::rows::PgNamespace;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
+use redoubt_functions::Oid;
+use redoubt_sql::tree::OnCommit;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::temporary::PREFIX;
+use redoubt_statement::transaction::Transaction;
+
+/// Does what ON COMMIT says, as the last thing before the transaction commits.
+///
+/// # Errors
+/// Those of dropping and of writing pages.
+pub fn act_on_commit(tx: Transaction<'_>) -> PgResult<()> {
+    let actions = tx.state.temporary.on_commit.borrow().clone();
+    if actions.is_empty() || tx.txn.get().is_none() {
+        return Ok(());
+    }
+    check_emptied_together(tx, &actions)?;
+    let mut left = Vec::with_capacity(actions.len());
+    let mut dropped = Vec::new();
+    for (table, action) in actions {
+        let scope = StatementScope::current(tx)?;
+        let Some(relation) = scope.catalog().relation_by_oid(table)? else { continue };
+        match action {
+            OnCommit::Drop => dropped.push(ObjectAddress::relation(table)),
+            _ => {
+                left.push((table, action));
+                // A partitioned table has no rows of its own, and its partitions say themselves what happens to theirs.
+                if relation.has_storage() && scope.open(relation.oid)?.heap.nblocks() > 0 {
+                    empty(tx, relation.oid)?;
+                }
+            }
+        }
+    }
+    if !dropped.is_empty() {
+        let scope = StatementScope::current(tx)?;
+        Ddl::new(scope.store(), &scope.path).drop_objects(&dropped, Behavior::Cascade)?;
+    }
+    *tx.state.temporary.on_commit.borrow_mut() = left;
+    Ok(())
+}
+
+/// A table that is emptied at commit may be referred to only by tables that are emptied with it.
+fn check_emptied_together(tx: Transaction<'_>, actions: &[(Oid, OnCommit)]) -> PgResult<()> {
+    let is_emptied = |oid| actions.contains(&(oid, OnCommit::DeleteRows));
+    for (oid, _) in actions.iter().filter(|(_, action)| *action == OnCommit::DeleteRows) {
+        let scope = StatementScope::current(tx)?;
+        let Some(table) = scope.catalog().relation_by_oid(*oid)? else { continue };
+        for other in referencing(&scope, &table)? {
+            if is_emptied(other) {
+                continue;
+            }
+            let other = scope.relation(other)?;
+            let message = "unsupported ON COMMIT and foreign key combination";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(format!(
+                "Table \"{}\" references \"{}\", but they do not have the same ON COMMIT setting.",
+                other.name, table.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// DISCARD TEMP: drops everything in the session's temporary schema.
+///
+/// # Errors
+/// Those of dropping.
+pub fn discard_temporary(tx: Transaction<'_>) -> PgResult<()> {
+    let Some(name) = tx.state.temporary.schema_name() else { return Ok(()) };
+    let scope = StatementScope::current(tx)?;
+    let Some(row) = scope.catalog().namespace_by_name(&name)? else { return Ok(()) };
+    let schema = ObjectAddress::new(class::NAMESPACE, row.oid);
+    let dropped = Ddl::new(scope.store(), &scope.path).drop_dependents(schema, Behavior::Cascade)?;
+    crate::ddl::columns::reshape::after_drop(tx, &dropped.objects)
+}
+
+/// Empties every temporary schema of the database.
+pub fn sweep_schemas(tx: Transaction<'_>) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let schemas = scope.catalog().scan::<PgNamespace>()?;
+    for schema in schemas.iter().filter(|schema| schema.nspname.starts_with(PREFIX)) {
+        let address = ObjectAddress::new(class::NAMESPACE, schema.oid);
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        let dropped = ddl.drop_dependents(address, Behavior::Cascade)?;
+        if !dropped.objects.is_empty() {
+            let objects = dropped.objects.len();
+            tracing::info!(schema = &*schema.nspname, objects, "dropped what a crash had left");
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,472 @@
+//! CREATE TRIGGER, and what ALTER does to triggers (PostgreSQL's src/backend/commands/trigger.c).
+
+use crate::ddl::objects::lookup::{check_owner, lock_existing};
+use crate::ddl::partitions::partition_trigger::{each_counterpart, share_trigger};
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{DeparseContext, deparse_over_rows, references_of, visit};
+use redoubt_catalog::acl::Privileges;
+use redoubt_catalog::ddl::{Ddl, NewConstraint, ObjectAddress, class};
+use redoubt_catalog::rows::{PgProc, PgTrigger};
+use redoubt_catalog::{Relation, TriggerEvent as Event};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, types};
+use redoubt_sql::tree::{
+    CreateTrigger, ObjectName, ObjectRef, TriggerEvent, TriggerState, TriggerTarget, TriggerTiming,
+};
+use redoubt_statement::scope::{PG_CATALOG, StatementScope};
+use redoubt_statement::stored_text::{printing, store_expression};
+use redoubt_statement::transaction::Transaction;
+use redoubt_statement::triggers::{ROWS, analyze_when};
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+fn invalid(message: impl Into<String>) -> PgError {
+    PgError::new(code::INVALID_OBJECT_DEFINITION, message)
+}
+
+/// CREATE TRIGGER.
+pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let table = lock_existing(tx, &create.relation, LockMode::ShareRowExclusive)?;
+    let scope = StatementScope::current(tx)?;
+    check_table(create, &table)?;
+    check_may_trigger(&scope, &table)?;
+    let referenced = match &create.referenced {
+        None => 0,
+        Some(name) => {
+            let other = lock_existing(tx, name, LockMode::AccessShare)?;
+            check_may_trigger(&scope, &other)?;
+            other.oid
+        }
+    };
+    let (tgtype, columns) = trigger_type(create, &table)?;
+    let [old_table, new_table] = transition_names(create, tgtype, &columns)?;
+    let (condition, mut depends) = match &create.condition {
+        None => (None, Vec::new()),
+        Some(raw) => {
+            let (text, depends) = condition(&scope, create, raw, &table, tgtype)?;
+            (Some(text), depends)
+        }
+    };
+    depends.extend(columns.iter().map(|attno| ObjectAddress::column(table.oid, *attno)));
+    let function = trigger_function(&scope, &create.function, types::TRIGGER)?;
+    let mut row = PgTrigger {
+        oid: 0,
+        tgrelid: table.oid,
+        tgparentid: 0,
+        tgname: create.name.name.clone(),
+        tgfoid: function.oid,
+        tgtype,
+        tgenabled: 'O',
+        tgisinternal: false,
+        tgconstrrelid: referenced,
+        tgconstrindid: 0,
+        tgconstraint: 0,
+        tgdeferrable: create.deferrable,
+        tginitdeferred: create.initially_deferred,
+        tgnargs: create.args.len() as i16,
+        tgattr: columns,
+        tgargs: create.args.iter().flat_map(|arg| arg.bytes().chain([0])).collect(),
+        tgqual: condition,
+        tgoldtable: old_table,
+        tgnewtable: new_table,
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    drop_replaced(tx, create, &table)?;
+    if create.is_constraint {
+        let new = NewConstraint::new('t', table.namespace, table.oid, create.name.name.clone());
+        let new = NewConstraint { deferrable: create.deferrable, deferred: create.initially_deferred, ..new };
+        row.tgconstraint = ddl.create_constraint(&new)?;
+    }
+    row.oid = ddl.create_trigger(&row, &depends)?;
+    drop(scope);
+    match table.kind == 'p' && create.for_each_row {
+        true => share_trigger(tx, &table, &row),
+        false => Ok(()),
+    }
+}
+
+/// TRIGGER on the table is what it takes.
+fn check_may_trigger(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
+    crate::ddl::objects::lookup::check_not_system(table)?;
+    let held = scope.catalog().privileges_on_relation(scope.facts().user_oid(), table)?;
+    if scope.facts().superuser() || held.contains(Privileges::TRIGGER) {
+        return Ok(());
+    }
+    let word = if table.kind == 'v' { "view" } else { "table" };
+    let message = format!("permission denied for {word} {}", table.name);
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+}
+
+/// `tgtype` and the columns of UPDATE OF.
+fn trigger_type(create: &CreateTrigger, table: &Relation) -> PgResult<(i16, Vec<i16>)> {
+    let mut tgtype = if create.for_each_row { PgTrigger::ROW } else { 0 };
+    tgtype |= match create.timing {
+        TriggerTiming::Before => PgTrigger::BEFORE,
+        TriggerTiming::After => 0,
+        TriggerTiming::InsteadOf => PgTrigger::INSTEAD,
+    };
+    let mut columns: Vec<i16> = Vec::new();
+    for event in &create.events {
+        tgtype |= match event {
+            TriggerEvent::Insert => Event::Insert,
+            TriggerEvent::Delete => Event::Delete,
+            TriggerEvent::Truncate => Event::Truncate,
+            TriggerEvent::Update(names) => {
+                for name in names {
+                    let Some(at) = table.desc.position(name.as_str()) else {
+                        let message = format!(
+                            "column \"{}\" of relation \"{}\" does not exist",
+                            name.as_str(),
+                            table.name
+                        );
+                        return Err(PgError::new(code::UNDEFINED_COLUMN, message));
+                    };
+                    if columns.contains(&(at as i16 + 1)) {
+                        let message = format!("column \"{}\" specified more than once", name.as_str());
+                        return Err(PgError::new(code::DUPLICATE_COLUMN, message));
+                    }
+                    columns.push(at as i16 + 1);
+                }
+                Event::Update
+            }
+        } as i16;
+    }
+    if tgtype & Event::Truncate as i16 != 0 && create.for_each_row {
+        let message = "TRUNCATE FOR EACH ROW triggers are not supported";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    if create.timing == TriggerTiming::InsteadOf {
+        let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        if !create.for_each_row {
+            return refuse("INSTEAD OF triggers must be FOR EACH ROW");
+        }
+        if create.condition.is_some() {
+            return refuse("INSTEAD OF triggers cannot have WHEN conditions");
+        }
+        if !columns.is_empty() {
+            return refuse("INSTEAD OF triggers cannot have column lists");
+        }
+    }
+    Ok((tgtype, columns))
+}
+
+/// The function that the trigger calls: it has no arguments and returns `trigger`.
+pub(crate) fn trigger_function(
+    scope: &StatementScope<'_>,
+    name: &ObjectName,
+    result: Oid,
+) -> PgResult<Arc<PgProc>> {
+    let schemas = match name.schema() {
+        None => scope.catalog().routine_path(&scope.path),
+        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+    };
+    let rows = scope.catalog().procs_by_name(name.last().as_str())?;
+    let fits = |schema: &Oid| {
+        rows.iter().find(|row| row.pronamespace == *schema && row.proargtypes.is_empty()).cloned()
+    };
+    let Some(row) = schemas.iter().find_map(fits) else {
+        let message = format!("function {}() does not exist", name.dotted());
+        return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
+    };
+    redoubt_statement::privileges::check_execute(&scope.catalog(), scope.facts().user_oid(), row.oid)?;
+    if row.prorettype != result {
+        let result = scope.catalog().format_type(result, None, &scope.path)?;
+        return Err(invalid(format!("function {} must return type {result}", name.dotted())));
+    }
+    Ok(row)
+}
+
+/// The trigger that a statement names with its table.
+pub(crate) fn find_trigger(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
+    let of = target.of.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
+    let table = scope.relation_named(of)?;
+    let name = target.name.last();
+    match table.triggers.iter().find(|trigger| *trigger.tgname == *name.name) {
+        Some(trigger) => Ok(ObjectAddress::new(class::TRIGGER, trigger.oid)),
+        None => Err(no_trigger(name.as_str(), &table)),
+    }
+}
+
+/// ALTER TRIGGER ... RENAME TO.
+pub(crate) fn rename_trigger(tx: Transaction<'_>, target: &ObjectRef, new_name: &str) -> PgResult<()> {
+    let of = target.of.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
+    let table = lock_existing(tx, of, LockMode::AccessExclusive)?;
+    let scope = StatementScope::current(tx)?;
+    check_owner(&scope, &table)?;
+    let name = target.name.last();
+    let Some(trigger) = table.triggers.iter().find(|trigger| *trigger.tgname == *name.name) else {
+        return Err(no_trigger(name.as_str(), &table));
+    };
+    if trigger.tgparentid != 0 {
+        let parent = table.parents.first().map(|parent| scope.relation(*parent)).transpose()?;
+        let parent = parent.ok_or_else(|| PgError::internal("a partition has a parent"))?;
+        let message = format!("cannot rename trigger \"{}\" on table \"{}\"", name.name, table.name);
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+            .hint(format!("Rename the trigger on the partitioned table \"{}\" instead.", parent.name)));
+    }
+    let rename = |table: &Relation, trigger: &PgTrigger| {
+        if table.triggers.iter().any(|other| *other.tgname == *new_name) {
+            return Err(duplicate(new_name, table));
+        }
+        let scope = StatementScope::current(tx)?;
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        ddl.change_trigger(trigger.oid, |row| row.tgname = new_name.into())
+    };
+    rename(&table, trigger)?;
+    each_counterpart(tx, table.oid, trigger.oid, &rename)
+}
+
+/// ALTER TABLE ... ENABLE TRIGGER and its kin; `only` spares the partitions.
+pub(crate) fn enable_triggers(
+    tx: Transaction<'_>,
+    table: &Relation,
+    target: &TriggerTarget,
+    state: TriggerState,
+    only: bool,
+) -> PgResult<()> {
+    let letter = state.letter();
+    let mut found = false;
+    for trigger in &table.triggers {
+        let wanted = match target {
+            TriggerTarget::Named(name) => *trigger.tgname == *name.name,
+            TriggerTarget::All => true,
+            TriggerTarget::User => !trigger.tgisinternal,
+        };
+        if !wanted {
+            continue;
+        }
+        found = true;
+        if trigger.tgisinternal && !tx.facts.superuser() {
+            let message = format!("permission denied: \"{}\" is a system trigger", trigger.tgname);
+            return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+        }
+        let enable = |_: &Relation, trigger: &PgTrigger| {
+            // Its partition may have been attached while a lock was waited for.
+            let scope = StatementScope::current(tx)?;
+            Ddl::new(scope.store(), &scope.path).change_trigger(trigger.oid, |row| row.tgenabled = letter)
+        };
+        enable(table, trigger)?;
+        if !only {
+            each_counterpart(tx, table.oid, trigger.oid, &enable)?;
+        }
+    }
+    match target {
+        TriggerTarget::Named(name) if !found => Err(no_trigger(name.as_str(), table)),
+        _ => Ok(()),
+    }
+}
+
+fn no_trigger(name: &str, table: &Relation) -> PgError {
+    let message = format!("trigger \"{name}\" for table \"{}\" does not exist", table.name);
+    PgError::new(code::UNDEFINED_OBJECT, message)
+}
+
+pub(crate) fn duplicate(name: &str, table: &Relation) -> PgError {
+    let message = format!("trigger \"{name}\" for relation \"{}\" already exists", table.name);
+    PgError::new(code::DUPLICATE_OBJECT, message)
+}
+
+/// Whether the relation can have such a trigger.
+fn check_table(create: &CreateTrigger, table: &Relation) -> PgResult<()> {
+    let wrong =
+        |message: String, detail: &str| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail));
+    let name = &table.name;
+    let truncates = create.events.iter().any(|event| matches!(event, TriggerEvent::Truncate));
+    let collects_rows =
+        create.for_each_row && create.transitions.iter().any(|transition| transition.is_table);
+    match table.kind {
+        'r' | 'p' if create.timing == TriggerTiming::InsteadOf => {
+            wrong(format!("\"{name}\" is a table"), "Tables cannot have INSTEAD OF triggers.")
+        }
+        'p' if collects_rows => {
+            let detail = "ROW triggers with transition tables are not supported on partitioned tables.";
+            let message = format!("\"{name}\" is a partitioned table");
+            Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(detail))
+        }
+        'r' if collects_rows && !table.parents.is_empty() => {
+            let kind = if table.class.relispartition { "partitions" } else { "inheritance children" };
+            let message = format!("ROW triggers with transition tables are not supported on {kind}");
+            Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+        }
+        'r' | 'p' => Ok(()),
+        'v' if create.timing != TriggerTiming::InsteadOf && create.for_each_row => {
+            wrong(format!("\"{name}\" is a view"), "Views cannot have row-level BEFORE or AFTER triggers.")
+        }
+        'v' if truncates => wrong(format!("\"{name}\" is a view"), "Views cannot have TRUNCATE triggers."),
+        'v' if !create.transitions.is_empty() => {
+            wrong(format!("\"{name}\" is a view"), "Triggers on views cannot have transition tables.")
+        }
+        'v' => Ok(()),
+        'f' => {
+            let detail = match () {
+                () if create.timing == TriggerTiming::InsteadOf => {
+                    "Foreign tables cannot have INSTEAD OF triggers."
+                }
+                () if truncates => "Foreign tables cannot have TRUNCATE triggers.",
+                () if create.is_constraint => "Foreign tables cannot have constraint triggers.",
+                () if !create.transitions.is_empty() => {
+                    "Triggers on foreign tables cannot have transition tables."
+                }
+                () => return Ok(()),
+            };
+            wrong(format!("\"{name}\" is a foreign table"), detail)
+        }
+        _ => {
+            let message = format!("relation \"{name}\" cannot have triggers");
+            let detail = redoubt_statement::object_names::not_for(table.kind);
+            Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(detail))
+        }
+    }
+}
+
+/// Whether a trigger may take the place of another of its name.
+fn check_replaceable(create: &CreateTrigger, old: &PgTrigger, table: &Relation) -> PgResult<()> {
+    if !create.or_replace {
+        return Err(duplicate(&old.tgname, table));
+    }
+    if old.tgisinternal || old.tgparentid != 0 {
+        let message = format!(
+            "trigger \"{}\" for relation \"{}\" is an internal or a child trigger",
+            old.tgname, table.name
+        );
+        return Err(PgError::new(code::DUPLICATE_OBJECT, message));
+    }
+    if old.tgconstraint != 0 || create.is_constraint {
+        let message =
+            format!("trigger \"{}\" for relation \"{}\" is a constraint trigger", old.tgname, table.name);
+        return Err(PgError::new(code::DUPLICATE_OBJECT, message));
+    }
+    Ok(())
+}
+
+/// The names of the old and the new transition table.
+fn transition_names(create: &CreateTrigger, tgtype: i16, columns: &[i16]) -> PgResult<[Option<Arc<str>>; 2]> {
+    let mut names: [Option<Arc<str>>; 2] = [None, None];
+    let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    for transition in &create.transitions {
+        let word = if transition.is_new { "NEW" } else { "OLD" };
+        if !transition.is_table {
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                "ROW variable naming in the REFERENCING clause is not supported",
+            )
+            .hint("Use OLD TABLE or NEW TABLE for naming transition tables."));
+        }
+        if create.timing != TriggerTiming::After {
+            return Err(invalid("transition table name can only be specified for an AFTER trigger"));
+        }
+        if tgtype & Event::Truncate as i16 != 0 {
+            return refuse("TRUNCATE triggers with transition tables are not supported");
+        }
+        if create.events.len() > 1 {
+            return refuse("transition tables cannot be specified for triggers with more than one event");
+        }
+        if !columns.is_empty() {
+            return refuse("transition tables cannot be specified for triggers with column lists");
+        }
+        let other = if transition.is_new { Event::Delete } else { Event::Insert };
+        if tgtype & other as i16 != 0 {
+            let events = if transition.is_new { "an INSERT or UPDATE" } else { "a DELETE or UPDATE" };
+            return Err(invalid(format!("{word} TABLE can only be specified for {events} trigger")));
+        }
+        let slot = &mut names[usize::from(transition.is_new)];
+        if slot.is_some() {
+            return Err(invalid(format!("{word} TABLE cannot be specified multiple times")));
+        }
+        *slot = Some(transition.name.name.clone());
+    }
+    if names[0].is_some() && names[0] == names[1] {
+        return Err(invalid("OLD TABLE name and NEW TABLE name cannot be the same"));
+    }
+    Ok(names)
+}
+
+/// WHEN: as the catalogs keep it, and what it refers to.
+fn condition(
+    scope: &StatementScope<'_>,
+    create: &CreateTrigger,
+    raw: &redoubt_sql::tree::Expr,
+    table: &Relation,
+    tgtype: i16,
+) -> PgResult<(Arc<str>, Vec<ObjectAddress>)> {
+    let env = scope.env();
+    let expr = analyze_when(raw, table, &env, &scope.path)?;
+    if expr.ty().type_oid != types::BOOL {
+        let shown = scope.catalog().format_type(expr.ty().type_oid, None, &scope.path)?;
+        let message = format!("argument of WHEN must be type boolean, not type {shown}");
+        return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(raw.location())));
+    }
+    let mut error = None;
+    visit::visit(&expr, 0, &mut |node, _| {
+        let Expr::Param { number, .. } = node else { return true };
+        let is_new = number.is_multiple_of(2);
+        let written = create.rows.iter().find(|(new, _)| *new == is_new).map(|(_, at)| *at);
+        let refuse = |message: &str| Some(invalid(message).at(written));
+        error = match (create.for_each_row, is_new) {
+            (false, _) => refuse("statement trigger's WHEN condition cannot reference column values"),
+            (true, true) if tgtype & Event::Delete as i16 != 0 => {
+                refuse("DELETE trigger's WHEN condition cannot reference NEW values")
+            }
+            (true, false) if tgtype & Event::Insert as i16 != 0 => {
+                refuse("INSERT trigger's WHEN condition cannot reference OLD values")
+            }
+            _ if *number == ROWS.len() && create.timing == TriggerTiming::Before => {
+                let message = "BEFORE trigger's WHEN condition cannot reference NEW system columns";
+                Some(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(written))
+            }
+            _ => None,
+        };
+        error.is_none()
+    });
+    if let Some(error) = error {
+        return Err(error);
+    }
+    if create.timing == TriggerTiming::Before {
+        let written = create.rows.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
+        crate::ddl::columns::generated::check_before_condition(&expr, table)
+            .map_err(|error| error.at(written))?;
+    }
+    let references = condition_references(&expr, table.oid);
+    scope.check_referenced_types(&references)?;
+    Ok((store_expression(scope, &expr)?, references))
+}
+
+/// A condition as canonical SQL.
+pub(crate) fn condition_text(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Arc<str>> {
+    let printing = printing(scope);
+    let context =
+        DeparseContext { catalog: scope.catalog(), env: &printing, path: &[PG_CATALOG], pretty: false };
+    Ok(deparse_over_rows(expr, ROWS, context)?.into())
+}
+
+/// What a condition refers to, the table's columns included.
+pub(crate) fn condition_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
+    let mut objects = references_of(expr).objects;
+    visit::visit(expr, 0, &mut |node, _| {
+        if let Expr::FieldSelect { arg, field, .. } = node
+            && matches!(**arg, Expr::Param { number: ..=2, .. })
+        {
+            objects.push(ObjectAddress::column(table, *field));
+        }
+        true
+    });
+    objects
+}
+
+/// Drops the trigger of the same name, and those that partitions have of their own.
+fn drop_replaced(tx: Transaction<'_>, create: &CreateTrigger, table: &Relation) -> PgResult<()> {
+    if let Some(old) = table.triggers.iter().find(|trigger| *trigger.tgname == *create.name.name) {
+        check_replaceable(create, old, table)?;
+        // Only writers use a trigger, or its counterparts in partitions.
+        super::inheritance::tree_locked_in(tx, table.oid, table.kind != 'p', LockMode::ShareRowExclusive)?;
+        let (scope, old) = (StatementScope::current(tx)?, ObjectAddress::new(class::TRIGGER, old.oid));
+        Ddl::new(scope.store(), &scope.path).drop_unlocked(old)?;
+    }
+    if create.or_replace && create.for_each_row && table.kind == 'p' {
+        super::inheritance::children_locked_in(tx, table.oid, LockMode::ShareRowExclusive)?
+            .iter()
+            .try_for_each(|partition| drop_replaced(tx, create, partition))?;
+    }
+    Ok(())
+}

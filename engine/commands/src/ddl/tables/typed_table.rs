@@ -1,0 +1,151 @@
+//! Typed tables: their columns are the attributes of a composite type, and change only with it.
+
+use crate::ddl::columns::new_column::Constraints;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::NewColumn;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{AlterTableCommand, ColumnDef, TypeName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::with_analysis;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use redoubt_version::Behavior;
+use std::sync::Arc;
+
+/// The relation that holds a composite type's attributes, locked against change.
+pub(crate) fn lock_type(tx: Transaction<'_>, name: &TypeName) -> PgResult<Arc<Relation>> {
+    let scope = StatementScope::current(tx)?;
+    let found = with_analysis(&scope, |context| redoubt_analyze::resolve_type_name(name, context));
+    let (catalog, oid) = (scope.catalog(), found.map_err(crate::ddl::revised_position)?.0);
+    let Some(relation) =
+        catalog.relation_by_oid(catalog.type_must(oid)?.typrelid)?.filter(|found| found.kind == 'c')
+    else {
+        let shown = catalog.format_type(oid, None, &scope.path)?;
+        if catalog.type_must(oid)?.typrelid != 0 && Behavior::TypedTableRowTypeMessage.is_on() {
+            return Err(PgError::new(
+                code::WRONG_OBJECT_TYPE,
+                format!("type {shown} is the row type of another table"),
+            )
+            .detail("A typed table must use a stand-alone composite type created with CREATE TYPE."));
+        }
+        let message = format!("type {shown} is not a composite type");
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    };
+    scope.check_type_usage([oid])?;
+    tx.lock_relation(&scope, relation.oid, LockMode::AccessShare)?;
+    super::alter_table::current(tx, relation.oid)
+}
+
+/// The type's attributes, with what CREATE TABLE says about some of them.
+pub(crate) fn columns_of(
+    scope: &StatementScope<'_>,
+    of: &Arc<Relation>,
+    said: &[&ColumnDef],
+    constraints: &mut Constraints,
+) -> PgResult<Vec<NewColumn>> {
+    use redoubt_sql::tree::ColumnConstraintKind as Kind;
+    for constraint in said.iter().flat_map(|column| &column.constraints) {
+        let what = match constraint.kind {
+            Kind::Identity { .. } => "identity",
+            Kind::Generated { .. } => "generated",
+            _ => continue,
+        };
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            format!("{what} columns are not supported on typed tables"),
+        ));
+    }
+    let columns = crate::ddl::partitions::partition::columns_of_partition(scope, of, said, constraints)?;
+    Ok(columns.into_iter().map(|column| NewColumn { is_local: true, inherited_count: 0, ..column }).collect())
+}
+
+/// OF, and without a type NOT OF.
+pub(crate) fn set_type(tx: Transaction<'_>, table: Oid, name: Option<&TypeName>) -> PgResult<()> {
+    let of = name.map(|name| lock_type(tx, name)).transpose()?;
+    let scope = StatementScope::current(tx)?;
+    let table = scope.relation(table)?;
+    match &of {
+        Some(_) if !table.parents.is_empty() => {
+            return Err(PgError::new(code::WRONG_OBJECT_TYPE, "typed tables cannot inherit"));
+        }
+        Some(of) => check_same_columns(&table, of)?,
+        None if table.class.reloftype == 0 => {
+            return Err(PgError::new(
+                code::WRONG_OBJECT_TYPE,
+                format!("\"{}\" is not a typed table", table.name),
+            ));
+        }
+        None => {}
+    }
+    let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::relation(table.oid));
+    let new = of.map_or(0, |of| of.class.reltype);
+    ddl.forget_dependency(address, ObjectAddress::type_(table.class.reloftype))?;
+    ddl.record_dependency(address, ObjectAddress::type_(new), DependencyKind::Normal)?;
+    ddl.change_relation(table.oid, |row| row.reloftype = new)
+}
+
+fn check_same_columns(table: &Relation, of: &Relation) -> PgResult<()> {
+    let [mut own, mut wanted] =
+        [table, of].map(|relation| relation.desc.attrs.iter().filter(|column| !column.dropped));
+    let message = loop {
+        break match (own.next(), wanted.next()) {
+            (None, None) => return Ok(()),
+            (None, Some(b)) => format!("table is missing column \"{}\"", b.name),
+            (Some(a), None) => format!("table has extra column \"{}\"", a.name),
+            (Some(a), Some(b)) if a.name != b.name => {
+                format!("table has column \"{}\" where type requires \"{}\"", a.name, b.name)
+            }
+            (Some(a), Some(b))
+                if (a.type_oid, a.typmod, a.collation) == (b.type_oid, b.typmod, b.collation) =>
+            {
+                continue;
+            }
+            (Some(a), Some(_)) => {
+                format!("table \"{}\" has different type for column \"{}\"", table.name, a.name)
+            }
+        };
+    };
+    Err(PgError::new(code::DATATYPE_MISMATCH, message))
+}
+
+/// The tables that have to follow a change of a composite type, locked.
+pub(crate) fn tables_of(tx: Transaction<'_>, of: &Relation, cascade: bool) -> PgResult<Vec<Oid>> {
+    let (scope, mut tables) = (StatementScope::current(tx)?, Vec::new());
+    for row in Ddl::new(scope.store(), &scope.path).dependents_of(ObjectAddress::type_(of.class.reltype))? {
+        if (row.classid, row.objsubid) != (class::RELATION, 0)
+            || scope.relation(row.objid)?.class.reloftype != of.class.reltype
+        {
+            continue;
+        }
+        if !cascade {
+            let message =
+                format!("cannot alter type \"{}\" because it is the type of a typed table", of.name);
+            return Err(PgError::new(code::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .hint("Use ALTER ... CASCADE to alter the typed tables too."));
+        }
+        let table = scope.relation(row.objid)?;
+        crate::ddl::objects::lookup::check_owner(&scope, &table)?;
+        tx.lock_relation(&scope, table.oid, LockMode::AccessExclusive)?;
+        super::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
+        tables.push(table.oid);
+    }
+    Ok(tables)
+}
+
+pub(crate) fn check_command(command: &AlterTableCommand) -> PgResult<()> {
+    refuse(match command {
+        AlterTableCommand::AddColumn { .. } => "add column to",
+        AlterTableCommand::DropColumn { .. } => "drop column from",
+        AlterTableCommand::AlterType { name, .. } => {
+            return refuse("alter column type of")
+                .map_err(|error| crate::ddl::revised_position(error.at(Some(name.pos))));
+        }
+        _ => return Ok(()),
+    })
+}
+
+pub(crate) fn refuse(what: &str) -> PgResult<()> {
+    Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot {what} typed table")))
+}

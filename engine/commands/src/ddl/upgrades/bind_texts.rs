@@ -1,0 +1,346 @@
+//! Turns definitions that are stored as SQL into trees: those of formats 2 and 3, and those that an extension brings.
+
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{
+    AnalyzeContext, Place, RoutineBody, Rule, TableShape, analyze_default, analyze_expression,
+    analyze_for_names, analyze_generated, analyze_parameter_defaults, domain_shape, references_of_query,
+    stored,
+};
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::{
+    PgAttrdef, PgConstraint, PgIndex, PgPartitionedTable, PgPolicy, PgProc, PgPublicationRel, PgRewrite,
+    PgStatisticExt, PgTrigger, PgType,
+};
+use redoubt_catalog::{index_oids, join_expressions, split_expressions};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::{is_stored_tree, parse_expression, parse_stored_query};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{analysis_under, shape_of, store_expression};
+use redoubt_statement::transaction::Transaction;
+use redoubt_statement::triggers::analyze_when;
+use std::cell::Cell;
+use std::sync::Arc;
+
+/// Binds the definitions of this database's objects from the OID `first` on. One whose SQL means nothing any more is
+/// logged and left as it is; the answer is whether there was none.
+///
+/// # Errors
+/// Those of reading and writing pages.
+pub fn bind_texts(tx: Transaction<'_>, first: Oid) -> PgResult<bool> {
+    let scope = StatementScope::current(tx)?;
+    let binder = Binder {
+        scope: &scope,
+        ddl: Ddl::new(scope.store(), &scope.path),
+        first,
+        is_complete: Cell::new(true),
+    };
+    binder.routines()?;
+    binder.defaults_and_checks()?;
+    binder.conditions()?;
+    binder.indexes_and_partitions()?;
+    binder.rules()?;
+    Ok(binder.is_complete.get())
+}
+
+/// Notes those of the functions, operators, types and collations that are not noted yet. A tree must not outlive them.
+pub(crate) fn add_dependencies(
+    ddl: &Ddl<'_>,
+    holder: ObjectAddress,
+    mut needs: Vec<ObjectAddress>,
+) -> PgResult<()> {
+    let known = ddl.dependencies_of(holder)?;
+    needs.retain(|need| {
+        need.class != class::RELATION
+            && need.sub == 0
+            && !known.iter().any(|row| (row.refclassid, row.refobjid) == (need.class, need.object))
+    });
+    ddl.record_dependencies(holder, &needs, DependencyKind::Normal)
+}
+
+struct Binder<'a> {
+    scope: &'a StatementScope<'a>,
+    ddl: Ddl<'a>,
+    first: Oid,
+    is_complete: Cell<bool>,
+}
+
+/// One definition in SQL.
+struct Text<'a> {
+    binder: &'a Binder<'a>,
+    holder: ObjectAddress,
+    sql: &'a str,
+    path: &'a [Oid],
+    /// Whether to refuse functions and operators that `pg_depend` does not list for it.
+    only_recorded: bool,
+}
+
+/// Where formats 2 and 3 looked for the names in a definition when they ran it.
+#[derive(Clone, Copy, PartialEq)]
+enum Path {
+    Catalog,
+    /// Also in its relation's schema: views and column defaults.
+    OwnSchema,
+}
+
+/// Whether the definition is at fault and not the server. A constant of a domain runs checks, which may raise anything.
+fn is_of_definition(error: &PgError) -> bool {
+    !matches!(&error.code().as_str()[..2], "08" | "40" | "53" | "55" | "57" | "58" | "XX")
+}
+
+impl Binder<'_> {
+    /// Calls `bind` if there is a definition and it is SQL. `table` is what it belongs to, or 0.
+    fn each(
+        &self,
+        holder: (Oid, Oid),
+        table: Oid,
+        sql: Option<&str>,
+        bind: impl FnMut(&Text<'_>) -> PgResult<()>,
+    ) -> PgResult<()> {
+        self.each_under(Path::Catalog, holder, table, sql, bind)
+    }
+
+    /// SQL has no place for the schema of the operator in USING, NULLIF, CASE and IS DISTINCT FROM.
+    fn equality_schemas(&self, holder: ObjectAddress) -> PgResult<Vec<Oid>> {
+        let mut schemas = Vec::new();
+        for row in self.ddl.dependencies_of(holder)?.iter().filter(|row| row.refclassid == class::OPERATOR) {
+            let operator = self.scope.catalog().operator_by_oid(row.refobjid)?;
+            schemas.extend(operator.filter(|one| &*one.oprname == "=").map(|one| one.oprnamespace));
+        }
+        Ok(schemas)
+    }
+
+    fn each_under(
+        &self,
+        path: Path,
+        (class, oid): (Oid, Oid),
+        table: Oid,
+        sql: Option<&str>,
+        mut bind: impl FnMut(&Text<'_>) -> PgResult<()>,
+    ) -> PgResult<()> {
+        let Some(sql) = sql.filter(|sql| oid >= self.first && !is_stored_tree(sql)) else { return Ok(()) };
+        let holder = ObjectAddress::new(class, oid);
+        let schema = self.scope.catalog().relation_by_oid(table)?.map(|table| table.namespace);
+        // Rows were indexed, routed and checked under this path. Another schema may hold a closer overload.
+        let used: Vec<Oid> =
+            [PG_CATALOG].into_iter().chain(schema.filter(|_| path == Path::OwnSchema)).collect();
+        let mut wider = [used.clone(), self.equality_schemas(holder)?].concat();
+        let mut attempt =
+            |path: &[Oid], only_recorded| bind(&Text { binder: self, holder, sql, path, only_recorded });
+        let mut result = attempt(&wider, wider != used);
+        if wider != used && result.as_ref().is_err_and(is_of_definition) {
+            result = attempt(&used, false);
+        }
+        wider.extend(schema);
+        if result.as_ref().is_err_and(is_of_definition) {
+            result = attempt(&wider, false);
+        }
+        match result {
+            Err(error) if is_of_definition(&error) => {
+                let object = self.ddl.describe(holder)?;
+                tracing::warn!(object, error = error.message(), "a definition cannot be read and stays SQL");
+                self.is_complete.set(false);
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    fn routines(&self) -> PgResult<()> {
+        for row in self.scope.catalog().scan::<PgProc>()? {
+            self.each((class::PROC, row.oid), 0, row.proargdefaults.as_deref(), |text| {
+                let defaults = text.analyzed(|context| analyze_parameter_defaults(&row, context))?;
+                text.set("proargdefaults", text.stored(&defaults)?)
+            })?;
+            self.each((class::PROC, row.oid), 0, row.prosqlbody.as_deref(), |text| {
+                let Some(body) = text.analyzed(|context| RoutineBody::read(&row, context))? else {
+                    return Ok(());
+                };
+                text.needs(
+                    body.statements.iter().flat_map(|(query, _)| references_of_query(query)).collect(),
+                )?;
+                text.set("prosqlbody", body.store(self.scope.catalog())?)
+            })?;
+        }
+        Ok(())
+    }
+
+    fn defaults_and_checks(&self) -> PgResult<()> {
+        let catalog = self.scope.catalog();
+        for row in catalog.scan::<PgType>()? {
+            self.each((class::TYPE, row.oid), 0, row.typdefaultbin.as_deref(), |text| {
+                text.set("typdefaultbin", text.over(None)?)
+            })?;
+        }
+        for row in catalog
+            .scan::<PgAttrdef>()?
+            .iter()
+            .filter(|row| row.oid >= self.first && !is_stored_tree(&row.adbin))
+        {
+            let table = self.scope.relation(row.adrelid)?;
+            let column = &table.desc.attrs[row.adnum as usize - 1];
+            let path = if column.generated == 0 { Path::OwnSchema } else { Path::Catalog };
+            self.each_under(path, (class::ATTRDEF, row.oid), row.adrelid, Some(&row.adbin), |text| {
+                let raw = parse_expression(text.sql)?;
+                let expr = text.analyzed(|context| match column.generated {
+                    0 => analyze_default(&raw, column, context),
+                    _ => analyze_generated(&raw, column, &shape_of(&table), context),
+                })?;
+                text.set("adbin", text.stored(&[expr])?)
+            })?;
+        }
+        for row in catalog.scan::<PgConstraint>()? {
+            self.each((class::CONSTRAINT, row.oid), row.conrelid, row.conbin.as_deref(), |text| {
+                let stored = match row.conrelid {
+                    0 => text.over(Some(&domain_shape(&catalog.type_must(row.contypid)?.row, &catalog)?))?,
+                    table => text.over_table(table)?,
+                };
+                text.set("conbin", stored)
+            })?;
+        }
+        Ok(())
+    }
+
+    fn conditions(&self) -> PgResult<()> {
+        let catalog = self.scope.catalog();
+        let bind = |holder, table, column: &str, sql: Option<Arc<str>>| {
+            self.each(holder, table, sql.as_deref(), |text| text.set(column, text.over_table(table)?))
+        };
+        for row in catalog.scan::<PgPolicy>()? {
+            bind((class::POLICY, row.oid), row.polrelid, "polqual", row.polqual)?;
+            bind((class::POLICY, row.oid), row.polrelid, "polwithcheck", row.polwithcheck)?;
+        }
+        for row in catalog.scan::<PgStatisticExt>()? {
+            bind((class::STATISTIC_EXT, row.oid), row.stxrelid, "stxexprs", row.stxexprs)?;
+        }
+        for row in catalog.scan::<PgPublicationRel>()? {
+            bind((class::PUBLICATION_REL, row.oid), row.prrelid, "prqual", row.prqual)?;
+        }
+        for row in catalog.scan::<PgTrigger>()? {
+            self.each((class::TRIGGER, row.oid), 0, row.tgqual.as_deref(), |text| {
+                let (table, raw) = (self.scope.relation(row.tgrelid)?, parse_expression(text.sql)?);
+                text.set("tgqual", text.stored(&[analyze_when(&raw, &table, &self.scope.env(), text.path)?])?)
+            })?;
+        }
+        Ok(())
+    }
+
+    fn indexes_and_partitions(&self) -> PgResult<()> {
+        for row in self.scope.catalog().scan::<PgIndex>()? {
+            let (index, table) = (row.indexrelid, row.indrelid);
+            self.each((class::RELATION, index), table, row.indexprs.as_deref(), |text| {
+                let stored = text.over_table(table)?;
+                self.ddl.change_index(index, |row| row.indexprs = Some(stored))
+            })?;
+            self.each((class::RELATION, index), table, row.indpred.as_deref(), |text| {
+                let stored = text.over_table(table)?;
+                self.ddl.change_index(index, |row| row.indpred = Some(stored))
+            })?;
+        }
+        for row in self.scope.catalog().scan::<PgPartitionedTable>()? {
+            let (table, mut known) = (row.partrelid, None);
+            self.each((class::RELATION, table), table, row.partexprs.as_deref(), |text| {
+                let stored = Some(text.over_table(table)?);
+                self.ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, table, |row| {
+                    row.partexprs = stored
+                })
+            })?;
+            for child in
+                self.scope.catalog().children_of(table)?.iter().filter(|child| child.inhrelid >= self.first)
+            {
+                let child = self.scope.relation(child.inhrelid)?;
+                self.each((class::RELATION, child.oid), 0, child.class.relpartbound.as_deref(), |text| {
+                    let all = match known.take() {
+                        Some(all) => all,
+                        None => crate::ddl::partitions::partition::partitions(
+                            self.scope,
+                            &*self.scope.relation(table)?,
+                        )?,
+                    };
+                    let all: &redoubt_plan::Partitions = known.insert(all);
+                    let Some(at) = all.tables.iter().position(|one| one.oid == child.oid) else {
+                        return Ok(());
+                    };
+                    text.set(
+                        "relpartbound",
+                        crate::ddl::partitions::partition_bound::store_bound(
+                            self.scope,
+                            &all.key,
+                            &all.bounds[at],
+                        )?,
+                    )
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn rules(&self) -> PgResult<()> {
+        for row in self.scope.catalog().scan::<PgRewrite>()? {
+            let path = if row.ev_type == '1' { Path::OwnSchema } else { Path::Catalog };
+            self.each_under(path, (class::REWRITE, row.oid), row.ev_class, Some(&row.ev_action), |text| {
+                if row.ev_type == '1' {
+                    let query =
+                        text.analyzed(|context| analyze_for_names(&parse_stored_query(text.sql)?, context))?;
+                    text.needs(references_of_query(&query))?;
+                    return text.set("ev_action", stored::store_view(&query, self.scope.catalog())?);
+                }
+                let table = self.scope.relation(row.ev_class)?;
+                let rule = text.analyzed(|context| Rule::read(&row, &table, context))?;
+                let texts = crate::ddl::views::rule::texts_of(self.scope, &rule, &table)?;
+                text.needs(rule.references(table.oid))?;
+                self.ddl.change::<PgRewrite>(index_oids::REWRITE_OID, row.oid, |row| {
+                    (row.ev_qual, row.ev_action) = texts
+                })
+            })?;
+        }
+        Ok(())
+    }
+}
+
+impl Text<'_> {
+    fn analyzed<T>(&self, analyze: impl FnOnce(AnalyzeContext<'_>) -> PgResult<T>) -> PgResult<T> {
+        analysis_under(self.binder.scope, self.path, analyze)
+    }
+
+    fn over_table(&self, table: Oid) -> PgResult<Arc<str>> {
+        self.over(Some(&shape_of(&*self.binder.scope.relation(table)?)))
+    }
+
+    /// The stored form of its expressions.
+    fn over(&self, shape: Option<&TableShape>) -> PgResult<Arc<str>> {
+        let read = |sql: &Arc<str>| {
+            self.analyzed(|context| analyze_expression(&parse_expression(sql)?, Place::Other, shape, context))
+        };
+        self.stored(&split_expressions(self.sql).iter().map(read).collect::<PgResult<Vec<_>>>()?)
+    }
+
+    fn stored(&self, exprs: &[Expr]) -> PgResult<Arc<str>> {
+        self.needs(exprs.iter().flat_map(|expr| redoubt_analyze::references_of_policy(expr, 0)).collect())?;
+        let texts = exprs.iter().map(|expr| store_expression(self.binder.scope, expr));
+        Ok(join_expressions(&texts.collect::<PgResult<Vec<_>>>()?).into())
+    }
+
+    fn needs(&self, objects: Vec<ObjectAddress>) -> PgResult<()> {
+        if self.only_recorded {
+            let known = self.binder.ddl.dependencies_of(self.holder)?;
+            let is_new = |need: &ObjectAddress| {
+                [class::PROC, class::OPERATOR].contains(&need.class)
+                    && need.object >= FIRST_NORMAL_OID
+                    && !known.iter().any(|row| (row.refclassid, row.refobjid) == (need.class, need.object))
+            };
+            if objects.iter().any(is_new) {
+                return Err(PgError::new(
+                    code::AMBIGUOUS_FUNCTION,
+                    "a name finds another function than it did",
+                ));
+            }
+        }
+        add_dependencies(&self.binder.ddl, self.holder, objects)
+    }
+
+    fn set(&self, column: &str, stored: Arc<str>) -> PgResult<()> {
+        self.binder.ddl.set_object_column(self.holder, column, Datum::Text(stored))
+    }
+}

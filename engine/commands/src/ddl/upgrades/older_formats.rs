@@ -1,0 +1,174 @@
+//! The work of each [`Migration`] in one database. All of it can be done again.
+
+use redoubt_analyze::stored;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::{PgClass, PgPartitionedTable, PgRewrite};
+use redoubt_catalog::{HASH, index_oids};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Oid, types};
+use redoubt_plan::CatalogFacts;
+use redoubt_plan::partition::{FORMAT_4_HASH, HASHES_OF_JSONB};
+use redoubt_sql::tree::{StatementKind, UtilityStatement};
+use redoubt_statement::older_formats::{Migration, type_holds};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::stored_text::read_query;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+
+/// Where the operator classes with the hash of format 4 are made.
+const SCHEMA: &str = "redoubt_format_4";
+
+/// Changes the catalogs, and says whether nothing is left of that.
+///
+/// # Errors
+/// Those of reading and writing pages.
+pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<bool> {
+    match migration {
+        Migration::BoundDefinitions => super::bind_texts(tx, FIRST_NORMAL_OID),
+        Migration::JsonbPartitions => keep_partition_hashes(tx).map(|()| true),
+        Migration::ViewOrigins => show_view_origins(tx).map(|()| true),
+        Migration::JsonbHashes | Migration::OidvectorKeys => Ok(true),
+    }
+}
+
+/// The indexes whose keys it changes, each after its table.
+///
+/// # Errors
+/// Those of reading pages.
+pub fn outdated_indexes(tx: Transaction<'_>, migration: Migration) -> PgResult<Vec<(Oid, Oid)>> {
+    let (scope, mut found) = (StatementScope::current(tx)?, Vec::new());
+    for class in scope.catalog().scan::<PgClass>()? {
+        if class.oid >= FIRST_NORMAL_OID
+            && class.relkind == 'i'
+            && class.relpersistence != 't'
+            && let Some(index) = scope.catalog().index_by_oid(class.oid)?
+            && index.row.indisready
+            && migration.changes_keys(&scope, &index)?
+        {
+            found.push((index.table, index.oid));
+        }
+    }
+    Ok(found)
+}
+
+/// Builds one of [`outdated_indexes`] again.
+///
+/// # Errors
+/// `23505` if its old keys have let duplicates in.
+pub fn rebuild_outdated(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+    tx.lock_relation(&StatementScope::current(tx)?, table, LockMode::AccessExclusive)?;
+    crate::ddl::tables::rewrite::rebuild_index(tx, table, index)
+}
+
+fn show_view_origins(tx: Transaction<'_>) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    for rule in scope
+        .catalog()
+        .scan::<PgRewrite>()?
+        .iter()
+        .filter(|rule| redoubt_sql::is_stored_tree(&rule.ev_action))
+    {
+        let targets = match rule.ev_type {
+            '1' => read_query(&scope, &*scope.relation(rule.ev_class)?)?.target_list,
+            _ => Vec::new(),
+        };
+        let text = stored::in_envelope(&rule.ev_action, &targets);
+        if text != rule.ev_action {
+            Ddl::new(scope.store(), &scope.path).change::<PgRewrite>(
+                index_oids::REWRITE_OID,
+                rule.oid,
+                |row| row.ev_action = text,
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// No row moves: its new partition might be missing or refuse it. The key gets an operator class with the old hash
+/// instead, which a dump takes along.
+fn keep_partition_hashes(tx: Transaction<'_>) -> PgResult<()> {
+    let tables = StatementScope::current(tx)?.catalog().scan::<PgPartitionedTable>()?;
+    tables
+        .iter()
+        .filter(|table| table.partstrat == 'h')
+        .try_for_each(|table| keep_partition_hash(tx, table.partrelid))
+}
+
+/// A dump fills each partition by its name, so a table from an older one has to place rows as its original did.
+pub(crate) fn choose_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    if tx.settings.bool(Parameter::Format4Partitions) { keep_partition_hash(tx, table) } else { Ok(()) }
+}
+
+fn keep_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    for (at, class_type) in columns_hashing_jsonb(tx, table)? {
+        let kept = format_4_class(tx, class_type)?;
+        let scope = StatementScope::current(tx)?;
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, table, |row| {
+            row.partclass[at] = kept
+        })?;
+        ddl.record_dependency(
+            ObjectAddress::relation(table),
+            ObjectAddress::new(class::OPCLASS, kept),
+            DependencyKind::Normal,
+        )?;
+    }
+    Ok(())
+}
+
+/// Their places in the partition key, and the types of their operator classes.
+fn columns_hashing_jsonb(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<(usize, Oid)>> {
+    let scope = StatementScope::current(tx)?;
+    let (catalog, env, mut found) = (scope.catalog(), scope.env(), Vec::new());
+    let facts = CatalogFacts { view: catalog, env: &env, path: &scope.path, host: &scope };
+    for (at, column) in facts.partition_key(&*scope.relation(table)?)?.columns.iter().enumerate() {
+        if let Some((_, function)) =
+            redoubt_plan::PlanCatalog::extended_hash(&facts, column.family, column.class_type)?
+            && catalog.proc_by_oid(function)?.is_some_and(|row| HASHES_OF_JSONB.contains(&&*row.prosrc))
+            && type_holds(&scope, column.type_oid, types::JSONB)?
+        {
+            found.push((at, column.class_type));
+        }
+    }
+    Ok(found)
+}
+
+/// The operator class for `jsonb`, or for all arrays, rows or ranges. It is made when it is first needed.
+fn format_4_class(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
+    let scope = StatementScope::current(tx)?;
+    let schema = match scope.catalog().namespace_by_name(SCHEMA)? {
+        Some(found) if scope.catalog().is_superuser(found.nspowner)? => found.oid,
+        _ => Ddl::new(scope.store(), &scope.path).create_schema(SCHEMA, tx.facts.user_oid(), false)?,
+    };
+    let unknown = || PgError::internal(format!("type {class_type} has no hash of format 4"));
+    let name = &redoubt_functions::builtin_type(class_type).ok_or_else(unknown)?.name;
+    let class_name = format!("{name}_ops");
+    let find = || -> PgResult<Option<Oid>> {
+        let classes = StatementScope::current(tx)?.catalog().opclasses_of(HASH)?;
+        Ok(classes
+            .iter()
+            .find(|row| row.opcnamespace == schema && *row.opcname == *class_name)
+            .map(|row| row.oid))
+    };
+    if let Some(found) = find()? {
+        return Ok(found);
+    }
+    let function = format!("{SCHEMA}.hash(pg_catalog.{name}, bigint)");
+    let script = format!(
+        "CREATE FUNCTION {function} RETURNS bigint LANGUAGE internal IMMUTABLE STRICT PARALLEL SAFE AS '{FORMAT_4_HASH}';
+         CREATE OPERATOR CLASS {SCHEMA}.{class_name} FOR TYPE pg_catalog.{name} USING hash
+             AS OPERATOR 1 pg_catalog.=, FUNCTION 2 {function}"
+    );
+    // Not through the session, which would fire event triggers.
+    for statement in redoubt_sql::parse(&script)? {
+        let StatementKind::Utility(utility) = statement.kind else { return Err(unknown()) };
+        match &*utility {
+            UtilityStatement::CreateFunction(create) => crate::ddl::routines::create_function(tx, create)?,
+            UtilityStatement::Ordering(create) => crate::ddl::define_ordering(tx, create)?,
+            _ => return Err(unknown()),
+        }
+    }
+    find()?.ok_or_else(unknown)
+}

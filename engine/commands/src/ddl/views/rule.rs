@@ -1,0 +1,268 @@
+//! CREATE RULE, and what ALTER does to rules. The analyzer's rewriter applies them.
+
+use super::view::lock_referenced;
+use crate::ddl::objects::lookup::{check_owner, lock_existing};
+use crate::ddl::tables::row_check::{qualified, query_latest};
+use redoubt_analyze::query::{CommandType, TargetEntry};
+use redoubt_analyze::{DeparseContext, Rule};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::PgRewrite;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{CreateRule, ObjectRef, TriggerState};
+use redoubt_statement::object_names::not_for;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{printing, store_view, with_analysis};
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+const ON_SELECT: char = '1';
+const RETURN_RULE: &str = "_RETURN";
+
+pub(crate) fn create(tx: Transaction<'_>, create: &CreateRule) -> PgResult<()> {
+    let table = lock_table(tx, &create.relation)?;
+    let (scope, rule, references) = loop {
+        let scope = StatementScope::current(tx)?;
+        let analyze = || with_analysis(&scope, |context| Rule::analyze(create, &table, context));
+        let Some(rule) = scope.analyze_unlocked(analyze)? else { continue };
+        let references = rule.references(table.oid);
+        if !lock_referenced(&scope, &references)? {
+            scope.check_referenced_types(&references)?;
+            break (scope, rule, references);
+        }
+    };
+    if create.event == ON_SELECT {
+        return define_view(&scope, create, &table, &rule);
+    }
+    check_returning(&scope, create, &table, &rule)?;
+    let (ev_qual, ev_action) = texts_of(&scope, &rule, &table)?;
+    let rulename = create.name.name.clone();
+    let row = PgRewrite {
+        oid: 0,
+        rulename,
+        ev_class: table.oid,
+        ev_type: create.event,
+        ev_enabled: 'O',
+        is_instead: create.instead,
+        ev_qual,
+        ev_action,
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let old =
+        rule_named(&table, &row.rulename).ok().filter(|old| create.or_replace && old.ev_type != ON_SELECT);
+    let Some(old) = old else {
+        check_name(&table, &row.rulename)?;
+        return ddl.create_rule(&row, &references).map(drop);
+    };
+    let address = ObjectAddress::new(class::REWRITE, old.oid);
+    ddl.change(index::REWRITE_OID, old.oid, |new| {
+        *new = PgRewrite { oid: old.oid, ev_enabled: old.ev_enabled, ..row }
+    })?;
+    ddl.forget_dependencies(address, Some(DependencyKind::Normal), None)?;
+    ddl.record_dependencies(address, &references, DependencyKind::Normal)
+}
+
+/// `ev_qual` and `ev_action`.
+pub(crate) fn texts_of(
+    scope: &StatementScope<'_>,
+    rule: &Rule,
+    table: &Relation,
+) -> PgResult<(Arc<str>, Arc<str>)> {
+    let env = printing(scope);
+    DeparseContext { catalog: scope.catalog(), env: &env, path: env.path, pretty: false }
+        .rule_texts(rule, table)
+}
+
+pub(crate) fn find(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
+    let table = scope.relation_named(crate::ddl::tables::policy::table_name(target)?)?;
+    Ok(ObjectAddress::new(class::REWRITE, rule_named(&table, target.name.last().as_str())?.oid))
+}
+
+pub(crate) fn rename(tx: Transaction<'_>, target: &ObjectRef, name: &str) -> PgResult<()> {
+    let table = lock_table(tx, crate::ddl::tables::policy::table_name(target)?)?;
+    let rule = rule_named(&table, target.name.last().as_str())?;
+    if rule_named(&table, name).is_ok() {
+        return Err(duplicate(&table, name));
+    }
+    if rule.ev_type == ON_SELECT {
+        return Err(invalid("renaming an ON SELECT rule is not allowed".into()));
+    }
+    check_name(&table, name)?;
+    change(tx, rule.oid, |row| row.rulename = name.into())
+}
+
+pub(crate) fn enable(tx: Transaction<'_>, table: &Relation, name: &str, state: TriggerState) -> PgResult<()> {
+    change(tx, rule_named(table, name)?.oid, |row| row.ev_enabled = state.letter())
+}
+
+fn change(tx: Transaction<'_>, rule: Oid, edit: impl FnOnce(&mut PgRewrite)) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    Ddl::new(scope.store(), &scope.path).change(index::REWRITE_OID, rule, edit)
+}
+
+fn lock_table(tx: Transaction<'_>, name: &redoubt_sql::tree::ObjectName) -> PgResult<Arc<Relation>> {
+    let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    match table.kind {
+        'r' | 'p' | 'v' => check_owner(&StatementScope::current(tx)?, &table).map(|()| table),
+        'm' => Err(refusal("rules on materialized views are not supported")),
+        kind => {
+            let message = format!("relation \"{}\" cannot have rules", table.name);
+            Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(kind)))
+        }
+    }
+}
+
+fn rule_named<'t>(table: &'t Relation, name: &str) -> PgResult<&'t PgRewrite> {
+    table.rules.iter().map(Arc::as_ref).find(|row| *row.rulename == *name).ok_or_else(|| {
+        PgError::new(
+            code::UNDEFINED_OBJECT,
+            format!("rule \"{name}\" for relation \"{}\" does not exist", table.name),
+        )
+    })
+}
+
+fn check_name(table: &Relation, name: &str) -> PgResult<()> {
+    if name == RETURN_RULE {
+        return Err(invalid(format!("non-view rule for \"{}\" must not be named \"{name}\"", table.name)));
+    }
+    if rule_named(table, name).is_ok() { Err(duplicate(table, name)) } else { Ok(()) }
+}
+
+fn check_returning(
+    scope: &StatementScope<'_>,
+    create: &CreateRule,
+    table: &Relation,
+    rule: &Rule,
+) -> PgResult<()> {
+    let mut lists = rule.queries().map(|query| &query.returning).filter(|list| !list.is_empty());
+    let Some(list) = lists.next() else { return Ok(()) };
+    Err(refusal(match () {
+        () if create.condition.is_some() => "RETURNING lists are not supported in conditional rules",
+        () if !create.instead => "RETURNING lists are not supported in non-INSTEAD rules",
+        () if lists.next().is_some() => "cannot have multiple RETURNING lists in a rule",
+        () => return check_row(scope, list, table, false),
+    }))
+}
+
+/// The list has to make a row of the relation.
+fn check_row(
+    scope: &StatementScope<'_>,
+    list: &[TargetEntry],
+    table: &Relation,
+    selects: bool,
+) -> PgResult<()> {
+    let (whole, one, short) = match selects {
+        true => ("SELECT rule's target list", "SELECT rule's target entry", "SELECT target entry"),
+        false => ("RETURNING list", "RETURNING list's entry", "RETURNING list entry"),
+    };
+    let mut columns = table.desc.attrs.iter();
+    for (entry, number) in list.iter().filter(|entry| !entry.junk).zip(1..) {
+        let column = columns.next().ok_or_else(|| invalid(format!("{whole} has too many entries")))?;
+        if column.dropped {
+            return Err(refusal(match selects {
+                true => "cannot convert relation containing dropped columns to view",
+                false => "cannot create a RETURNING list for a relation containing dropped columns",
+            }));
+        }
+        let differs =
+            |what| invalid(format!("{one} {number} has different {what} from column \"{}\"", column.name));
+        if selects && entry.name != column.name {
+            return Err(differs("column name").detail(format!("{short} is named \"{}\".", entry.name)));
+        }
+        let ty = entry.expr.ty();
+        let same_type = ty.type_oid == column.type_oid;
+        if !same_type || ty.typmod != column.typmod && ty.typmod.min(column.typmod) >= 0 {
+            let shown =
+                |oid, typmod| scope.catalog().format_type(oid, same_type.then_some(typmod), &scope.path);
+            let (given, wanted) = (shown(ty.type_oid, ty.typmod)?, shown(column.type_oid, column.typmod)?);
+            let detail = format!("{short} has type {given}, but column has type {wanted}.");
+            return Err(differs(if same_type { "size" } else { "type" }).detail(detail));
+        }
+    }
+    columns.next().map_or(Ok(()), |_| Err(invalid(format!("{whole} has too few entries"))))
+}
+
+/// ON SELECT: older dumps make a view that is part of a circle as a table first.
+fn define_view(
+    scope: &StatementScope<'_>,
+    create: &CreateRule,
+    table: &Relation,
+    rule: &Rule,
+) -> PgResult<()> {
+    if table.kind != 'v' && redoubt_version::Behavior::SelectRulesOnlyOnViews.is_on() {
+        let message = format!("relation \"{}\" cannot have ON SELECT rules", table.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(table.kind)));
+    }
+    let query = match rule.actions.len() {
+        0 => {
+            return Err(
+                refusal("INSTEAD NOTHING rules on SELECT are not implemented").hint("Use views instead.")
+            );
+        }
+        1 => rule.queries().find(|query| create.instead && query.command == CommandType::Select),
+        _ => return Err(refusal("multiple actions for rules on SELECT are not implemented")),
+    };
+    let query = query.ok_or_else(|| refusal("rules on SELECT must have action INSTEAD SELECT"))?;
+    if create.condition.is_some() {
+        return Err(refusal("event qualifications are not implemented for rules on SELECT"));
+    }
+    check_row(scope, &query.target_list, table, true)?;
+    if table.kind == 'v' && !create.or_replace {
+        return Err(PgError::new(
+            code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("\"{}\" is already a view", table.name),
+        ));
+    }
+    if create.name.as_str() != RETURN_RULE {
+        return Err(invalid(format!("view rule for \"{}\" must be named \"{RETURN_RULE}\"", table.name)));
+    }
+    let names: Vec<_> = table.desc.attrs.iter().map(|column| column.name.clone()).collect();
+    let (text, ddl) = (store_view(scope, query, &names)?, Ddl::new(scope.store(), &scope.path));
+    if table.kind != 'v' {
+        check_convertible(scope, table)?;
+        ddl.turn_into_view(table)?;
+    }
+    ddl.set_view_query(table.oid, &text, &rule.references(table.oid))
+}
+
+fn check_convertible(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
+    crate::ddl::tables::truncate::check_not_in_use(scope.tx, table, "CREATE RULE")?;
+    if table.kind == 'p' || table.class.relispartition {
+        let what = if table.kind == 'p' { "partitioned table" } else { "partition" };
+        return Err(PgError::new(
+            code::WRONG_OBJECT_TYPE,
+            format!("cannot convert {what} \"{}\" to a view", table.name),
+        ));
+    }
+    let rows = query_latest(scope.tx, &format!("SELECT FROM ONLY {}", qualified(scope.tx, table)?), 1)?;
+    let reason = match () {
+        () if !rows.is_empty() => "is not empty",
+        () if table.class.relhastriggers => "has triggers",
+        () if !table.indexes.is_empty() => "has indexes",
+        () if table.class.relhassubclass => "has child tables",
+        () if !table.parents.is_empty() => "has parent tables",
+        () if table.class.relrowsecurity => "has row security enabled",
+        () if !table.policies.is_empty() => "has row security policies",
+        () => return Ok(()),
+    };
+    let message = format!("could not convert table \"{}\" to a view because it {reason}", table.name);
+    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+}
+
+fn duplicate(table: &Relation, name: &str) -> PgError {
+    PgError::new(
+        code::DUPLICATE_OBJECT,
+        format!("rule \"{name}\" for relation \"{}\" already exists", table.name),
+    )
+}
+
+fn invalid(message: String) -> PgError {
+    PgError::new(code::INVALID_OBJECT_DEFINITION, message)
+}
+
+fn refusal(message: &str) -> PgError {
+    PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+}

@@ -1,0 +1,260 @@
+//! CREATE VIEW (PostgreSQL's src/backend/commands/view.c). A view's query is kept as the canonical text of
+//! its analyzed tree, with every name qualified, and read back whenever the view is used.
+
+use crate::ddl::place_for;
+use crate::ddl::roles::owner::check_object_owner;
+use redoubt_analyze::query::{Query, TargetEntry};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_for_names, references_of_query};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation, ObjectAddress, class};
+use redoubt_catalog::names::quote_identifier;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::collation;
+use redoubt_functions::{Oid, parse_bool, types};
+use redoubt_sql::tree::{CheckOption, CreateView, DefElem, DmlStatement, Persistence, StatementKind};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::store_view;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// CREATE VIEW.
+pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
+    if create.persistence == Persistence::Unlogged {
+        let message = "views cannot be unlogged because they do not have storage";
+        return Err(PgError::new(code::SYNTAX_ERROR, message));
+    }
+    if create.query.has_into() {
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "views must not contain SELECT INTO"));
+    }
+    tx.ensure_transaction()?;
+    let raw = if create.recursive { recursive_query(create)? } else { create.query.clone() };
+    let query = loop {
+        let scope = StatementScope::current(tx)?;
+        let Some(query) = scope.analyze_unlocked(|| analyzed(&scope, raw.clone()))? else { continue };
+        // What is read must not be renamed or dropped before the view says that it depends on it. A lock that is
+        // new may have been waited for: names may mean something else by then.
+        if !lock_referenced(&scope, &references_of_query(&query))? {
+            break query;
+        }
+    };
+    let scope = StatementScope::current(tx)?;
+    let columns = view_columns(&scope, create, &query)?;
+    let options = view_options(&create.options, create.check_option)?;
+    if options.iter().any(|option| option.starts_with("check_option="))
+        && let Some(reason) = redoubt_analyze::not_updatable(&query)
+    {
+        let message = "WITH CHECK OPTION is supported only on automatically updatable views";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint(reason));
+    }
+    let options = (!options.is_empty()).then_some(options);
+    let references = references_of_query(&query);
+    scope.check_referenced_types(&references)?;
+    let mut persistence = create.persistence;
+    if persistence != Persistence::Temporary && uses_temporary(&scope, &references)? {
+        tx.note(
+            code::SUCCESSFUL_COMPLETION,
+            format!("view \"{}\" will be a temporary view", create.name.last().name),
+        );
+        persistence = Persistence::Temporary;
+    }
+    let place = place_for(&scope, &create.name, persistence)?;
+    let existing = match create.or_replace {
+        true => {
+            let find = || Ok(Vec::from_iter(scope.catalog().relation_oid(place.namespace, &place.name)?));
+            scope
+                .lock_listed(LockMode::AccessExclusive, find)?
+                .pop()
+                .map(|oid| scope.relation(oid))
+                .transpose()?
+        }
+        false => None,
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let view = match existing {
+        Some(view) => {
+            replace_view(&scope, &view, &columns, options)?;
+            view.oid
+        }
+        None => {
+            let owner = tx.facts.user_oid();
+            let mut relation = NewRelation::new('v', place.namespace, &*place.name, owner);
+            relation.columns = columns.clone();
+            relation.persistence = place.persistence;
+            relation.options = options;
+            scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
+            ddl.create_relation(&relation)?
+        }
+    };
+    let names: Vec<Arc<str>> = columns.iter().map(|column| column.name.clone()).collect();
+    let text = store_view(&scope, &query, &names)?;
+    ddl.set_view_query(view, &text, &references)
+}
+
+/// Locks the relations that a query reads; says whether some lock is new.
+pub(crate) fn lock_referenced(scope: &StatementScope<'_>, references: &[ObjectAddress]) -> PgResult<bool> {
+    let mut any_new = false;
+    for object in references.iter().filter(|object| object.class == class::RELATION && object.sub == 0) {
+        any_new |= scope.tx.lock_relation(scope, object.object, LockMode::AccessShare)?;
+    }
+    Ok(any_new)
+}
+
+/// Whether a query reads something that goes with the session.
+pub(crate) fn uses_temporary(scope: &StatementScope<'_>, references: &[ObjectAddress]) -> PgResult<bool> {
+    for object in references.iter().filter(|object| object.class == class::RELATION) {
+        let relation = scope.catalog().relation_by_oid(object.object)?;
+        if relation.is_some_and(|relation| relation.persistence == 't') {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// OR REPLACE: the old columns stay as they are, new ones may follow.
+fn replace_view(
+    scope: &StatementScope<'_>,
+    view: &Relation,
+    columns: &[NewColumn],
+    options: Option<Vec<Arc<str>>>,
+) -> PgResult<()> {
+    if view.kind != 'v' {
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a view", view.name)));
+    }
+    check_object_owner(scope, ObjectAddress::relation(view.oid), false)?;
+    Ddl::new(scope.store(), &scope.path).check_may_replace(ObjectAddress::relation(view.oid))?;
+    let fixed = |message: String| PgError::new(code::INVALID_TABLE_DEFINITION, message);
+    if columns.len() < view.attributes.len() {
+        return Err(fixed("cannot drop columns from view".into()));
+    }
+    for (old, new) in view.attributes.iter().zip(columns) {
+        if *old.attname != *new.name {
+            let (old, new) = (&old.attname, &new.name);
+            let message = format!("cannot change name of view column \"{old}\" to \"{new}\"");
+            return Err(fixed(message)
+                .hint("Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead."));
+        }
+        if (old.atttypid, old.atttypmod) != (new.type_oid, new.typmod) {
+            let shown = |type_oid, typmod| scope.catalog().format_type(type_oid, Some(typmod), &scope.path);
+            return Err(fixed(format!(
+                "cannot change data type of view column \"{}\" from {} to {}",
+                old.attname,
+                shown(old.atttypid, old.atttypmod)?,
+                shown(new.type_oid, new.typmod)?
+            )));
+        }
+        // The first release gave the default collation to a cast of a `name`.
+        if old.attcollation != new.collation
+            && (old.attcollation, new.collation) != (collation::DEFAULT, collation::C)
+        {
+            let name = |oid| -> PgResult<String> {
+                let row = scope.catalog().collation_by_oid(oid)?;
+                Ok(row.map_or_else(String::new, |row| row.collname.to_string()))
+            };
+            return Err(fixed(format!(
+                "cannot change collation of view column \"{}\" from \"{}\" to \"{}\"",
+                old.attname,
+                name(old.attcollation)?,
+                name(new.collation)?
+            )));
+        }
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    for column in &columns[view.attributes.len()..] {
+        scope.check_type_usage([column.type_oid])?;
+        crate::ddl::columns::reshape::reshaping(scope.tx, &[view.oid], || ddl.add_column(view.oid, column))?;
+    }
+    ddl.change_relation(view.oid, |class| class.reloptions = options)
+}
+
+fn analyzed(scope: &StatementScope<'_>, raw: Box<redoubt_sql::tree::Query>) -> PgResult<Query> {
+    let env = scope.env();
+    let params = Params::fixed(Vec::new());
+    let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+    analyze_for_names(&DmlStatement::Select(raw), context)
+}
+
+/// `CREATE RECURSIVE VIEW v (a, b) AS q` is short for a view of
+/// `WITH RECURSIVE v (a, b) AS (q) SELECT a, b FROM v`.
+fn recursive_query(create: &CreateView) -> PgResult<Box<redoubt_sql::tree::Query>> {
+    let name = quote_identifier(create.name.last().as_str());
+    let columns: Vec<String> =
+        create.columns.iter().map(|column| quote_identifier(column.as_str())).collect();
+    let columns = columns.join(", ");
+    let text = format!("WITH RECURSIVE {name} ({columns}) AS (SELECT 1) SELECT {columns} FROM {name}");
+    let mut statements = redoubt_sql::parse(&text)?;
+    let lost = || PgError::internal("a recursive view's query has another shape");
+    let StatementKind::Query(mut query) = statements.pop().ok_or_else(lost)?.kind else {
+        return Err(lost());
+    };
+    let cte = query.with.as_mut().and_then(|with| with.ctes.first_mut()).ok_or_else(lost)?;
+    cte.query = DmlStatement::Select(create.query.clone());
+    Ok(query)
+}
+
+/// The view's columns: named by the statement as far as it goes, then by the query.
+fn view_columns(scope: &StatementScope<'_>, create: &CreateView, query: &Query) -> PgResult<Vec<NewColumn>> {
+    let shown: Vec<&TargetEntry> = query.target_list.iter().filter(|entry| !entry.junk).collect();
+    if create.columns.len() > shown.len() {
+        let message = "CREATE VIEW specifies more column names than columns";
+        return Err(PgError::new(code::SYNTAX_ERROR, message));
+    }
+    let mut columns = Vec::with_capacity(shown.len());
+    for (at, entry) in shown.iter().enumerate() {
+        let name: Arc<str> = match create.columns.get(at) {
+            Some(name) => name.name.clone(),
+            None => entry.name.clone(),
+        };
+        let ty = entry.expr.ty();
+        let type_oid: Oid = if ty.type_oid == types::UNKNOWN { types::TEXT } else { ty.type_oid };
+        let collatable = scope.catalog().type_info_must(type_oid)?.collation != 0;
+        if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE) {
+            let message = format!("could not determine which collation to use for view column \"{name}\"");
+            return Err(PgError::new(code::INDETERMINATE_COLLATION, message)
+                .hint("Use the COLLATE clause to set the collation explicitly."));
+        }
+        columns.push(NewColumn::new(name, type_oid, ty.typmod, ty.collation));
+    }
+    Ok(columns)
+}
+
+/// `reloptions` of a view.
+pub(crate) fn view_options(options: &[DefElem], check: Option<CheckOption>) -> PgResult<Vec<Arc<str>>> {
+    let invalid = |message: String| PgError::new(code::INVALID_PARAMETER_VALUE, message);
+    let mut texts: Vec<Arc<str>> = Vec::new();
+    for option in options {
+        let name = option.name.as_str();
+        if let Some(space) = &option.namespace {
+            let message = format!("unrecognized parameter namespace \"{}\"", space.name);
+            return Err(invalid(message));
+        }
+        let value = option.string().unwrap_or_else(|| "true".into());
+        match name {
+            "security_barrier" | "security_invoker" if parse_bool(&value).is_none() => {
+                let message = format!("invalid value for boolean option \"{name}\": {value}");
+                return Err(invalid(message));
+            }
+            "security_barrier" | "security_invoker" => {}
+            "check_option" if !matches!(value.to_lowercase().as_str(), "local" | "cascaded") => {
+                let message = format!("invalid value for enum option \"check_option\": {value}");
+                return Err(invalid(message).detail("Valid values are \"local\" and \"cascaded\"."));
+            }
+            "check_option" => {}
+            _ => return Err(invalid(format!("unrecognized parameter \"{name}\""))),
+        }
+        if texts.iter().any(|text| text.split('=').next() == Some(name)) {
+            return Err(invalid(format!("parameter \"{name}\" specified more than once")));
+        }
+        texts.push(format!("{name}={value}").into());
+    }
+    if let Some(check) = check {
+        if texts.iter().any(|text| text.starts_with("check_option=")) {
+            return Err(invalid("parameter \"check_option\" specified more than once".into()));
+        }
+        texts.push(match check {
+            CheckOption::Local => "check_option=local".into(),
+            CheckOption::Cascaded => "check_option=cascaded".into(),
+        });
+    }
+    Ok(texts)
+}
