@@ -10,6 +10,7 @@ use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Oid, TupleDesc, types};
 use redoubt_sql::tree as ast;
+use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// The table that an expression is about; it need not be in the catalogs yet.
@@ -318,11 +319,7 @@ fn is_fixed_concatenation(call: &crate::query::Call) -> bool {
     const TEXTANYCAT: Oid = 2003;
     const ANYTEXTCAT: Oid = 2004;
     matches!(call.proc_oid, TEXTANYCAT | ANYTEXTCAT)
-        && call
-            .args
-            .iter()
-            .map(|arg| arg.ty().type_oid)
-            .all(|oid| oid < redoubt_catalog::memory::FIRST_NORMAL_OID && io_is_immutable(oid))
+        && call.args.iter().map(|arg| arg.ty().type_oid).all(|oid| is_built_in(oid) && io_is_immutable(oid))
 }
 
 /// Whether a type's text input and output functions are immutable.

@@ -5,6 +5,7 @@ use crate::query::{CallForm, Distinct, Expr, Query, RteKind, StorePart};
 use crate::visit;
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_functions::{Datum, Oid, types};
+use redoubt_version::is_built_in;
 
 /// The columns and objects that an expression over one table refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -200,5 +201,5 @@ fn called(form: &CallForm, function: Oid) -> ObjectAddress {
 /// A field of a user's type. The catalog records it as the column of the type's relation.
 fn field_of(type_oid: Oid, field: i16) -> Option<ObjectAddress> {
     Some(ObjectAddress { sub: field.into(), ..ObjectAddress::type_(type_oid) })
-        .filter(|_| type_oid >= redoubt_catalog::memory::FIRST_NORMAL_OID)
+        .filter(|_| !is_built_in(type_oid))
 }

@@ -7,6 +7,7 @@ use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree as ast;
+use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// The part of a query level that names are looked up in.
@@ -478,7 +479,7 @@ impl Analyzer<'_> {
             entry.required_perms = entry.required_perms.with(Perms::SELECT);
         }
         // A stored query depends on the fields that it takes from a function.
-        let has_fields = matches!(&entry.kind, RteKind::Function { functions, .. } if functions.iter().any(|one| one.call.ty().type_oid >= redoubt_catalog::memory::FIRST_NORMAL_OID));
+        let has_fields = matches!(&entry.kind, RteKind::Function { functions, .. } if functions.iter().any(|one| !is_built_in(one.call.ty().type_oid)));
         if (entry.perms_relid != 0 || has_fields) && !entry.selected_columns.contains(&attno) {
             entry.selected_columns.push(attno);
         }

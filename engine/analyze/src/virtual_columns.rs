@@ -6,10 +6,10 @@ use crate::query::{ColumnType, Expr, Position};
 use crate::scope::var;
 use crate::statement::AnalyzeContext;
 use crate::visit;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::{CatalogView, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Oid, TupleDesc};
+use redoubt_version::is_built_in;
 
 /// The expressions of one table's virtual columns.
 pub struct VirtualColumns {
@@ -92,16 +92,16 @@ pub(crate) fn check_built_in(
     if has_domain(column.type_oid, catalog)? {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, of_type("domain")));
     }
-    if column.type_oid >= FIRST_NORMAL_OID {
+    if !is_built_in(column.type_oid) {
         return Err(refuse(of_type("user-defined"), "type"));
     }
     let (mut what, mut position) = ("type", position);
     let is_users = visit::any(expr, &mut |node, _| {
-        if let Some(call) = visit::own_calls(node).find(|call| call.proc_oid >= FIRST_NORMAL_OID) {
+        if let Some(call) = visit::own_calls(node).find(|call| !is_built_in(call.proc_oid)) {
             (what, position) = ("function", call.position.unwrap_or(position));
             return true;
         }
-        node.ty().type_oid >= FIRST_NORMAL_OID
+        !is_built_in(node.ty().type_oid)
     });
     if is_users {
         return Err(

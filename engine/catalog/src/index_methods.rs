@@ -4,6 +4,7 @@
 use crate::view::{BTREE, GIST, HASH, SPGIST};
 use redoubt_access::IndexKind;
 use redoubt_functions::Oid;
+use redoubt_version::is_built_in;
 
 /// An index access method.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -106,7 +107,7 @@ impl IndexMethod {
 
     /// The method that does an index method's work. Those that users define are GiST under another name.
     pub fn behind(oid: Oid) -> Oid {
-        if oid >= crate::memory::FIRST_NORMAL_OID { crate::GIST } else { oid }
+        if !is_built_in(oid) { crate::GIST } else { oid }
     }
 
     /// How its entries lie on pages; none if no index can be made with it yet.

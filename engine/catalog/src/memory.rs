@@ -18,13 +18,11 @@ use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use redoubt_page::Lsn;
+use redoubt_version::FIRST_NORMAL_OID;
 use rustc_hash::FxHashMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-
-/// The first OID for users' objects.
-pub const FIRST_NORMAL_OID: Oid = 16384;
 
 /// A set of catalogs in memory.
 #[derive(Debug)]

@@ -4,7 +4,6 @@
 //! by PostgreSQL's `GetNewOidWithIndex`. The catalogs are probed once for each range and database, not for each OID.
 
 use crate::index_key::index_prefix;
-use crate::memory::FIRST_NORMAL_OID;
 use crate::nodes::NODES_PER_DATABASE;
 use crate::page_index::open_index;
 use crate::pages::PageStore;
@@ -16,6 +15,7 @@ use redoubt_access::{BTreeScan, Direction, KeyRange, sequence_list};
 use redoubt_buffer::{Ceiling, Space};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, interrupts};
+use redoubt_version::FIRST_NORMAL_OID;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};

@@ -12,6 +12,7 @@ use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{self, Code};
 use redoubt_functions::{ArrayValue, Attribute, Datum, Oid, ReadAs, TupleDesc, types};
+use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// A table, view, sequence, composite type or the like (`pg_class` and what hangs on it).
@@ -83,7 +84,7 @@ impl Relation {
     /// Whether it came with the database, as the system catalogs do.
     #[inline]
     pub fn is_built_in(&self) -> bool {
-        self.oid < crate::memory::FIRST_NORMAL_OID
+        is_built_in(self.oid)
     }
 
     /// Reads a relation, if there is one.

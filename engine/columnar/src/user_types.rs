@@ -5,10 +5,8 @@
 use redoubt_error::PgResult;
 use redoubt_functions::{EnumValue, Env, Oid, types};
 use redoubt_plan::Plan;
+use redoubt_version::is_built_in;
 use std::collections::BTreeMap;
-
-/// Objects with smaller OIDs are built in.
-pub(crate) const FIRST_USER_OID: Oid = 16384;
 
 /// As [`Plan::base_types`].
 pub(crate) type BaseTypes = BTreeMap<Oid, Oid>;
@@ -25,7 +23,7 @@ pub fn with_base_types(plan: Plan, env: &dyn Env) -> PgResult<Plan> {
 pub(crate) fn base_types(of: impl Iterator<Item = Oid>, env: &dyn Env) -> PgResult<BaseTypes> {
     let mut bases = BaseTypes::new();
     for mut type_oid in of {
-        while type_oid >= FIRST_USER_OID && !bases.contains_key(&type_oid) {
+        while !is_built_in(type_oid) && !bases.contains_key(&type_oid) {
             let base = match env.type_info(type_oid)? {
                 Some(info) if info.typtype == 'd' => info.basetype,
                 Some(info) if info.typtype == 'e' => types::ANYENUM,

@@ -23,7 +23,6 @@ use crate::steps::Steps;
 use full::vacuum_full;
 use redoubt_access::{AccessMethod, Tid, VacuumOptions, VacuumStats, Workers};
 use redoubt_catalog::Relation;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgClass;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_exec::Relations;
@@ -34,7 +33,7 @@ use redoubt_statement::settings::{Parameter, value};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::progress::Command;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, is_built_in};
 use sample::analyze_table;
 use std::sync::Arc;
 use std::time::Instant;
@@ -88,7 +87,7 @@ pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
         if statement.is_vacuum {
             steps.tx().ensure_transaction()?;
             // The storage of catalogs is found by number, before there is a catalog to look into.
-            let stays = target.relid < FIRST_NORMAL_OID;
+            let stays = is_built_in(target.relid);
             let is_done = match options.full && options.process_main && !stays {
                 true => vacuum_full(steps.tx(), target, options)?,
                 false => vacuum_table(steps.tx(), target, options)?,

@@ -19,6 +19,7 @@ use crate::text::unicode::Letters;
 use crate::{ArrayValue, CallContext, Datum, Env, Oid, RecordValue, TupleDesc, compare, key, types};
 use icu_collator::CollatorBorrowed;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::is_built_in;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -35,7 +36,6 @@ pub const DEFAULT: Oid = 100;
 pub const C: Oid = 950;
 /// Stands for the collation of an expression whose inputs disagree. It is never stored.
 pub const INDETERMINATE: Oid = Oid::MAX;
-const FIRST_USER_OID: Oid = 16384;
 
 /// Whether a collation is known without the catalog: none, the database's, `"C"`, `"POSIX"`, `ucs_basic`.
 pub fn is_basic(oid: Oid) -> bool {
@@ -44,7 +44,7 @@ pub fn is_basic(oid: Oid) -> bool {
 
 /// Whether different strings may be equal under a collation. No built-in one allows that.
 pub fn may_be_nondeterministic(oid: Oid) -> bool {
-    oid >= FIRST_USER_OID
+    !is_built_in(oid)
 }
 
 /// Whether a B-tree operator family orders by code point under every collation: the two `_pattern_ops`.

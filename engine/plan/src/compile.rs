@@ -14,6 +14,7 @@ use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::TypeRef;
 use redoubt_functions::collation;
+use redoubt_version::is_built_in;
 
 /// Compiles expressions into one program.
 pub(crate) struct Compiler<'b, 'a> {
@@ -133,7 +134,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
             Expr::CoerceViaIo { arg, ty, .. } => {
                 let (from, to, typmod) = (self.builder.base_type(arg.ty().type_oid)?, ty.type_oid, ty.typmod);
                 let arg = self.value(arg, None)?;
-                self.builder.checks_domains |= to >= redoubt_catalog::memory::FIRST_NORMAL_OID;
+                self.builder.checks_domains |= !is_built_in(to);
                 self.unary(target, |out| Step::ViaText { arg, from, to, typmod, out })
             }
             Expr::Case { .. } => self.case(expr, target),

@@ -37,7 +37,6 @@ pub use node::{NodeId, NodeKind, Plan, PlanNode};
 pub use planner::{
     children, is_implied, may_read_changes, plan, plan_copy, skips_among, unless_failed, yields_null,
 };
-pub use redoubt_catalog::memory::FIRST_NORMAL_OID;
 pub use relabel::{can_relabel, relabel_keeps_datum};
 pub use row_program::{RowProgram, plan_row};
 pub use slot::{Slot, SlotSet};

@@ -22,8 +22,8 @@ use crate::node::{NodeKind, OutputColumn, Plan};
 use level::{LevelPlanner, PlannedLevel};
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult};
+use redoubt_version::is_built_in;
 
 /// Plans one SELECT, INSERT, UPDATE or DELETE.
 ///
@@ -75,7 +75,7 @@ pub fn plan_copy(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext
 /// A user's volatile function sees what its statement has done so far.
 pub fn may_read_changes(expr: &Expr) -> bool {
     visit::any(expr, &mut |node, _| {
-        visit::own_calls(node).any(|call| call.volatility == 'v' && call.proc_oid >= FIRST_NORMAL_OID)
+        visit::own_calls(node).any(|call| call.volatility == 'v' && !is_built_in(call.proc_oid))
     })
 }
 

@@ -21,13 +21,13 @@ pub use result::may_stop_early;
 pub(crate) use result::{Shape, same_columns, shape_of_result};
 pub use sql::{argument_names, body_to_inline};
 
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::FIRST_NORMAL_OID;
 use std::sync::Arc;
 
 /// What a call counts as against `max_stack_depth`: about what one takes of PostgreSQL's stack.

@@ -8,13 +8,12 @@ use crate::session::Session;
 use parking_lot::Mutex;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::index_oids::REPLICATION_ORIGIN_NAME;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{CatalogRow, PgReplicationOrigin};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::{LockMode, LockTag, LockWait};
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, FIRST_NORMAL_OID};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 

@@ -21,6 +21,7 @@ use redoubt_functions::{CallContext, Datum, Oid, Rows, timestamp};
 use redoubt_statement::env::StatementEnv as Env;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::Interrupt;
+use redoubt_version::is_built_in;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -160,7 +161,7 @@ impl Instance {
         engine.pool().wait_durable(engine.txns().last_commit())?;
         let rows = crate::login::read_shared(self, |catalog| catalog.scan::<PgSubscription>())?;
         let exists = |oid| rows.iter().any(|row| row.oid == oid);
-        engine.txns().retain_origins(|id| id < redoubt_catalog::memory::FIRST_NORMAL_OID || exists(id))?;
+        engine.txns().retain_origins(|id| is_built_in(id) || exists(id))?;
         let mut state = self.subscriptions.state.lock();
         state.all.retain(|oid, status| exists(*oid) || status.is_running);
         state.last_errors.retain(|oid, _| exists(*oid));

@@ -4,12 +4,12 @@
 use crate::scope::StatementScope;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{CatalogRow, PgCast, PgClass, PgEnum, PgIndex, PgTrigger};
 use redoubt_catalog::{Relation, SystemCatalog, WriteStore};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::node::Permission;
+use redoubt_version::is_built_in;
 
 const UPDATABLE: &[(&str, &[&str])] = &[
     ("pg_cast", &["castcontext"]),
@@ -65,7 +65,7 @@ impl StatementScope<'_> {
                 if old.indisready != new.indisready {
                     self.tx.lock_relation(self, new.indrelid, redoubt_txn::LockMode::ShareRowExclusive)?;
                 }
-                (old.indisready == new.indisready || old.indislive && new.indrelid >= FIRST_NORMAL_OID)
+                (old.indisready == new.indisready || old.indislive && !is_built_in(new.indrelid))
                     && (new.indisready || old.indisvalid || !new.indisvalid)
             }
             "pg_enum" => {

@@ -7,12 +7,12 @@ use crate::env::StatementEnv;
 use redoubt_analyze::query::{Call, CallForm, ColumnType, CommandType, Expr, Query, RangeTblEntry, RteKind};
 use redoubt_analyze::visit;
 use redoubt_catalog::index_oids::DEPEND_REFERENCE;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgConstraint, PgDepend, PgProc, PgStatisticExt};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_plan::facts::Rewrite;
 use redoubt_plan::yields_null;
+use redoubt_version::is_built_in;
 
 /// Calls that nest deeper stay calls.
 const MAX_DEPTH: usize = 6;
@@ -30,7 +30,7 @@ pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> 
     visit::rewrite(&mut expr, 0, &mut |node, _| {
         // Only the volatility of the result matters, so neither strictness nor the cost of the arguments does.
         if let Expr::Call(call) = node
-            && call.proc_oid >= FIRST_NORMAL_OID
+            && !is_built_in(call.proc_oid)
             && call.volatility != 'i'
         {
             match inliner.body(call) {
@@ -96,9 +96,8 @@ impl Inliner<'_, '_> {
         };
         let Some(mut body) = body else { return Ok(None) };
         visit::each_query(&mut body, 0, &mut |query, _| {
-            self.tables.extend(
-                query.rtable.iter().map(|entry| entry.perms_relid).filter(|oid| *oid >= FIRST_NORMAL_OID),
-            );
+            self.tables
+                .extend(query.rtable.iter().map(|entry| entry.perms_relid).filter(|oid| !is_built_in(*oid)));
         });
         if !call.returns_set && !body.is_expression() {
             return Ok(None);
@@ -188,7 +187,7 @@ impl Inliner<'_, '_> {
 fn candidate(node: &Expr) -> Option<&Call> {
     let Expr::Call(call) = node else { return None };
     let is_plain = matches!(call.form, CallForm::Function | CallForm::Named(_));
-    (call.proc_oid >= FIRST_NORMAL_OID && is_plain && call.function.is_none()).then_some(call)
+    (!is_built_in(call.proc_oid) && is_plain && call.function.is_none()).then_some(call)
 }
 
 /// Whether a body is NULL if any argument is, and calls nothing that is not strict itself.
@@ -197,7 +196,7 @@ fn is_strict(value: &Expr, args: &[Expr]) -> bool {
         |of| yields_null(value, &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == of));
     // A cast to a domain may refuse NULL.
     let may_see_null = visit::any(value, &mut |node, _| match node {
-        Expr::Relabel { ty, .. } | Expr::CoerceViaIo { ty, .. } => ty.type_oid >= FIRST_NORMAL_OID,
+        Expr::Relabel { ty, .. } | Expr::CoerceViaIo { ty, .. } => !is_built_in(ty.type_oid),
         Expr::Call(call) => !call.strict || call.volatility == 'v',
         other => !matches!(
             other,
@@ -235,7 +234,7 @@ fn may_move(arg: &Expr, uses: usize) -> bool {
         other => matches!(other, Expr::CaseTest { .. }),
     });
     let bare = match arg {
-        Expr::Relabel { arg, ty, .. } if ty.type_oid < FIRST_NORMAL_OID => arg,
+        Expr::Relabel { arg, ty, .. } if is_built_in(ty.type_oid) => arg,
         _ => arg,
     };
     matches!(bare, Expr::Var(_) | Expr::Const { .. } | Expr::Param { .. }) || uses == 1 && !is_bound_to_place

@@ -8,11 +8,11 @@ use redoubt_access::Engine;
 use redoubt_analyze::stored::objects_in;
 use redoubt_buffer::Register;
 use redoubt_catalog::ddl::class;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::{HASH, Index};
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, collation, types};
 use redoubt_plan::partition::HASHES_OF_JSONB;
+use redoubt_version::is_built_in;
 use std::collections::BTreeSet;
 
 /// One change of what is stored. Its number is its bit in [`Register::Migrations`].
@@ -59,7 +59,7 @@ impl Migration {
     /// # Errors
     /// Those of reading the catalogs.
     pub fn changes_keys(self, scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
-        if index.oid < FIRST_NORMAL_OID {
+        if is_built_in(index.oid) {
             return Ok(false);
         }
         let table = scope.relation(index.table)?;
@@ -130,7 +130,7 @@ fn calls_jsonb_hash(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool>
         if HASHES_OF_JSONB.iter().any(|name| [*name, name.trim_end_matches("_extended")].contains(&source)) {
             return Ok(true);
         }
-        if oid < FIRST_NORMAL_OID {
+        if is_built_in(oid) {
             continue;
         }
         let bound = function.prosqlbody.iter().flat_map(|body| objects_in(body));

@@ -9,13 +9,13 @@ use redoubt_access::{Heap, LongValues, TableId};
 use redoubt_buffer::RelNode;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::OpenTable;
 use redoubt_functions::Oid;
 use redoubt_plan::Plan;
 use redoubt_plan::range::RangeKind;
 use redoubt_txn::{LockMode, LockTag};
+use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// The classes of SQLSTATEs that depend on definitions: features, data exceptions, syntax and access rules.
@@ -70,8 +70,8 @@ impl StatementScope<'_> {
     fn ensure_lock(&self, oid: Oid) -> PgResult<bool> {
         let tag = LockTag::Relation { database: self.facts().database, relation: oid };
         // System catalogs keep their columns and their storage.
-        let is_safe = oid < FIRST_NORMAL_OID
-            || self.engine().locks().strongest_held(&self.facts().backend, tag).is_some();
+        let is_safe =
+            is_built_in(oid) || self.engine().locks().strongest_held(&self.facts().backend, tag).is_some();
         Ok(!is_safe && self.tx.lock_relation(self, oid, LockMode::AccessShare)?)
     }
 

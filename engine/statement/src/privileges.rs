@@ -12,7 +12,6 @@ use redoubt_analyze::query::{CommandType, Expr, Query};
 use redoubt_analyze::visit;
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::ddl::{ObjectAddress, class};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgLanguage;
 use redoubt_catalog::{CatalogView, Relation};
 use redoubt_error::{PgError, PgResult, code};
@@ -20,7 +19,7 @@ use redoubt_functions::Oid;
 use redoubt_plan::facts::IndexFacts;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::node::{NodeKind, Permission, Plan};
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, is_built_in};
 
 /// Privileges that may also be held on columns.
 const ON_COLUMNS: Privileges = Privileges::SELECT.union(Privileges::INSERT).union(Privileges::UPDATE);
@@ -53,7 +52,7 @@ impl Transaction<'_> {
             // Others do not have the privilege anyway.
             if changes
                 && superuser
-                && permission.relid < FIRST_NORMAL_OID
+                && is_built_in(permission.relid)
                 && let Some(relation) = scope.catalog().relation_by_oid(permission.relid)?
                 && relation.namespace == PG_CATALOG
                 && relation.kind != 'v'
@@ -235,8 +234,7 @@ impl StatementScope<'_> {
         if !Behavior::ReferencedTypesNeedUsage.is_on() || self.tx.state.is_recreating.get() {
             return Ok(());
         }
-        let types =
-            references.iter().filter(|one| one.class == class::TYPE && one.object >= FIRST_NORMAL_OID);
+        let types = references.iter().filter(|one| one.class == class::TYPE && !is_built_in(one.object));
         self.check_type_usage(types.map(|one| one.object))
     }
 

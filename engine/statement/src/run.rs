@@ -10,7 +10,6 @@ use crate::transaction::Transaction;
 use redoubt_analyze::query::{CommandType, Perms, Query};
 use redoubt_analyze::{AnalyzeContext, Params, RowSecurity, analyze_statement};
 use redoubt_catalog::Relation;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Selected, Storage};
 use redoubt_functions::{Datum, Oid};
@@ -19,6 +18,7 @@ use redoubt_plan::node::{NodeKind, Plan};
 use redoubt_plan::range::RangeKind;
 use redoubt_sql::tree::DmlStatement;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
+use redoubt_version::is_built_in;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -112,7 +112,7 @@ impl<'s> Transaction<'s> {
         if !self.settings.text(Parameter::RestrictNonsystemRelationKind).contains("view") {
             return Ok(());
         }
-        for used in plan.permissions.iter().filter(|used| used.relid >= FIRST_NORMAL_OID) {
+        for used in plan.permissions.iter().filter(|used| !is_built_in(used.relid)) {
             let relation = scope.relation(used.relid)?;
             if relation.class.relkind == 'v' {
                 let message = format!("access to non-system view \"{}\" is restricted", relation.name);

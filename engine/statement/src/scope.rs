@@ -18,6 +18,7 @@ use redoubt_page::Lsn;
 use redoubt_plan::facts::ForeignKey;
 use redoubt_plan::facts::{PgTrigger, TableRules};
 use redoubt_txn::{Isolation, LockMode, Snapshot};
+use redoubt_version::is_built_in;
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -517,9 +518,7 @@ impl Relations for StatementScope<'_> {
         const RUN_QUERIES: [&str; 3] = ["_to_xml", "crosstab", "connectby"];
         let row = self.catalog().proc_by_oid(function)?;
         Ok(row
-            .filter(|row| {
-                row.oid < redoubt_catalog::memory::FIRST_NORMAL_OID || NATIVE.contains(&row.prolang)
-            })
+            .filter(|row| is_built_in(row.oid) || NATIVE.contains(&row.prolang))
             .filter(|row| row.provolatile != 's' || !RUN_QUERIES.iter().any(|part| row.prosrc.contains(part)))
             .map(|row| row.provolatile))
     }

@@ -12,13 +12,13 @@ use crate::scope::{StatementScope, analysis};
 use crate::transaction::Transaction;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::PgResult;
 use redoubt_exec::RowEvaluator;
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
 use redoubt_plan::unless_failed;
 use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::{Lifted, LiteralKind, LiteralToken, Normalised};
+use redoubt_version::is_built_in;
 
 /// `interval(interval, integer)`, the cast to an interval with a type modifier.
 const INTERVAL_WITH_FIELDS: Oid = 1200;
@@ -198,7 +198,7 @@ fn compile_folded(
     param_types: &[Oid],
 ) -> PgResult<Option<RowEvaluator>> {
     let mut is_variable = |expr: &Expr, _| match expr {
-        Expr::Call(call) => call.volatility != 'i' || call.returns_set || call.proc_oid >= FIRST_NORMAL_OID,
+        Expr::Call(call) => call.volatility != 'i' || call.returns_set || !is_built_in(call.proc_oid),
         other => !matches!(
             other,
             Expr::Const { .. } | Expr::Param { .. } | Expr::Relabel { .. } | Expr::CoerceViaIo { .. }

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use redoubt_buffer::{Lsn, RelNode, blocking};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::is_built_in;
 
 use crate::backend::Backend;
 use crate::interrupts::Interrupts;
@@ -22,9 +23,6 @@ use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
 use reads::Reads;
-
-/// System catalogs lie below. They are read as of now at every isolation level, and take no part.
-const FIRST_USER_OID: u32 = 16_384;
 
 /// What a serializable transaction is told before its first snapshot.
 #[derive(Clone, Copy, Debug, Default)]
@@ -137,7 +135,8 @@ impl Serial {
     }
 
     fn tracks(&self, table: TableId) -> bool {
-        table.relation >= FIRST_USER_OID && !self.is_released.load(Ordering::SeqCst)
+        // System catalogs are read as of now at every isolation level, and take no part.
+        !is_built_in(table.relation) && !self.is_released.load(Ordering::SeqCst)
     }
 
     /// Whether it is known if its snapshot is safe.

@@ -14,6 +14,15 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+/// The first OID of the objects that users and extensions make, in every version.
+pub const FIRST_NORMAL_OID: u32 = 16384;
+
+/// Whether an object comes with every database. Those of extensions do not.
+#[inline]
+pub const fn is_built_in(oid: u32) -> bool {
+    oid < FIRST_NORMAL_OID
+}
+
 /// A major version that a cluster can have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PostgresVersion {

@@ -3,9 +3,9 @@
 use super::Printer;
 use super::constant::Label;
 use crate::query::*;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult};
 use redoubt_sql::tree::{Ident, ObjectName};
+use redoubt_version::is_built_in;
 
 impl Printer<'_> {
     pub(super) fn call(&mut self, call: &Call, whole: &Expr, show_implicit: bool) -> PgResult<()> {
@@ -68,7 +68,7 @@ impl Printer<'_> {
     fn finds_other_overload(&self, call: &Call) -> PgResult<bool> {
         let all = self.context.catalog.procs_by_name(&call.name)?;
         let count = match &call.form {
-            _ if all.len() < 2 || all.iter().all(|proc| proc.oid < FIRST_NORMAL_OID) => return Ok(false),
+            _ if all.len() < 2 || all.iter().all(|proc| is_built_in(proc.oid)) => return Ok(false),
             CallForm::Named(written) if written.iter().any(|(_, name)| name.is_some()) => return Ok(false),
             CallForm::Named(written) => written.len(),
             _ => call.args.len(),

@@ -3,6 +3,7 @@
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PageId, PatchTarget};
+use redoubt_version::FIRST_NORMAL_OID;
 
 use crate::fields::{u32_at, u64_at};
 use crate::kinds;
@@ -15,8 +16,6 @@ pub(super) const CONTROL_PAGE: PageId = PageId::new(0);
 
 const MAGIC: u64 = u64::from_le_bytes(*b"REDOUBT1");
 const FORMAT_VERSION: u32 = 1;
-/// Object ids below are for the bootstrap facts, as in PostgreSQL.
-const FIRST_NORMAL_OID: u64 = 16384;
 
 const AT_MAGIC: usize = 0;
 const AT_FORMAT: usize = 8;
@@ -86,7 +85,7 @@ pub(super) fn format(pool: &BufferPool, system_identifier: u64) -> PgResult<()> 
     put(AT_SYSTEM_IDENTIFIER, system_identifier);
     // The first ids that may be given out: PostgreSQL's FirstNormalTransactionId and FirstNormalObjectId.
     let first_node = u64::from(super::FIRST_ORDINARY_NODE);
-    for (which, value) in [3, FIRST_NORMAL_OID, first_node, 1].iter().enumerate() {
+    for (which, value) in [3, u64::from(FIRST_NORMAL_OID), first_node, 1].iter().enumerate() {
         put(AT_CEILINGS + which * 8, *value);
     }
     put(AT_FRONTIER, 1);

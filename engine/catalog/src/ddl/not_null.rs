@@ -2,10 +2,10 @@
 
 use super::{Ddl, NewConstraint};
 use crate::Relation;
-use crate::memory::FIRST_NORMAL_OID;
 use crate::rows::{PgAttribute, PgClass, PgType};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
+use redoubt_version::is_built_in;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -94,7 +94,7 @@ impl Ddl<'_> {
     /// Those of writing pages.
     pub fn name_not_null_constraints(&self) -> PgResult<()> {
         let mut classes = self.view().scan::<PgClass>()?;
-        classes.retain(|row| row.oid >= FIRST_NORMAL_OID && matches!(row.relkind, 'r' | 'p' | 'f'));
+        classes.retain(|row| !is_built_in(row.oid) && matches!(row.relkind, 'r' | 'p' | 'f'));
         let (mut stack, mut done) = (Vec::from_iter(classes.iter().map(|row| row.oid)), HashSet::new());
         stack.sort_unstable_by(|a, b| b.cmp(a));
         while let Some(oid) = stack.pop() {
@@ -111,7 +111,7 @@ impl Ddl<'_> {
             }
         }
         for domain in
-            self.view().scan::<PgType>()?.iter().filter(|row| row.oid >= FIRST_NORMAL_OID && row.typnotnull)
+            self.view().scan::<PgType>()?.iter().filter(|row| !is_built_in(row.oid) && row.typnotnull)
         {
             if self.view().domain_constraints(domain.oid)?.iter().all(|row| row.contype != 'n') {
                 self.create_domain_not_null(domain, None)?;

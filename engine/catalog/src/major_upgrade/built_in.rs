@@ -6,7 +6,6 @@ use crate::acl::Acl;
 use crate::ddl::{Ddl, FIRST_UNPINNED_OID, ObjectAddress, PG_CATALOG, class};
 use crate::facts::{self, files::key_columns};
 use crate::feature_tables::feature_tables;
-use crate::memory::FIRST_NORMAL_OID;
 use crate::nodes::has_system_node;
 use crate::pages::PageStore;
 use crate::rows::{Field, PgDescription};
@@ -14,7 +13,7 @@ use crate::store::{Store, WriteStore};
 use crate::system::{SystemCatalog, system_catalogs};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, compare, types};
-use redoubt_version::PostgresVersion;
+use redoubt_version::{PostgresVersion, is_built_in};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 type Row = Vec<Datum>;
@@ -168,5 +167,5 @@ fn namesake(store: &PageStore<'_>, catalog: &'static SystemCatalog, row: &[Datum
         let key: Row = index.key.iter().map(|at| row[*at].clone()).collect();
         store.probe(index, &key, &mut |_, other| other[0].as_oid().map(|oid| found = Some(oid)))?;
     }
-    Ok(found.filter(|oid| *oid >= FIRST_NORMAL_OID))
+    Ok(found.filter(|oid| !is_built_in(*oid)))
 }

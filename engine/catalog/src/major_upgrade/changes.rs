@@ -2,7 +2,6 @@
 
 use super::{MajorUpgrade, rows_where, under};
 use crate::ddl::{Ddl, ObjectAddress, PG_CATALOG, class};
-use crate::memory::FIRST_NORMAL_OID;
 use crate::pages::PageStore;
 use crate::rows::{PgAttribute, PgProc, PgStatistic, PgType};
 use crate::store::WriteStore;
@@ -10,7 +9,7 @@ use crate::system::named;
 use crate::{facts, index_oids};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
-use redoubt_version::PostgresVersion;
+use redoubt_version::{PostgresVersion, is_built_in};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 /// Catalogs that name columns by number: the columns for the class, the relation and the number.
@@ -109,7 +108,7 @@ impl Changes {
                 let own = ObjectAddress::new(*own_class, row[0].as_oid()?);
                 let is_view = own.class == class::RELATION
                     && store.view().relation_by_oid(own.object)?.is_some_and(|found| found.kind == 'v');
-                if let Some(used) = changed(&row).filter(|_| own.object >= FIRST_NORMAL_OID && !is_view) {
+                if let Some(used) = changed(&row).filter(|_| !is_built_in(own.object) && !is_view) {
                     blockers.push(format!("{}: it uses {}, which changes", describe(own)?, describe(used)?));
                 }
             }

@@ -6,7 +6,7 @@ use crate::relation::Relation;
 use crate::rows::{PgClass, PgParameterAcl};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, is_built_in};
 
 /// The predefined roles that may read, and write, everything.
 const READ_ALL_DATA: Oid = 6181;
@@ -130,9 +130,8 @@ impl CatalogView<'_> {
         if !held.contains(Privileges::MAINTAIN) && self.maintains_everything(role)? {
             held = held.union(Privileges::MAINTAIN);
         }
-        let is_catalog = relation.namespace == crate::ddl::PG_CATALOG
-            && relation.oid < crate::memory::FIRST_NORMAL_OID
-            && relation.kind != 'v';
+        let is_catalog =
+            relation.namespace == crate::ddl::PG_CATALOG && is_built_in(relation.oid) && relation.kind != 'v';
         if is_catalog && !self.is_superuser(role)? {
             held = held.minus(write.union(Privileges::TRUNCATE));
         }

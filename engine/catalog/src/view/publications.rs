@@ -4,17 +4,17 @@ use super::CatalogView;
 use crate::Relation;
 use crate::cache::{KeyRef, Lookup};
 use crate::index_oids as index;
-use crate::memory::FIRST_NORMAL_OID;
 use crate::rows::{PgClass, PgPublication, PgPublicationNamespace, PgPublicationRel};
 use crate::store::scan_rows;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
+use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 impl PgClass {
     /// Whether a publication can have it.
     pub fn is_publishable(&self) -> bool {
-        matches!(self.relkind, 'r' | 'p') && self.relpersistence == 'p' && self.oid >= FIRST_NORMAL_OID
+        matches!(self.relkind, 'r' | 'p') && self.relpersistence == 'p' && !is_built_in(self.oid)
     }
 }
 

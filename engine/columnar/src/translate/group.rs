@@ -9,7 +9,7 @@ use crate::repeat::RepeatExec;
 use crate::repr::Repr;
 use crate::spilling::SpillingExec;
 use crate::transition::{EXACT, sort_keys};
-use crate::user_types::{FIRST_USER_OID, base_type};
+use crate::user_types::base_type;
 use datafusion_common::ScalarValue;
 use datafusion_expr::{AggregateUDF, Operator};
 use datafusion_physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
@@ -26,6 +26,7 @@ use redoubt_plan::aggregate::{AggCall, AggStrategy, Aggregation, GroupingSets};
 use redoubt_plan::node::{GroupKey, SetOperationNode};
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::{NodeId, Plan, Slot};
+use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// More groups than these are divided among the threads at once, and not first made by each thread for its own rows.
@@ -310,10 +311,10 @@ impl Translator<'_> {
     /// Checks an aggregate call, and gives its arguments.
     pub(super) fn arguments(&mut self, call: &AggCall) -> Translated<Vec<(Slot, Repr)>> {
         let Expr::Aggregate(aggregate) = &call.expr else { return refuse("an aggregate without a name") };
-        if aggregate.proc_oid >= FIRST_USER_OID {
+        if !is_built_in(aggregate.proc_oid) {
             return refuse(format!("aggregate {}", aggregate.name));
         }
-        if let Some(type_oid) = aggregate.arg_types.iter().find(|type_oid| **type_oid >= FIRST_USER_OID)
+        if let Some(type_oid) = aggregate.arg_types.iter().find(|type_oid| !is_built_in(**type_oid))
             && !matches!(&*aggregate.name, "count" | "min" | "max")
         {
             return refuse(format!("aggregate {} of {}", aggregate.name, type_name(*type_oid)));

@@ -24,6 +24,7 @@ use redoubt_sql::tree::{AlterExtension, DefElem, DefValue};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
+use redoubt_version::FIRST_NORMAL_OID;
 
 /// CREATE EXTENSION.
 pub fn create_extension(
@@ -111,11 +112,7 @@ fn with_bound_texts(
     let first = ddl.allocate_oid()?;
     create(ddl)?;
     let has_wrapped = ddl.allocate_oid()? < first;
-    crate::ddl::upgrades::bind_texts(
-        scope.tx,
-        if has_wrapped { redoubt_catalog::memory::FIRST_NORMAL_OID } else { first },
-    )
-    .map(drop)
+    crate::ddl::upgrades::bind_texts(scope.tx, if has_wrapped { FIRST_NORMAL_OID } else { first }).map(drop)
 }
 
 /// An extension `x_fdw` brings a wrapper of its own name, made of its functions `x_fdw_handler` and `x_fdw_validator`.

@@ -9,7 +9,6 @@ use redoubt_analyze::{Place, analyze_condition, references_of_policy, visit};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::index_oids as index;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{PgPublication, PgPublicationNamespace, PgPublicationRel};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
@@ -18,6 +17,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 const GENERATED: &str = "publish_generated_columns";
@@ -486,17 +486,15 @@ fn fault_of(node: &Expr) -> Option<&'static str> {
             "Only columns, constants, built-in operators, built-in data types, built-in collations, and immutable \
              built-in functions are allowed."
         }
-        _ if calls()
-            .any(|call| matches!(call.form, CallForm::Operator { oid, .. } if oid >= FIRST_NORMAL_OID)) =>
-        {
+        _ if calls().any(|call| matches!(call.form, CallForm::Operator { oid, .. } if !is_built_in(oid))) => {
             "User-defined operators are not allowed."
         }
-        _ if node.ty().type_oid >= FIRST_NORMAL_OID => "User-defined types are not allowed.",
-        _ if calls().any(|call| call.proc_oid >= FIRST_NORMAL_OID || call.volatility != 'i') => {
+        _ if !is_built_in(node.ty().type_oid) => "User-defined types are not allowed.",
+        _ if calls().any(|call| !is_built_in(call.proc_oid) || call.volatility != 'i') => {
             "User-defined or built-in mutable functions are not allowed."
         }
-        _ if node.ty().collation >= FIRST_NORMAL_OID
-            || calls().flat_map(|call| &call.args).any(|arg| arg.ty().collation >= FIRST_NORMAL_OID) =>
+        _ if !is_built_in(node.ty().collation)
+            || calls().flat_map(|call| &call.args).any(|arg| !is_built_in(arg.ty().collation)) =>
         {
             "User-defined collations are not allowed."
         }

@@ -9,6 +9,7 @@ use redoubt_functions::types::{
     TIMESTAMPTZ, UUID, VARCHAR,
 };
 use redoubt_functions::{Oid, builtin_type};
+use redoubt_version::FIRST_NORMAL_OID;
 
 const TYPES: &[Oid] = &[
     BOOL,
@@ -30,7 +31,6 @@ const TYPES: &[Oid] = &[
     VARCHAR,
 ];
 const DEFAULT_COLLATION: Oid = 100;
-const FIRST_USER_OID: Oid = 16_384;
 
 /// A condition in the other server's SQL, if it may be sent.
 pub(super) fn text(table: &Table<'_>, read: &ForeignRead<'_>, condition: &Expr) -> Option<String> {
@@ -54,7 +54,7 @@ pub(super) fn text(table: &Table<'_>, read: &ForeignRead<'_>, condition: &Expr) 
 }
 
 fn comparison(table: &Table<'_>, read: &ForeignRead<'_>, call: &Call, quantifier: &str) -> Option<String> {
-    let (CallForm::Operator { symbol, oid: ..FIRST_USER_OID }, [left, right], 'i') =
+    let (CallForm::Operator { symbol, oid: ..FIRST_NORMAL_OID }, [left, right], 'i') =
         (&call.form, &call.args[..], call.volatility)
     else {
         return None;
@@ -92,7 +92,7 @@ fn operand(table: &Table<'_>, read: &ForeignRead<'_>, expr: &Expr) -> Option<Str
         Expr::Call(call)
             if matches!(
                 (&call.form, &call.args[..], call.volatility, call.proc_oid),
-                (CallForm::ImplicitCast, [Expr::Param { .. }], 'i', ..FIRST_USER_OID)
+                (CallForm::ImplicitCast, [Expr::Param { .. }], 'i', ..FIRST_NORMAL_OID)
             ) =>
         {
             operand(table, read, &call.args[0]).map(cast)

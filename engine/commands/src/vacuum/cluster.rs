@@ -7,7 +7,6 @@ use crate::ddl::objects::lookup::{check_may_maintain, check_not_system, lock_exi
 use crate::ddl::tables::truncate::check_not_in_use;
 use crate::steps::Steps;
 use redoubt_catalog::ddl::Ddl;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgIndex;
 use redoubt_catalog::{Index, IndexMethod, Relation};
 use redoubt_error::{PgError, PgResult, code};
@@ -17,7 +16,7 @@ use redoubt_sql::tree::{Ident, ObjectName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, is_built_in};
 use std::sync::Arc;
 
 /// CLUSTER of one table.
@@ -142,7 +141,7 @@ fn mark_clustered(tx: Transaction<'_>, table: &Relation, chosen: Option<Oid>) ->
 fn order_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
     check_not_in_use(tx, table, "CLUSTER")?;
     check_clusterable(index)?;
-    if table.oid < FIRST_NORMAL_OID {
+    if is_built_in(table.oid) {
         // The storage of catalogs is found by number, before there is a catalog to look into.
         return Err(PgError::unsupported("CLUSTER of system catalogs"));
     }

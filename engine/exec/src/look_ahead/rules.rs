@@ -11,6 +11,7 @@ use redoubt_plan::program::{CallSite, Program, Step};
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::{NodeId, NodeKind, Plan, children};
 use redoubt_txn::Isolation;
+use redoubt_version::is_built_in;
 
 /// Not immutable, but no call has a bearing on another.
 const INDEPENDENT: [&str; 5] = ["now", "gen_random_uuid", "uuid_generate_v4", "uuidv4", "uuidv7"];
@@ -88,7 +89,7 @@ fn are_calls_order_free(x: &Exec<'_>, allows_generators: bool) -> PgResult<bool>
 
 fn returns_users_type(site: &CallSite) -> bool {
     let columns = site.result_desc.iter().flat_map(|desc| desc.attrs.iter().map(|column| column.type_oid));
-    columns.chain([site.result_type]).any(|type_oid| type_oid >= redoubt_plan::FIRST_NORMAL_OID)
+    columns.chain([site.result_type]).any(|type_oid| !is_built_in(type_oid))
 }
 
 /// Whether all rows of a node are asked for as soon as one is.

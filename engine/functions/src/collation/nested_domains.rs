@@ -2,16 +2,17 @@
 //! `oidvector`, whose bounds do not. Such a value knows only the domain's OID, so that it takes the catalog to tell.
 //! Values of a domain over `char(n)` all have one length.
 
-use super::{FIRST_USER_OID, ValueOrder};
+use super::ValueOrder;
 use crate::{ArrayValue, Datum, Env, Oid, types};
 use redoubt_error::PgResult;
+use redoubt_version::is_built_in;
 use std::borrow::Cow;
 
 impl ValueOrder {
     /// The order of an element or a field: that of `bpchar` for a domain over it.
     #[inline]
     pub(crate) fn of_part(self, env: &dyn Env) -> PgResult<ValueOrder> {
-        let is_bpchar = self.type_oid >= FIRST_USER_OID && base_type(env, self.type_oid)? == types::BPCHAR;
+        let is_bpchar = !is_built_in(self.type_oid) && base_type(env, self.type_oid)? == types::BPCHAR;
         Ok(if is_bpchar { ValueOrder { type_oid: types::BPCHAR, ..self } } else { self })
     }
 
@@ -27,7 +28,7 @@ impl ValueOrder {
 /// # Errors
 /// Those of reading the catalog.
 pub fn nests_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
-    if type_oid < FIRST_USER_OID {
+    if is_built_in(type_oid) {
         return Ok(false);
     }
     let is_or_nests = |part| PgResult::Ok(is_loose_domain(env, part)? || nests_loose_domain(env, part)?);
@@ -49,7 +50,7 @@ pub fn nests_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
 #[inline]
 pub fn without_loose_parts<'v>(env: &dyn Env, value: &'v Datum) -> PgResult<Cow<'v, Datum>> {
     let type_oid = match value {
-        Datum::Array(array) if array.elem_type >= FIRST_USER_OID => array.elem_type,
+        Datum::Array(array) if !is_built_in(array.elem_type) => array.elem_type,
         Datum::Record(row) => row.type_oid,
         _ => return Ok(Cow::Borrowed(value)),
     };
@@ -57,12 +58,12 @@ pub fn without_loose_parts<'v>(env: &dyn Env, value: &'v Datum) -> PgResult<Cow<
 }
 
 fn is_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
-    Ok(type_oid >= FIRST_USER_OID && matches!(base_type(env, type_oid)?, types::BPCHAR | types::OIDVECTOR))
+    Ok(!is_built_in(type_oid) && matches!(base_type(env, type_oid)?, types::BPCHAR | types::OIDVECTOR))
 }
 
 /// The built-in type under domains that give no length; 0 for a user's type that is no domain.
 fn base_type(env: &dyn Env, mut type_oid: Oid) -> PgResult<Oid> {
-    while type_oid >= FIRST_USER_OID
+    while !is_built_in(type_oid)
         && let Some(domain) = env.type_info(type_oid)?.filter(|info| info.typmod < 0)
     {
         type_oid = domain.basetype;

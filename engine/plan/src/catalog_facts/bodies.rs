@@ -6,18 +6,18 @@ use redoubt_analyze::query::{CommandType, Expr};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
+use redoubt_version::is_built_in;
 
 /// `pg_namespace.oid` of `pg_catalog`, in which alone the names of a built-in body are looked up.
 const PG_CATALOG: Oid = 11;
 /// `pg_language.oid` of `sql`.
 const SQL_LANGUAGE: Oid = 14;
-/// Functions from here on are users'; what their bodies mean depends on more than the body.
-const FIRST_NORMAL_OID: Oid = 16384;
 
 impl CatalogFacts<'_> {
     /// The body of a built-in function in language SQL, for a call with arguments of these types.
     pub(super) fn body_in_sql(&self, oid: Oid, arg_types: &[Oid]) -> PgResult<Option<SqlBody>> {
-        if oid >= FIRST_NORMAL_OID {
+        // What a user's body means depends on more than its text.
+        if !is_built_in(oid) {
             return Ok(None);
         }
         let Some(proc) = self.view.proc_by_oid(oid)? else { return Ok(None) };

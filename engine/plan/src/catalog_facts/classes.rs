@@ -4,12 +4,12 @@ use super::CatalogFacts;
 use crate::bloom::{BloomColumn, BloomLayout};
 use crate::facts::{IndexForm, PlanCatalog};
 use crate::prune::EQUAL;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgAmop;
 use redoubt_catalog::{BRIN, BTREE, GIN, Index, IndexColumn};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::brin::{BrinClass, BrinLayout};
 use redoubt_functions::{GistClass, Oid, collation, gist_class, types};
+use redoubt_version::is_built_in;
 use std::f64::consts::LN_2;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ impl CatalogFacts<'_> {
     }
 
     fn has_built_in_function(&self, operator: Oid) -> PgResult<bool> {
-        if operator < FIRST_NORMAL_OID {
+        if is_built_in(operator) {
             return Ok(true);
         }
         let function = self.view.operator_by_oid(operator)?.map_or(0, |row| row.oprcode);

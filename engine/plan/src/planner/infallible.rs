@@ -3,8 +3,8 @@
 use crate::builder::Builder;
 use crate::planner::conditions::equivalence::strip_relabel;
 use redoubt_analyze::query::*;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_functions::{Datum, Oid, collation, types};
+use redoubt_version::is_built_in;
 
 /// Casts from an integer to a wider one, and to `numeric`.
 const WIDENING: [Oid; 3] = [313, 481, 754];
@@ -25,13 +25,11 @@ impl Builder<'_> {
                 true
             }
             Expr::Case { .. } | Expr::CaseTest(_) => true,
-            Expr::Relabel { ty, .. } => {
-                ty.type_oid < FIRST_NORMAL_OID && !std::ptr::eq(strip_relabel(node), node)
-            }
+            Expr::Relabel { ty, .. } => is_built_in(ty.type_oid) && !std::ptr::eq(strip_relabel(node), node),
             Expr::Call(call) if WIDENING.contains(&call.proc_oid) || is_plain_like(call) => true,
             Expr::Call(_) if factors(node).is_some_and(|count| count <= MAX_FACTORS) => true,
             Expr::Call(call) | Expr::ScalarArrayOp { call, .. } => {
-                let is_plain = call.proc_oid < FIRST_NORMAL_OID && !call.arg_types.contains(&types::RECORD);
+                let is_plain = is_built_in(call.proc_oid) && !call.arg_types.contains(&types::RECORD);
                 matches!(call.form, CallForm::Operator { oid, .. } if is_plain && self.compares(oid))
             }
             Expr::Aggregate(aggregate) => {
@@ -40,7 +38,7 @@ impl Builder<'_> {
                     "sum" | "avg" => is_exact,
                     name => matches!(name, "count" | "min" | "max" | "bool_and" | "bool_or"),
                 };
-                is_known && aggregate.proc_oid < FIRST_NORMAL_OID && aggregate.levels_up == 0
+                is_known && is_built_in(aggregate.proc_oid) && aggregate.levels_up == 0
             }
             _ => false,
         }

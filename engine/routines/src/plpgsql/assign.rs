@@ -13,10 +13,8 @@ use redoubt_functions::{
     ArrayValue, Attribute, Datum, MAX_ARRAY_SIZE, Oid, RecordValue, TupleDesc, assign_element, assign_slice,
     types,
 };
+use redoubt_version::is_built_in;
 use std::sync::Arc;
-
-/// Below are the types that every database has: no domains that refuse anything (PostgreSQL's `FirstNormalObjectId`).
-const FIRST_USER_OID: Oid = 16384;
 
 /// A step whose subscripts have been computed.
 enum Place {
@@ -125,7 +123,7 @@ impl Machine<'_> {
     }
 
     fn text_subscript(&mut self, ty: ColumnType) -> PgResult<Option<TextSubscript>> {
-        if ty.type_oid < FIRST_USER_OID {
+        if is_built_in(ty.type_oid) {
             return Ok(None);
         }
         Ok(self
@@ -394,7 +392,7 @@ impl Machine<'_> {
 
     /// The type to take a NULL from for a variable of this type: that under a domain.
     pub fn null_type(&mut self, ty: ColumnType) -> PgResult<ColumnType> {
-        if ty.type_oid < FIRST_USER_OID {
+        if is_built_in(ty.type_oid) {
             return Ok(ty);
         }
         let scope = self.kept_access()?;

@@ -4,11 +4,11 @@
 use super::expression::Input;
 use super::program::Slot;
 use redoubt_analyze::query::{Call, CallForm, Expr};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::PgError;
 use redoubt_exec::apply_fast;
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, types};
 use redoubt_plan::program::FastOp;
+use redoubt_version::is_built_in;
 use std::borrow::Cow;
 
 /// `pg_proc.oid` of `cardinality`.
@@ -140,7 +140,7 @@ impl Direct {
             (Some(op), _) => Direct::Integer(op, call.ty.type_oid == types::INT8, args.try_into().ok()?),
             // Those of text depend on a collation.
             (_, Some(FastOp::Text(_)) | None) => {
-                let is_plain = call.proc_oid < FIRST_NORMAL_OID
+                let is_plain = is_built_in(call.proc_oid)
                     && (call.strict, call.volatility, call.variadic) == (true, 'i', false)
                     && (1..=3).contains(&args.len())
                     && call.arg_types.iter().chain([&call.ty.type_oid]).all(|oid| PLAIN_TYPES.contains(oid));

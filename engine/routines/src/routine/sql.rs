@@ -11,7 +11,6 @@ use redoubt_analyze::{
     AnalyzeContext, NameConflict, Params, VariableName, VariableNames, analyze_statement, coerce_results,
     output_types,
 };
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::code;
 use redoubt_error::{PgError, PgResult};
@@ -27,6 +26,7 @@ use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
+use redoubt_version::FIRST_NORMAL_OID;
 use std::sync::Arc;
 
 const SQL_LANGUAGE: Oid = 14;

@@ -15,6 +15,7 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::{LockOutcome, LockTag, LockWait};
+use redoubt_version::is_built_in;
 
 const PG_DEFAULT: Oid = 1663;
 const PG_GLOBAL: Oid = 1664;
@@ -146,7 +147,7 @@ pub(crate) fn move_all(
     let (source, word) = (target.and(source)?, object.tag_words().to_lowercase());
     let mut rows = scope.catalog().scan::<PgClass>()?;
     rows.retain(|row| {
-        let is_users = row.oid >= redoubt_catalog::memory::FIRST_NORMAL_OID && row.relpersistence != 't';
+        let is_users = !is_built_in(row.oid) && row.relpersistence != 't';
         is_users
             && row.reltablespace == source
             && redoubt_statement::object_names::kind_word(row.relkind) == word

@@ -14,13 +14,13 @@ use crate::ddl::tables::rewrite::rebuild_index;
 use crate::ddl::tables::row_check::schema_of;
 use crate::steps::Steps;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateIndex, Drop as DropStatement, DropBehavior, Ident, ObjectName, ReindexKind};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::is_built_in;
 
 /// CREATE INDEX CONCURRENTLY.
 pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) -> PgResult<()> {
@@ -155,11 +155,11 @@ fn reindex_all_concurrently(
     options: &crate::ddl::ReindexOptions,
 ) -> PgResult<()> {
     let tables = tables_to_reindex(steps.tx(), kind, name)?;
-    if tables.iter().any(|oid| *oid < FIRST_NORMAL_OID) {
+    if tables.iter().any(|oid| is_built_in(*oid)) {
         let message = "cannot reindex system catalogs concurrently, skipping all";
         steps.tx().warn(code::FEATURE_NOT_SUPPORTED, message.to_string());
     }
-    for oid in tables.into_iter().filter(|oid| *oid >= FIRST_NORMAL_OID) {
+    for oid in tables.into_iter().filter(|oid| !is_built_in(*oid)) {
         let table = StatementScope::current(steps.tx())?.catalog().relation_by_oid(oid)?;
         let indexes = table.map_or_else(Vec::new, |table| table.indexes.to_vec());
         for index in replaceable(steps.tx(), &indexes)? {

@@ -10,7 +10,6 @@ use crate::ddl::place_for;
 use crate::ddl::routines::function_parameters::type_of;
 use members::Family;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{PgOpclass, PgOpfamily};
 use redoubt_catalog::{BTREE, HASH, IndexMethod};
 use redoubt_error::{PgError, PgResult, code};
@@ -18,6 +17,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateOperatorClass, ObjectName, ObjectRef, OrderingStatement, Persistence};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::is_built_in;
 
 /// Carries out a statement about a collation, an operator class or an operator family.
 pub fn define_ordering(tx: Transaction<'_>, statement: &OrderingStatement) -> PgResult<()> {
@@ -52,7 +52,7 @@ pub(crate) fn find(scope: &StatementScope<'_>, catalog: Oid, target: &ObjectRef)
 
 /// A user's B-tree class makes keys only if it compares with the function of the type's built-in class.
 pub(crate) fn check_makes_keys(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<()> {
-    if class.oid < FIRST_NORMAL_OID || class.opcmethod != BTREE || is_native(scope, class)? {
+    if is_built_in(class.oid) || class.opcmethod != BTREE || is_native(scope, class)? {
         return Ok(());
     }
     Err(PgError::unsupported(format!("a key in the order of operator class \"{}\"", class.opcname))
@@ -246,7 +246,7 @@ fn is_native(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
         return Ok(symbol(class)?.is_some_and(|symbol| redoubt_functions::extension::code(&symbol).is_some()));
     }
     match catalog.default_opclass(class.opcmethod, if info.alike == 0 { info.oid } else { info.alike })? {
-        Some(built_in) if built_in.oid < FIRST_NORMAL_OID => Ok(symbol(&built_in)? == symbol(class)?),
+        Some(built_in) if is_built_in(built_in.oid) => Ok(symbol(&built_in)? == symbol(class)?),
         _ => Ok(false),
     }
 }

@@ -7,7 +7,6 @@ use crate::ddl::tables::rewrite::rebuild_index;
 use crate::ddl::tables::truncate::check_not_in_use;
 use crate::options::option_boolean;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgClass;
 use redoubt_catalog::{Relation, is_system_relation};
 use redoubt_error::{PgError, PgResult, code};
@@ -16,6 +15,7 @@ use redoubt_sql::tree::{DefElem, ObjectName, ReindexKind};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::is_built_in;
 
 /// REINDEX INDEX, TABLE, SCHEMA, SYSTEM and DATABASE. The last leaves the system catalogs' indexes as they are.
 pub fn reindex(
@@ -157,7 +157,7 @@ pub(crate) fn tables_to_reindex(
         classes.retain(|class| class.relnamespace == schema);
         ObjectAddress::new(class::NAMESPACE, schema)
     } else if name == scope.database_name() {
-        classes.retain(|class| (class.oid < FIRST_NORMAL_OID) == (kind == ReindexKind::System));
+        classes.retain(|class| (is_built_in(class.oid)) == (kind == ReindexKind::System));
         ObjectAddress::new(class::DATABASE, tx.facts.database)
     } else {
         return Err(PgError::new(

@@ -3,14 +3,13 @@
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::ObjectAddress;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, is_built_in};
 use std::sync::Arc;
 
 /// The relation of this name, locked; nothing if there is none and that is `allowed`. The name is looked up again
@@ -71,7 +70,7 @@ pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()>
 
 /// System catalogs are changed by nobody.
 pub(crate) fn check_not_system(relation: &Relation) -> PgResult<()> {
-    if relation.oid >= FIRST_NORMAL_OID && relation.kind != 't' {
+    if !is_built_in(relation.oid) && relation.kind != 't' {
         return Ok(());
     }
     let message = format!("permission denied: \"{}\" is a system catalog", relation.name);

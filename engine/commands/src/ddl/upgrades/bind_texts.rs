@@ -7,7 +7,6 @@ use redoubt_analyze::{
     stored,
 };
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{
     PgAttrdef, PgConstraint, PgIndex, PgPartitionedTable, PgPolicy, PgProc, PgPublicationRel, PgRewrite,
     PgStatisticExt, PgTrigger, PgType,
@@ -20,6 +19,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{analysis_under, shape_of, store_expression};
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::analyze_when;
+use redoubt_version::is_built_in;
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -327,7 +327,7 @@ impl Text<'_> {
             let known = self.binder.ddl.dependencies_of(self.holder)?;
             let is_new = |need: &ObjectAddress| {
                 [class::PROC, class::OPERATOR].contains(&need.class)
-                    && need.object >= FIRST_NORMAL_OID
+                    && !is_built_in(need.object)
                     && !known.iter().any(|row| (row.refclassid, row.refobjid) == (need.class, need.object))
             };
             if objects.iter().any(is_new) {

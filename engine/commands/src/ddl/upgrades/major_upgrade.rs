@@ -11,7 +11,6 @@ use redoubt_analyze::{
     references_of_query, stored,
 };
 use redoubt_catalog::ddl::{ObjectAddress, PG_CATALOG, class};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::*;
 use redoubt_catalog::{
     MajorUpgrade, RowId, Store, SystemCatalog, WriteStore, join_expressions, split_expressions,
@@ -25,6 +24,7 @@ use redoubt_statement::settings::{Flag, Parameter};
 use redoubt_statement::stored_text::{analysis_under, canonical, printing, read_over, read_query, shape_of};
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::{ROWS, analyze_when};
+use redoubt_version::{FIRST_NORMAL_OID, is_built_in};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -73,7 +73,7 @@ pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult
             super::bind_texts(tx, FIRST_NORMAL_OID)?;
         }
         for holder in holders(&scope, |holder| {
-            holder.object.object >= FIRST_NORMAL_OID && before.contains_key(&holder.object)
+            !is_built_in(holder.object.object) && before.contains_key(&holder.object)
         })? {
             let reason = match holder.read(&scope, upgrade) {
                 Ok(now) => before[&holder.object].1.difference(&now, &scope, upgrade)?,
@@ -279,7 +279,7 @@ impl Meaning {
         let is_reordered =
             |used: &&ObjectAddress| used.class == class::PROC && upgrade.reorders_results(used.object);
         let is_users = |used: &&ObjectAddress| {
-            [class::PROC, class::OPERATOR].contains(&used.class) && used.object >= FIRST_NORMAL_OID
+            [class::PROC, class::OPERATOR].contains(&used.class) && !is_built_in(used.object)
         };
         Ok(if let Some(function) = self.references.iter().find(is_reordered) {
             Some(format!("the result columns of {} change", describe(function)?))

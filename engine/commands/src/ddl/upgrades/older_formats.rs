@@ -2,7 +2,6 @@
 
 use redoubt_analyze::stored;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{PgClass, PgPartitionedTable, PgRewrite};
 use redoubt_catalog::{HASH, index_oids};
 use redoubt_error::{PgError, PgResult};
@@ -16,6 +15,7 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::stored_text::read_query;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::{FIRST_NORMAL_OID, is_built_in};
 
 /// Where the operator classes with the hash of format 4 are made.
 const SCHEMA: &str = "redoubt_format_4";
@@ -40,7 +40,7 @@ pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<b
 pub fn outdated_indexes(tx: Transaction<'_>, migration: Migration) -> PgResult<Vec<(Oid, Oid)>> {
     let (scope, mut found) = (StatementScope::current(tx)?, Vec::new());
     for class in scope.catalog().scan::<PgClass>()? {
-        if class.oid >= FIRST_NORMAL_OID
+        if !is_built_in(class.oid)
             && class.relkind == 'i'
             && class.relpersistence != 't'
             && let Some(index) = scope.catalog().index_by_oid(class.oid)?

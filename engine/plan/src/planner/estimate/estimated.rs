@@ -5,9 +5,9 @@ use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use redoubt_analyze::query::{Call, Expr, SqlValueFunction, Var};
 use redoubt_analyze::visit;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_functions::{CallContext, Datum, ScalarFn};
+use redoubt_version::is_built_in;
 
 impl Builder<'_> {
     /// The value that an expression of constants and built-in stable functions has now. It is good for estimates only.
@@ -87,8 +87,8 @@ impl LevelPlanner<'_, '_> {
 fn is_harmless(call: &Call) -> bool {
     use redoubt_functions::types::{DATE, INTERVAL, TIMESTAMP, TIMESTAMPTZ, TSQUERY};
     const OTHERS: [&str; 6] = ["current_setting", "concat", "format", "to_char", "extract", "date_part"];
-    call.proc_oid < FIRST_NORMAL_OID
-        && call.arg_types.iter().all(|oid| *oid < FIRST_NORMAL_OID)
+    is_built_in(call.proc_oid)
+        && call.arg_types.iter().all(|oid| is_built_in(*oid))
         && (matches!(call.ty.type_oid, DATE | TIMESTAMP | TIMESTAMPTZ | INTERVAL | TSQUERY)
             || OTHERS.contains(&&*call.name))
 }

@@ -19,6 +19,7 @@ use redoubt_analyze::query::Expr;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_functions::collation::nests_loose_domain;
+use redoubt_version::is_built_in;
 use rustc_hash::FxHashMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -92,7 +93,7 @@ impl LevelPlanner<'_, '_> {
             self.builder.fold(&mut expr)?;
             // Bounds are compared in the type's own order.
             let has_its_order = facts.key.strategy == PartitionStrategy::Hash
-                || column.family < crate::FIRST_NORMAL_OID
+                || is_built_in(column.family)
                 || column.family == ctx.catalog.default_btree_family(column.type_oid)?;
             // Such as `coalesce(a, 0)`, which would have a value in any part.
             let outlives_row = self.nullable.contains(item)

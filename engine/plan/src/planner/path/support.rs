@@ -8,10 +8,10 @@ use crate::planner::estimate::estimated::unless_failed;
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::query::{Call, CallForm, Expr};
 use redoubt_analyze::visit;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_functions::extension::{self, Code, Operand, SelectivityFn};
+use redoubt_version::is_built_in;
 use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
@@ -78,7 +78,7 @@ impl LevelPlanner<'_, '_> {
 
 fn extension_call(expr: &Expr) -> Option<&Call> {
     match expr {
-        Expr::Call(call) if call.proc_oid >= FIRST_NORMAL_OID && call.args.len() >= 2 => Some(call),
+        Expr::Call(call) if !is_built_in(call.proc_oid) && call.args.len() >= 2 => Some(call),
         _ => None,
     }
 }

@@ -15,9 +15,9 @@ use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
+use redoubt_version::is_built_in;
 
 /// Strategy numbers.
 const LESS: u8 = 1;
@@ -294,7 +294,7 @@ impl Builder<'_> {
         let of = |strategy| catalog.btree_operator(family, strategy, compared, compared);
         let (sort_operator, eq_operator) = (of(LESS)?, of(EQUAL)?);
         let key = SortGroup { target, descending: false, nulls_first: false, sort_operator, eq_operator };
-        Ok((call.proc_oid < FIRST_NORMAL_OID).then_some((call, side, key)))
+        Ok((is_built_in(call.proc_oid)).then_some((call, side, key)))
     }
 }
 

@@ -5,7 +5,6 @@ use crate::ddl::objects::find_object::find_object;
 use crate::ddl::routines::function_parameters::type_of;
 use crate::ddl::routines::operator::operator_between;
 use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgProc};
 use redoubt_catalog::{BLOOM, BRIN, BTREE, GIN, GIST, HASH, IndexMethod, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
@@ -13,6 +12,7 @@ use redoubt_functions::{Oid, types};
 use redoubt_plan::partition::FORMAT_4_HASH;
 use redoubt_sql::tree::{FamilyMember, ObjectName, ObjectRef, ObjectType, OpName};
 use redoubt_statement::scope::StatementScope;
+use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// A family that is being changed.
@@ -125,9 +125,7 @@ impl Family<'_, '_> {
             )));
         }
         // The family's indexes would answer for the operator without calling it.
-        if self.oid < FIRST_NORMAL_OID
-            && redoubt_functions::builtin(&self.proc(row.oprcode)?.prosrc).is_none()
-        {
+        if is_built_in(self.oid) && redoubt_functions::builtin(&self.proc(row.oprcode)?.prosrc).is_none() {
             return Err(PgError::unsupported("an operator with a function of its own in a built-in family"));
         }
         Ok((row.oid, [left, right]))
@@ -221,7 +219,7 @@ impl Family<'_, '_> {
 
     /// Whether a class is being made, and no other of the family is for its type.
     fn has_only_new_class(&self) -> PgResult<bool> {
-        let Some(new) = self.class.filter(|_| self.oid >= FIRST_NORMAL_OID) else { return Ok(false) };
+        let Some(new) = self.class.filter(|_| !is_built_in(self.oid)) else { return Ok(false) };
         let classes = self.scope.catalog().opclasses_of(self.method.oid)?;
         Ok(classes
             .iter()

@@ -7,9 +7,9 @@ use crate::planner::conditions::clause::Equality;
 use crate::planner::inspect::is_polymorphic;
 use crate::program::{CallSite, SiteId};
 use redoubt_analyze::query::{Call, ColumnType, Expr};
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, ScalarFn, collation, types};
+use redoubt_version::is_built_in;
 
 /// Strategy numbers of B-tree operator families.
 pub(crate) const LESS: u8 = 1;
@@ -39,7 +39,7 @@ impl Builder<'_> {
 
     /// Whether a comparison agrees with how keys of its type are hashed and sorted. A user's function need not.
     pub(crate) fn compares_by_type(&self, call: &Call) -> PgResult<bool> {
-        Ok(call.proc_oid < FIRST_NORMAL_OID
+        Ok(is_built_in(call.proc_oid)
             || self.ctx.catalog.proc(call.proc_oid)?.is_some_and(|proc| proc.is_built_in()))
     }
 

@@ -4,6 +4,7 @@ use super::*;
 use crate::planner::conditions::equivalence::key::{EQUAL, LESS, have_one_order};
 use crate::planner::conditions::equivalence::strip_relabel;
 use redoubt_functions::Oid;
+use redoubt_version::is_built_in;
 
 impl LevelPlanner<'_, '_> {
     /// A full join has no nested loop, so only a merge of ordered scans gives its first rows early. Its equalities are in
@@ -131,7 +132,7 @@ impl LevelPlanner<'_, '_> {
         let is_immutable = clause.operator().is_some_and(|(call, _)| call.volatility == 'i');
         let operator = |strategy| self.builder.ctx.catalog.btree_operator(family, strategy, outer, inner);
         Ok((is_immutable || pair.join == JoinType::Full)
-            && family < redoubt_catalog::memory::FIRST_NORMAL_OID
+            && is_built_in(family)
             && operator(LESS)? != 0
             && operator(EQUAL)? != 0)
     }

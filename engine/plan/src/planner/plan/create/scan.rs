@@ -14,12 +14,10 @@ use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Attribute, Datum, TupleDesc, types};
+use redoubt_version::is_built_in;
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
-
-/// Objects from here on are users'.
-const FIRST_NORMAL_OID: redoubt_functions::Oid = 16384;
 
 impl Builder<'_> {
     pub(super) fn create_scan(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
@@ -280,7 +278,7 @@ impl Builder<'_> {
             }
             // Users' functions may return whatever rows they like; built-in ones are known.
             let unknown = matches!(call, ScanCall::Scalar(_))
-                || matches!(&function.call, Expr::Call(call) if call.proc_oid >= FIRST_NORMAL_OID);
+                || matches!(&function.call, Expr::Call(call) if !is_built_in(call.proc_oid));
             let expected = match unknown && returned == types::RECORD {
                 true => function.columns.iter().map(|column| column.type_oid).collect(),
                 false => Box::default(),
