@@ -459,7 +459,6 @@ SECTIONS { .text.hot : { *(.text.hot.*
 .text._ZN12redoubt_plan7planner4plan6create48_$LT$impl$u20$redoubt_plan..builder..Builder$GT$7project17h*
 .text._ZN12redoubt_plan7planner4path6select60_$LT$impl$u20$redoubt_plan..planner..level..LevelPlanner$GT$9plan_from17h*
 .text._ZN12redoubt_plan7planner4plan8liveness4Pass6modify17h*
-.text._ZN12redoubt_plan7planner9estimated13unless_failed17h*
 .text._ZN12redoubt_quic4link4Link5write17h*
 .text._ZN12redoubt_quic4link4Link7advance17h*
 .text._ZN12redoubt_quic6frames11FrameReader4push17h*

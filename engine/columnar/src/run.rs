@@ -25,7 +25,7 @@ use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::metrics::MetricValue;
 use futures_util::StreamExt;
 use redoubt_access::Pushdown;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_exec::{
     ExecContext, Offload, OffloadedRows, PushdownMode, Supplier, Work, pushdown_detail, pushdown_of,
 };
@@ -226,13 +226,15 @@ impl DataFusion {
     }
 }
 
-fn class(error: &PgError) -> String {
-    error.code().as_str()[..2].to_owned()
-}
-
 /// Whether an error is about rows, the names that they ask the session for, or the room for them. Any other ends the statement in any case.
 fn is_about_rows(error: &PgError) -> bool {
-    matches!(class(error).as_str(), "21" | "22" | "42" | "53")
+    matches!(
+        error.class(),
+        ErrorClass::CardinalityViolation
+            | ErrorClass::DataException
+            | ErrorClass::SyntaxOrAccessRule
+            | ErrorClass::InsufficientResources
+    )
 }
 
 impl Offload for DataFusion {
@@ -359,7 +361,15 @@ impl Running {
                     self.backend.check_for_interrupts()?;
                     let error = from_datafusion(&error);
                     // Errors of values, of a statement's limits and of features would be the same without readers.
-                    let is_own = matches!(class(&error).as_str(), "0A" | "21" | "22" | "42" | "53" | "54");
+                    let is_own = matches!(
+                        error.class(),
+                        ErrorClass::FeatureNotSupported
+                            | ErrorClass::CardinalityViolation
+                            | ErrorClass::DataException
+                            | ErrorClass::SyntaxOrAccessRule
+                            | ErrorClass::InsufficientResources
+                            | ErrorClass::ProgramLimitExceeded
+                    );
                     return Err(if is_own || self.team.is_none() { error } else { lost(error.message()) });
                 }
                 Ok(None) => return self.end(),

@@ -4,7 +4,7 @@
 
 use crate::evaluate::Surroundings;
 use hashbrown::HashMap;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, io};
 use redoubt_plan::Slot;
 use redoubt_plan::program::SiteId;
@@ -63,7 +63,16 @@ impl Questions {
 /// Keeps an error about a value or a name for later. Any other ends the statement.
 fn put_off(result: PgResult<Datum>) -> PgResult<PgResult<Datum>> {
     match result {
-        Err(error) if !matches!(&error.code().as_str()[..2], "22" | "42" | "55") => Err(error),
+        Err(error)
+            if !matches!(
+                error.class(),
+                ErrorClass::DataException
+                    | ErrorClass::SyntaxOrAccessRule
+                    | ErrorClass::ObjectNotInPrerequisiteState
+            ) =>
+        {
+            Err(error)
+        }
         result => Ok(result),
     }
 }

@@ -5,8 +5,10 @@
 //! The crate stands alone, so that the statement layer can report positions without importing
 //! any other part of the engine.
 
+mod class;
 mod sqlstate;
 
+pub use class::{ErrorClass, unless_transient};
 pub use sqlstate::{SqlState, code};
 
 use std::fmt;

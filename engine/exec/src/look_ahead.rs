@@ -12,7 +12,7 @@ use crate::node::PlanState;
 use crate::spill::row_bytes;
 use redoubt_access::Lookups;
 use redoubt_buffer::{ColdReads, ReadAhead};
-use redoubt_error::{PgError, PgResult, Severity};
+use redoubt_error::{PgError, PgResult, Severity, unless_transient};
 use redoubt_functions::Datum;
 use redoubt_plan::{NodeId, SlotSet};
 use std::collections::VecDeque;
@@ -89,7 +89,7 @@ impl LookAhead {
         }
         let (mut lookups, mut bytes) = (Lookups::default(), 0);
         while early.rows.len() < window && bytes < x.ctx.storage.work.sort_bytes && !lookups.is_full() {
-            match unless_urgent(self.input.next(x))? {
+            match unless_transient(self.input.next(x))? {
                 Ok(true) => {}
                 end => {
                     early.end = Some(end.map(drop));
@@ -109,17 +109,5 @@ impl LookAhead {
 
 /// Work that only chooses pages may fail: the real work will, if it is ever done.
 pub(crate) fn hint(result: PgResult<()>) -> PgResult<()> {
-    unless_urgent(result).map(drop)
-}
-
-/// Raises what ends the statement whichever row it is at: a cancel, a timeout, a conflict.
-fn unless_urgent<T>(result: PgResult<T>) -> PgResult<PgResult<T>> {
-    let is_urgent = |error: &PgError| {
-        error.fields().severity != Severity::Error
-            || matches!(&error.code().as_str()[..2], "25" | "40" | "53" | "55" | "57" | "72")
-    };
-    match result {
-        Err(error) if is_urgent(&error) => Err(error),
-        other => Ok(other),
-    }
+    unless_transient(result).map(drop)
 }

@@ -11,7 +11,7 @@ use crate::{
     float, geometry, integer, json, jsonpath, money, network::inet, network::macaddr, numeric, range, reg,
     snapshot_values, system_types, text, text_search::tsquery, text_search::tsvector,
 };
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{ErrorClass, PgError, PgResult, code};
 
 /// The four I/O functions of a base type. A typmod of -1 asks for no length coercion.
 pub struct TypeIo {
@@ -391,9 +391,11 @@ pub(crate) fn invalid_syntax(type_name: &str, text: &str) -> PgError {
 
 /// Whether an error of [`input`] says only that the text is no value of the type, so that the caller may go on.
 pub fn is_soft(error: &PgError) -> bool {
-    let is_about_value = match &error.code().as_str()[..2] {
-        "22" | "23" | "3F" => true,
-        "42" => error.code() != code::INSUFFICIENT_PRIVILEGE,
+    let is_about_value = match error.class() {
+        ErrorClass::DataException
+        | ErrorClass::IntegrityConstraintViolation
+        | ErrorClass::InvalidSchemaName => true,
+        ErrorClass::SyntaxOrAccessRule => error.code() != code::INSUFFICIENT_PRIVILEGE,
         _ => error.code() == code::PROGRAM_LIMIT_EXCEEDED,
     };
     is_about_value && !error.fields().is_hard

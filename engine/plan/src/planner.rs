@@ -183,7 +183,6 @@ impl<'a> Builder<'a> {
 
 pub use crate::node::children;
 pub use conditions::constraint_proof::is_implied;
-pub use estimate::estimated::unless_failed;
 pub(crate) use inspect::replace_case_test;
 pub use inspect::yields_null;
 pub(crate) use path::inheritance::over_columns;

@@ -8,7 +8,7 @@ use redoubt_analyze::query::{Call, CallForm, ColumnType, CommandType, Expr, Quer
 use redoubt_analyze::visit;
 use redoubt_catalog::index_oids::DEPEND_REFERENCE;
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgConstraint, PgDepend, PgProc, PgStatisticExt};
-use redoubt_error::PgResult;
+use redoubt_error::{ErrorClass, PgResult};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_plan::facts::Rewrite;
 use redoubt_plan::yields_null;
@@ -88,7 +88,8 @@ impl Inliner<'_, '_> {
         let body = match self.env.tx.host.body_to_inline(self.env, call) {
             // Such a call may never be made. If it is, it fails then.
             Err(error)
-                if (call.strict || call.volatility == 'i') && error.code().as_str().starts_with("42") =>
+                if (call.strict || call.volatility == 'i')
+                    && error.class() == ErrorClass::SyntaxOrAccessRule =>
             {
                 None
             }

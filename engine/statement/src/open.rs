@@ -9,7 +9,7 @@ use redoubt_access::{Heap, LongValues, TableId};
 use redoubt_buffer::RelNode;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{ErrorClass, PgError, PgResult};
 use redoubt_exec::OpenTable;
 use redoubt_functions::Oid;
 use redoubt_plan::Plan;
@@ -19,7 +19,8 @@ use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// The classes of SQLSTATEs that depend on definitions: features, data exceptions, syntax and access rules.
-const REFUSALS: [&str; 3] = ["0A", "22", "42"];
+const REFUSALS: [ErrorClass; 3] =
+    [ErrorClass::FeatureNotSupported, ErrorClass::DataException, ErrorClass::SyntaxOrAccessRule];
 
 /// A relation's definition, read after the transaction had locked it. Only this leads to its rows.
 pub struct LockedRelation(Arc<Relation>);
@@ -105,9 +106,7 @@ impl StatementScope<'_> {
     pub fn analyze_unlocked<T>(&self, analyze: impl FnOnce() -> PgResult<T>) -> PgResult<Option<T>> {
         let seen = self.catalog_seen();
         let (error, named) = match self.tx.catalog.noting_names(analyze) {
-            (Err(error), named) if REFUSALS.iter().any(|class| error.code().as_str().starts_with(class)) => {
-                (error, named)
-            }
+            (Err(error), named) if REFUSALS.contains(&error.class()) => (error, named),
             (result, _) => return result.map(Some),
         };
         for oid in &named {

@@ -13,7 +13,7 @@ use crate::text_cache::TextCache;
 use crate::transaction::Transaction;
 use parking_lot::Mutex;
 use redoubt_catalog::{CatalogState, Dependencies, Recording};
-use redoubt_error::{PgResult, code};
+use redoubt_error::{ErrorClass, PgResult, code};
 use redoubt_functions::{Oid, Settings as FormatSettings};
 use redoubt_page::Lsn;
 use redoubt_plan::FactsCache;
@@ -115,8 +115,12 @@ impl CachedPlan {
 pub fn unless_data_exception<T>(custom: PgResult<T>) -> PgResult<Option<T>> {
     match custom {
         Err(error)
-            if matches!(&error.code().as_str()[..2], "22" | "54" | "0A")
-                || error.code() == code::SYNTAX_ERROR =>
+            if matches!(
+                error.class(),
+                ErrorClass::DataException
+                    | ErrorClass::ProgramLimitExceeded
+                    | ErrorClass::FeatureNotSupported
+            ) || error.code() == code::SYNTAX_ERROR =>
         {
             Ok(None)
         }

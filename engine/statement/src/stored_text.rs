@@ -12,7 +12,7 @@ use redoubt_analyze::{
 use redoubt_catalog::ddl::PG_CATALOG;
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_catalog::{Index, Relation};
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{ErrorClass, PgError, PgResult};
 use redoubt_functions::{Attribute, Oid};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
@@ -64,7 +64,9 @@ pub fn comparable(scope: &StatementScope<'_>, text: &str, table: &Relation) -> P
     let sql = as_sql(scope, text, table)?;
     match as_sql(scope, &sql, table) {
         // Its names or constants do not read back any more.
-        Err(error) if matches!(&error.code().as_str()[..2], "22" | "42") => Ok(sql),
+        Err(error) if matches!(error.class(), ErrorClass::DataException | ErrorClass::SyntaxOrAccessRule) => {
+            Ok(sql)
+        }
         again => again,
     }
 }

@@ -12,10 +12,9 @@ use crate::scope::{StatementScope, analysis};
 use crate::transaction::Transaction;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, unless_transient};
 use redoubt_exec::RowEvaluator;
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
-use redoubt_plan::unless_failed;
 use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::{Lifted, LiteralKind, LiteralToken, Normalised};
 use redoubt_version::is_built_in;
@@ -106,7 +105,7 @@ impl<'s> Transaction<'s> {
                 self.state.dropped_notice.set(Some(false));
                 let plan = plan_lifted(&scope, &statement, lifted, &literals);
                 let is_quiet = self.state.dropped_notice.take() == Some(false);
-                let plan = unless_failed(plan)?.flatten().filter(|_| is_quiet);
+                let plan = unless_transient(plan)?.ok().flatten().filter(|_| is_quiet);
                 *state = plan.map_or(State::Refused(made_under), State::Planned);
                 scope = look()?;
             }
@@ -120,7 +119,7 @@ impl<'s> Transaction<'s> {
             return Ok(Some((custom, look()?, Vec::new())));
         }
         let Some(scope) = self.revalidate(&plan.cached, scope, look)? else { return Ok(None) };
-        let params = unless_failed(plan.bind(&scope, &literals))?;
+        let params = unless_transient(plan.bind(&scope, &literals))?.ok();
         Ok(params.map(|params| (plan.cached.planned.clone(), scope, params)))
     }
 

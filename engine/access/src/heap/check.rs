@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use redoubt_buffer::{Access, BlockNo, Ceiling, kinds};
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{ErrorClass, PgError, PgResult};
 use redoubt_page::Page;
 use redoubt_txn::{Snapshot, StatusMissing, ViewCache, XidState};
 
@@ -172,7 +172,7 @@ impl Heap {
         let mut values = row.values();
         for column in 0..row.natts() {
             match values.raw().and_then(|value| self.check_value(row, value, check)) {
-                Err(error) if error.code().as_str().starts_with("XX") => {
+                Err(error) if error.class() == ErrorClass::InternalError => {
                     return Ok(Some((Some(column), error.message().into())));
                 }
                 other => other?,

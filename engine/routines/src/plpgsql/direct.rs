@@ -4,7 +4,7 @@
 use super::expression::Input;
 use super::program::Slot;
 use redoubt_analyze::query::{Call, CallForm, Expr};
-use redoubt_error::PgError;
+use redoubt_error::{ErrorClass, PgError};
 use redoubt_exec::apply_fast;
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, types};
 use redoubt_plan::program::FastOp;
@@ -97,7 +97,7 @@ pub(super) enum NoValue {
 impl From<PgError> for NoValue {
     #[cold]
     fn from(error: PgError) -> NoValue {
-        if error.code().as_str().starts_with("22") {
+        if error.class() == ErrorClass::DataException {
             NoValue::LeftToEvaluator
         } else {
             NoValue::Failed(error)

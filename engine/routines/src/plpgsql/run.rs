@@ -4,7 +4,7 @@ use super::expression::{Columns, Expression, Value};
 use super::machine::Machine;
 use super::program::*;
 use redoubt_analyze::query::ColumnType;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{Datum, types};
 use redoubt_sql::plpgsql::tree::DiagnosticsItem;
 use redoubt_version::Behavior;
@@ -133,7 +133,7 @@ impl Machine<'_> {
                 // A part of a value is found by what stands in front of it.
                 let of_part = !target.path.is_empty();
                 assigned.map_err(|error| {
-                    if of_part && error.code().as_str().starts_with("42") {
+                    if of_part && error.class() == ErrorClass::SyntaxOrAccessRule {
                         origin.blame(error)
                     } else {
                         error

@@ -12,7 +12,7 @@ use redoubt_catalog::rows::{
     PgStatisticExt, PgTrigger, PgType,
 };
 use redoubt_catalog::{index_oids, join_expressions, split_expressions};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::{is_stored_tree, parse_expression, parse_stored_query};
 use redoubt_statement::scope::StatementScope;
@@ -86,7 +86,8 @@ enum Path {
 
 /// Whether the definition is at fault and not the server. A constant of a domain runs checks, which may raise anything.
 fn is_of_definition(error: &PgError) -> bool {
-    !matches!(&error.code().as_str()[..2], "08" | "40" | "53" | "55" | "57" | "58" | "XX")
+    !error.is_transient()
+        && !matches!(error.class(), ErrorClass::ObjectNotInPrerequisiteState | ErrorClass::InternalError)
 }
 
 impl Binder<'_> {

@@ -5,7 +5,7 @@ use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use redoubt_analyze::query::{Call, Expr, SqlValueFunction, Var};
 use redoubt_analyze::visit;
-use redoubt_error::{PgError, PgResult, Severity};
+use redoubt_error::{PgError, PgResult, Severity, unless_transient};
 use redoubt_functions::{CallContext, Datum, ScalarFn};
 use redoubt_version::is_built_in;
 
@@ -24,7 +24,7 @@ impl Builder<'_> {
         self.folds_stable.set(true);
         let folded = self.fold(&mut expr);
         self.folds_stable.set(false);
-        Ok(match (unless_failed(folded)?, strip_relabel(&expr)) {
+        Ok(match (unless_transient(folded)?.ok(), strip_relabel(&expr)) {
             (Some(()), Expr::Const { value, .. }) => Some(value.clone()),
             _ => None,
         })
@@ -91,20 +91,4 @@ fn is_harmless(call: &Call) -> bool {
         && call.arg_types.iter().all(|oid| is_built_in(*oid))
         && (matches!(call.ty.type_oid, DATE | TIMESTAMP | TIMESTAMPTZ | INTERVAL | TSQUERY)
             || OTHERS.contains(&&*call.name))
-}
-
-/// The result of an attempt that a statement can do without, such as an estimate. If the error matters, running the
-/// statement meets it again.
-///
-/// # Errors
-/// Those that may come only once: an interrupt, a deadlock, a lack of resources.
-pub fn unless_failed<T>(result: PgResult<T>) -> PgResult<Option<T>> {
-    let ends_statement = |error: &PgError| {
-        matches!(&error.code().as_str()[..2], "40" | "53" | "57")
-            || error.fields().severity >= Severity::Fatal
-    };
-    match result {
-        Err(error) if ends_statement(&error) => Err(error),
-        other => Ok(other.ok()),
-    }
 }

@@ -1,10 +1,9 @@
 //! What share of rows a pattern or containment selects: it is tried on the values that ANALYZE has kept.
 
-use super::estimated::unless_failed;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::query::Call;
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::{CallContext, Datum};
 
 /// A histogram of so many bounds is a sample to go by.
@@ -32,7 +31,7 @@ impl LevelPlanner<'_, '_> {
         let mut args = [pattern.clone(), pattern];
         let mut matches = |value: &Datum| {
             args[side] = value.clone();
-            let answer = unless_failed(function(&context, &args))?;
+            let answer = unless_transient(function(&context, &args))?.ok();
             PgResult::Ok(f64::from(matches!(answer, Some(Datum::Bool(answer)) if answer != negated)))
         };
         let (mut matching, mut rest) = (0.0, 1.0 - stats.null_fraction);

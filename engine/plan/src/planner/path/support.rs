@@ -4,11 +4,10 @@
 use super::index_paths::matches_column;
 use crate::facts::IndexColumn;
 use crate::planner::conditions::clause::{Clause, operator_of};
-use crate::planner::estimate::estimated::unless_failed;
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::query::{Call, CallForm, Expr};
 use redoubt_analyze::visit;
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::Datum;
 use redoubt_functions::extension::{self, Code, Operand, SelectivityFn};
 use redoubt_version::is_built_in;
@@ -57,7 +56,8 @@ impl LevelPlanner<'_, '_> {
             Some(Some(Datum::Float8(distance))) => estimator(operands, distance),
             Some(_) => estimator([Operand::Unknown; 2], 0.0),
         };
-        Ok(unless_failed(share)?
+        Ok(unless_transient(share)?
+            .ok()
             .filter(|share| !share.is_nan())
             .map(|share| share.clamp(0.0, 1.0) * not_null))
     }

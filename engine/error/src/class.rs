@@ -1,0 +1,109 @@
+//! Classes of errors, for code that goes on after some of them.
+
+use crate::{PgError, PgResult, Severity, code};
+
+/// What the first two characters of a SQLSTATE stand for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorClass {
+    /// `08`
+    ConnectionException,
+    /// `0A`
+    FeatureNotSupported,
+    /// `21`
+    CardinalityViolation,
+    /// `22`
+    DataException,
+    /// `23`
+    IntegrityConstraintViolation,
+    /// `3F`
+    InvalidSchemaName,
+    /// `40`
+    TransactionRollback,
+    /// `42`
+    SyntaxOrAccessRule,
+    /// `53`
+    InsufficientResources,
+    /// `54`
+    ProgramLimitExceeded,
+    /// `55`
+    ObjectNotInPrerequisiteState,
+    /// `57`
+    OperatorIntervention,
+    /// `58`
+    SystemError,
+    /// `72`
+    SnapshotFailure,
+    /// `XX`
+    InternalError,
+    /// One that no code asks for.
+    Other,
+}
+
+impl PgError {
+    /// The class of its SQLSTATE.
+    pub fn class(&self) -> ErrorClass {
+        match &self.code().as_str()[..2] {
+            "08" => ErrorClass::ConnectionException,
+            "0A" => ErrorClass::FeatureNotSupported,
+            "21" => ErrorClass::CardinalityViolation,
+            "22" => ErrorClass::DataException,
+            "23" => ErrorClass::IntegrityConstraintViolation,
+            "3F" => ErrorClass::InvalidSchemaName,
+            "40" => ErrorClass::TransactionRollback,
+            "42" => ErrorClass::SyntaxOrAccessRule,
+            "53" => ErrorClass::InsufficientResources,
+            "54" => ErrorClass::ProgramLimitExceeded,
+            "55" => ErrorClass::ObjectNotInPrerequisiteState,
+            "57" => ErrorClass::OperatorIntervention,
+            "58" => ErrorClass::SystemError,
+            "72" => ErrorClass::SnapshotFailure,
+            "XX" => ErrorClass::InternalError,
+            _ => ErrorClass::Other,
+        }
+    }
+
+    /// Whether it comes from the circumstances and not from the input: a cancel, a timeout, a conflict, a shortage. The same
+    /// work may not meet it again, so it must be neither ignored nor put off.
+    pub fn is_transient(&self) -> bool {
+        use ErrorClass::*;
+        self.fields().severity >= Severity::Fatal
+            || [code::LOCK_NOT_AVAILABLE, code::OBJECT_IN_USE].contains(&self.code())
+            || matches!(
+                self.class(),
+                ConnectionException
+                    | TransactionRollback
+                    | InsufficientResources
+                    | OperatorIntervention
+                    | SystemError
+                    | SnapshotFailure
+            )
+    }
+}
+
+/// Hands an error to the caller, to ignore it or to raise it later.
+///
+/// # Errors
+/// A [transient](PgError::is_transient) one.
+pub fn unless_transient<T>(result: PgResult<T>) -> PgResult<PgResult<T>> {
+    match result {
+        Err(error) if error.is_transient() => Err(error),
+        other => Ok(other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_errors_of_the_input_may_be_ignored() {
+        let check = |code, expect| assert_eq!(PgError::new(code, "").is_transient(), expect, "{code}");
+        check(code::QUERY_CANCELED, true);
+        check(code::LOCK_NOT_AVAILABLE, true);
+        check(code::T_R_SERIALIZATION_FAILURE, true);
+        check(code::OUT_OF_MEMORY, true);
+        check(code::DIVISION_BY_ZERO, false);
+        check(code::OBJECT_NOT_IN_PREREQUISITE_STATE, false);
+        check(code::UNDEFINED_TABLE, false);
+    }
+}
