@@ -429,3 +429,41 @@ fn heaps_are_opened_in_one_place() {
         "use open_relation"
     );
 }
+
+/// Private answers to these questions have drifted apart, and given wrong results.
+#[test]
+fn questions_about_functions_and_errors_have_one_answer() {
+    const FUNCTIONS: &str = "engine/catalog/src/function_properties.rs";
+    const EXPRESSIONS: &str = "engine/analyze/src/properties.rs";
+    let sources = Vec::from_iter(tracked("engine/*/src/*.rs").into_iter().map(|path| (read(&path), path)));
+    let check = |forms: &[&str], homes: &[&str]| {
+        for (text, path) in
+            sources.iter().filter(|(_, path)| !homes.iter().any(|home| path == Path::new(home)))
+        {
+            if let Some(form) = forms.iter().find(|form| text.contains(**form)) {
+                panic!("{} has `{form}`: ask {}", path.display(), homes[0]);
+            }
+        }
+    };
+    check(
+        &["fn is_volatile(", "let is_volatile = |", "fn can_fail(", "fn cannot_fail("],
+        &[EXPRESSIONS, FUNCTIONS],
+    );
+    check(&["volatility == '", "volatility != '", "provolatile == '", "provolatile != '"], &[FUNCTIONS]);
+    check(
+        &["contains(&&*site.name)", "S.contains(&&*call.name)", "call.name.contains(", "prosrc.contains("],
+        &[FUNCTIONS],
+    );
+    check(
+        &[
+            "Oid = 16384",
+            "Oid = 16_384",
+            "FIRST_USER_OID",
+            "const FIRST_NORMAL_OID",
+            "< FIRST_NORMAL_OID",
+            ">= FIRST_NORMAL_OID",
+        ],
+        &["engine/version/src/lib.rs"],
+    );
+    check(&["code().as_str()[", "code().as_str().starts_with("], &["engine/error/src/class.rs"]);
+}

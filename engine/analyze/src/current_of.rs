@@ -1,6 +1,7 @@
 //! WHERE CURRENT OF, as `ctid = cursor_row(name, tableoid)`. The session has that function; no catalog does.
 
 use crate::analyzer::{Analyzer, Place};
+use crate::properties::{Properties, Volatility};
 use crate::query::{Call, CallForm, Expr, Position};
 use crate::scope::var;
 use redoubt_catalog::Relation;
@@ -61,7 +62,7 @@ impl Analyzer<'_> {
             function: None,
             name: "cursor_row".into(),
             strict: false,
-            volatility: 'v',
+            properties: Properties::native(Volatility::Volatile),
             returns_set: false,
             variadic: false,
             args: vec![name, column(TABLEOID, self.plain_type(types::OID)?)],

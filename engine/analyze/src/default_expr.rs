@@ -3,6 +3,7 @@
 
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::Coercion;
+use crate::properties::is_immutable;
 use crate::query::{CallForm, ColumnType, Expr, Position, RteKind, Var};
 use crate::statement::AnalyzeContext;
 use crate::visit;
@@ -293,51 +294,6 @@ pub fn analyze_index_predicate(
 /// A table stays usable when a function in one of its definitions is declared mutable later.
 fn was_checked(raw: &ast::Expr) -> bool {
     matches!(raw, ast::Expr::Stored(_))
-}
-
-/// Whether an expression gives the same answer for ever (`contain_mutable_functions`).
-pub fn is_immutable(expr: &Expr) -> bool {
-    let mut immutable = true;
-    visit::visit(expr, 0, &mut |node, _| {
-        immutable &=
-            visit::own_calls(node).all(|call| call.volatility == 'i' || is_fixed_concatenation(call));
-        match node {
-            // Text input and output may look at settings; only the types that do not are few.
-            Expr::CoerceViaIo { arg, ty, .. } => {
-                immutable &= io_is_immutable(arg.ty().type_oid) && io_is_immutable(ty.type_oid);
-            }
-            Expr::SqlValue { .. } => immutable = false,
-            _ => {}
-        }
-        immutable
-    });
-    immutable
-}
-
-/// `text || anynonarray` and its reverse are stable only for the sake of the types whose output is.
-fn is_fixed_concatenation(call: &crate::query::Call) -> bool {
-    const TEXTANYCAT: Oid = 2003;
-    const ANYTEXTCAT: Oid = 2004;
-    matches!(call.proc_oid, TEXTANYCAT | ANYTEXTCAT)
-        && call.args.iter().map(|arg| arg.ty().type_oid).all(|oid| is_built_in(oid) && io_is_immutable(oid))
-}
-
-/// Whether a type's text input and output functions are immutable.
-fn io_is_immutable(type_oid: Oid) -> bool {
-    !matches!(
-        type_oid,
-        types::DATE
-            | types::TIME
-            | types::TIMETZ
-            | types::TIMESTAMP
-            | types::TIMESTAMPTZ
-            | types::INTERVAL
-            | types::MONEY
-            | types::RECORD
-            | types::REGCLASS
-            | types::REGPROC
-            | types::REGTYPE
-    )
 }
 
 impl Analyzer<'_> {

@@ -57,7 +57,7 @@ impl Analyzer<'_> {
             },
             name: proc.proname.clone(),
             strict: proc.proisstrict,
-            volatility: proc.provolatile,
+            properties: proc.properties(),
             returns_set: proc.proretset,
             variadic: false,
             args,

@@ -4,6 +4,7 @@ mod query;
 
 use crate::analyzer::Analyzer;
 use crate::coerce::{Coercion, constant};
+use crate::properties::{Properties, Volatility};
 use crate::query::{BOOL_TYPE, Call, CallForm, ColumnType, Expr};
 use redoubt_catalog::ddl::PG_CATALOG;
 use redoubt_error::{PgError, PgResult, SqlState, code};
@@ -148,7 +149,7 @@ impl Analyzer<'_> {
     fn have_immutable_json(&self, values: &[Expr]) -> PgResult<bool> {
         for value in values {
             let info = self.type_info(self.catalog.base_type(value.ty().type_oid, -1)?.0)?;
-            if self.proc_must(info.output)?.provolatile != 'i' {
+            if !self.proc_must(info.output)?.properties().is_immutable() {
                 return Ok(false);
             }
         }
@@ -295,7 +296,7 @@ fn call(name: &str, args: Vec<Expr>, ty: ColumnType, is_immutable: bool, pos: us
         function: folded_function(name),
         name: name.into(),
         strict: !matches!(name, sql_json::OBJECT | sql_json::ARRAY | sql_json::QUERY | sql_json::TABLE),
-        volatility: if is_immutable { 'i' } else { 's' },
+        properties: Properties::native(if is_immutable { Volatility::Immutable } else { Volatility::Stable }),
         returns_set: name == sql_json::TABLE,
         variadic: false,
         arg_types: args.iter().map(|arg| arg.ty().type_oid).collect(),

@@ -41,6 +41,7 @@ mod merge;
 mod oper;
 mod params;
 mod parent_row;
+pub mod properties;
 pub mod query;
 mod query_expr;
 mod record;
@@ -78,7 +79,7 @@ pub use coerce::{Coercion, is_polymorphic};
 pub use default_expr::{
     TableShape, analyze_check, analyze_column_default, analyze_condition, analyze_default,
     analyze_default_as, analyze_expression, analyze_generated, analyze_index_expression,
-    analyze_index_predicate, analyze_partition_value, analyze_transform, analyze_type_default, is_immutable,
+    analyze_index_predicate, analyze_partition_value, analyze_transform, analyze_type_default,
 };
 pub use deparse::{DeparseContext, deparse_expr, deparse_key, deparse_over_rows, deparse_query};
 pub use domain::domain_shape;

@@ -2,6 +2,7 @@
 
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
+use crate::properties::is_volatile;
 use crate::query::Expr;
 use crate::visit;
 use redoubt_error::{PgError, PgResult};
@@ -26,7 +27,7 @@ impl Analyzer<'_> {
 
     /// Takes the parent's columns by name. The row is computed once for each.
     pub(crate) fn as_parent_row(&self, row: Expr, parent: Oid) -> PgResult<Expr> {
-        if visit::any(&row, &mut |node, _| visit::own_calls(node).any(|call| call.volatility == 'v')) {
+        if is_volatile(&row) {
             return Err(PgError::unsupported("converting a volatile row to the type of its parent"));
         }
         let (own, ty) = (self.catalog.composite_desc(row.ty().type_oid)?, self.plain_type(parent)?);

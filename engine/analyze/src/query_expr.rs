@@ -318,8 +318,8 @@ pub struct Call {
     pub name: Arc<str>,
     /// NULL in, NULL out.
     pub strict: bool,
-    /// `pg_proc.provolatile`: 'i', 's' or 'v'.
-    pub volatility: char,
+    /// What its function may do.
+    pub properties: crate::properties::Properties,
     /// Returns a set.
     pub returns_set: bool,
     /// The last argument is the array of a VARIADIC parameter: written with the key word, or built of

@@ -3,6 +3,8 @@
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::{Coercion, constant};
 use crate::group::contains;
+use crate::properties::is_volatile;
+use crate::properties::{Properties, Volatility};
 use crate::query::{Call, CallForm, ColumnType, Expr, RangeFunction, RteKind};
 use crate::scope::NsItem;
 use crate::visit;
@@ -120,7 +122,7 @@ impl Analyzer<'_> {
         if matches!(value, Expr::Const { value: Datum::Null, .. }) {
             return Ok(Expr::Const { value: Datum::Null, ty });
         }
-        if visit::any(&value, &mut |node, _| visit::own_calls(node).any(|call| call.volatility == 'v')) {
+        if is_volatile(&value) {
             return Err(PgError::unsupported("a volatile DEFAULT in XMLTABLE").at(Some(raw.location())));
         }
         let value = self.coerce_to_specific(value, ty.type_oid, "XMLTABLE", raw.location())?;
@@ -206,7 +208,7 @@ impl Analyzer<'_> {
             function: None,
             strict: matches!(&*name, "xmlparse" | "xmlserialize" | "xmlisdocument"),
             name,
-            volatility: 'i',
+            properties: Properties::native(Volatility::Immutable),
             returns_set: result == RECORD,
             variadic: false,
             arg_types: args.iter().map(|arg| arg.ty().type_oid).collect(),

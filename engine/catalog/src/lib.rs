@@ -21,6 +21,7 @@ mod database_storage;
 pub mod ddl;
 mod facts;
 mod feature_tables;
+pub mod function_properties;
 mod index_key;
 mod index_methods;
 pub mod index_oids;

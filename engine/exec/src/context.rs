@@ -8,6 +8,7 @@ use crate::spill::Work;
 use crate::triggers::Fired;
 use redoubt_access::{BTree, Brin, Engine, Gist, GistColumns, Heap, Nearest};
 use redoubt_access::{InsertOptions, LongValues};
+use redoubt_analyze::properties::Properties;
 use redoubt_analyze::query::Expr;
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
@@ -177,12 +178,11 @@ pub trait Relations {
     /// The events that wait for the end of the transaction.
     fn deferred(&self) -> &RefCell<DeferredEvents>;
 
-    /// `provolatile` of a function of the server or of its extensions; nothing for a user's code, and for a stable function
-    /// that runs a user's query.
+    /// What a function may do; nothing if it is gone.
     ///
     /// # Errors
     /// Those of reading the catalogs.
-    fn native_volatility(&self, function: Oid) -> PgResult<Option<char>>;
+    fn function_properties(&self, function: Oid) -> PgResult<Option<Properties>>;
 
     /// `redoubt.storage_pushdown`.
     fn pushdown_mode(&self) -> crate::PushdownMode;

@@ -5,6 +5,7 @@
 //! catalog version it was made under.
 
 use crate::partition::{PartitionKey, PartitionTable};
+use redoubt_analyze::properties::Properties;
 use redoubt_analyze::query::{Call, Expr, Query};
 pub use redoubt_catalog::rows::PgTrigger;
 pub use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
@@ -227,10 +228,8 @@ pub struct ProcFacts {
     pub rows: f64,
     /// NULL in, NULL out.
     pub strict: bool,
-    /// It tells of its arguments by its result alone.
-    pub leakproof: bool,
-    /// 'i', 's' or 'v'.
-    pub volatility: char,
+    /// What it may do.
+    pub properties: Properties,
     /// Declared result type.
     pub result_type: Oid,
     /// Name of the planner support function, if any.
@@ -238,15 +237,10 @@ pub struct ProcFacts {
 }
 
 impl ProcFacts {
-    /// Whether its code is part of the binary.
-    pub(crate) fn is_built_in(&self) -> bool {
-        matches!(&*self.language, "internal" | "c")
-    }
-
     /// The C symbol to call it by: its own, or that of its language's call handler.
     pub fn symbol(&self) -> &str {
         match &*self.language {
-            _ if self.is_built_in() => &self.source,
+            "internal" | "c" => &self.source,
             "sql" => "fmgr_sql",
             "plpgsql" => "plpgsql_call_handler",
             _ => "",
@@ -261,8 +255,6 @@ pub struct SqlBody {
     pub query: Query,
     /// STRICT.
     pub strict: bool,
-    /// 'i', 's' or 'v'.
-    pub volatility: char,
 }
 
 /// `pg_operator`, as far as planning goes.

@@ -13,6 +13,7 @@ use crate::node::Permission;
 use crate::planner::inspect;
 use crate::planner::plan::sublink::outer_columns;
 use crate::range::{PlanRange, RangeKind};
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
@@ -152,7 +153,7 @@ impl Builder<'_> {
                 Ok(false)
             }
             Expr::Aggregate(_) | Expr::WindowFunc(_) => {
-                let own = inspect::is_volatile(expr).then(|| self.new_identity());
+                let own = properties::is_volatile(expr).then(|| self.new_identity());
                 match (expr, outer.last()) {
                     (Expr::Aggregate(call), _) => call.identity = own.unwrap_or_default(),
                     (Expr::WindowFunc(call), Some(level)) => call.identity = own.unwrap_or(level.identity),
@@ -325,7 +326,7 @@ fn store_inputs(query: &Query) -> Vec<Expr> {
     let mut inputs = outer_columns(query);
     if !inputs.is_empty() {
         visit::visit_query(query, 0, &mut |node, _| {
-            let volatile = visit::own_calls(node).filter(|call| call.volatility == 'v');
+            let volatile = visit::own_calls(node).filter(|call| call.properties.is_volatile());
             let bare =
                 volatile.map(|call| Call { args: Vec::new(), form: CallForm::Function, ..call.clone() });
             inputs.extend(bare.map(|call| Expr::Call(Box::new(call))));
@@ -346,7 +347,7 @@ fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
     let simple = !cte.recursive
         && cte.query.command == CommandType::Select
         && !any_level(&mut cte.query, |query| !query.row_marks.is_empty())
-        && !inspect::is_volatile_query(&cte.query);
+        && !properties::is_volatile_query(&cte.query);
     // A level finds its aggregates in the tree, which a stored query is not part of.
     let computed_outside = visit::any_in_query(&cte.query, &mut |expr, depth| own_level(expr) > depth);
     if computed_outside && !(simple && cte.references == 1) {

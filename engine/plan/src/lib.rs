@@ -34,7 +34,7 @@ use redoubt_analyze::equal;
 pub use catalog_facts::{CatalogFacts, FactsCache, FactsHost, Partitions, SampledTable};
 pub use facts::{PlanCatalog, PlannerContext, PlannerSettings};
 pub use node::{NodeId, NodeKind, Plan, PlanNode};
-pub use planner::{children, is_implied, may_read_changes, plan, plan_copy, skips_among, yields_null};
+pub use planner::{children, is_implied, plan, plan_copy, skips_among, yields_null};
 pub use relabel::{can_relabel, relabel_keeps_datum};
 pub use row_program::{RowProgram, plan_row};
 pub use slot::{Slot, SlotSet};

@@ -8,7 +8,6 @@
 pub(crate) mod collation;
 pub(crate) mod conditions;
 pub(crate) mod estimate;
-mod infallible;
 pub(crate) mod inspect;
 pub(crate) mod level;
 pub(crate) mod path;
@@ -20,6 +19,7 @@ use crate::builder::Builder;
 use crate::facts::{PlannerContext, Rewrite};
 use crate::node::{NodeKind, OutputColumn, Plan};
 use level::{LevelPlanner, PlannedLevel};
+use redoubt_analyze::properties::may_read_changes;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
@@ -70,13 +70,6 @@ pub fn plan_copy(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext
         node.reads_earlier_rows = condition_reads || defaults_read;
     }
     builder.finish(CommandType::Insert, planned)
-}
-
-/// A user's volatile function sees what its statement has done so far.
-pub fn may_read_changes(expr: &Expr) -> bool {
-    visit::any(expr, &mut |node, _| {
-        visit::own_calls(node).any(|call| call.volatility == 'v' && !is_built_in(call.proc_oid))
-    })
 }
 
 /// A planned statement: its top node, the visible columns and where they lie.
@@ -141,7 +134,7 @@ impl<'a> Builder<'a> {
         if self.subplans.iter().any(|subplan| subplan.is_repeatable) {
             // A volatile call between two runs may change a setting that the subquery reads.
             for site in &self.call_sites {
-                if self.ctx.catalog.proc(site.proc_oid)?.is_some_and(|proc| proc.volatility == 'v') {
+                if self.ctx.catalog.proc(site.proc_oid)?.is_some_and(|proc| proc.properties.is_volatile()) {
                     self.subplans.iter_mut().for_each(|subplan| subplan.is_repeatable = false);
                     break;
                 }

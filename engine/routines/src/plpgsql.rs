@@ -76,7 +76,7 @@ pub fn call_set(
 
 /// What a function sees that changes nothing: the same as its caller.
 fn callers(env: &StatementEnv<'_>, row: &PgProc) -> Option<Snapshot> {
-    (row.provolatile != 'v').then(|| env.scope.snapshot.clone())
+    (!row.is_volatile()).then(|| env.scope.snapshot.clone())
 }
 
 /// A call of a function.

@@ -154,8 +154,9 @@ fn clear_outputs(query: &mut Query, read: &Columns) {
     );
     let shown = query.target_list.iter_mut().enumerate().filter(|(_, entry)| !entry.junk);
     for ((at, entry), attno) in shown.zip(1..) {
-        let has_effects =
-            |node: &Expr| visit::own_calls(node).any(|call| call.volatility == 'v' || call.returns_set);
+        let has_effects = |node: &Expr| {
+            visit::own_calls(node).any(|call| call.properties.is_volatile() || call.returns_set)
+        };
         if !read.contains(&attno)
             && !keys.contains(&at)
             && !visit::any(&entry.expr, &mut |node, _| has_effects(node))

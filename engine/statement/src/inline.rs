@@ -4,6 +4,7 @@
 //! It comes before row security and privileges are looked at: what a body reads and calls is checked as the statement's.
 
 use crate::env::StatementEnv;
+use redoubt_analyze::properties::{self, Volatility};
 use redoubt_analyze::query::{Call, CallForm, ColumnType, CommandType, Expr, Query, RangeTblEntry, RteKind};
 use redoubt_analyze::visit;
 use redoubt_catalog::index_oids::DEPEND_REFERENCE;
@@ -31,22 +32,24 @@ pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> 
         // Only the volatility of the result matters, so neither strictness nor the cost of the arguments does.
         if let Expr::Call(call) = node
             && !is_built_in(call.proc_oid)
-            && call.volatility != 'i'
+            && !call.properties.is_immutable()
         {
             match inliner.body(call) {
-                Ok(Some(body)) if is_immutable_body(&body) => call.volatility = 'i',
+                Ok(Some(body)) if is_immutable_body(&body) => {
+                    call.properties.volatility = Volatility::Immutable
+                }
                 Ok(_) => {}
                 Err(error) => done = Err(error),
             }
         }
         true
     });
-    done.map(|()| redoubt_analyze::is_immutable(&expr))
+    done.map(|()| properties::is_immutable(&expr))
 }
 
 fn is_immutable_body(body: &Query) -> bool {
     body.target_list.iter().all(|target| {
-        redoubt_analyze::is_immutable(&target.expr)
+        properties::is_immutable(&target.expr)
             && !visit::any(&target.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
     })
 }
@@ -88,7 +91,7 @@ impl Inliner<'_, '_> {
         let body = match self.env.tx.host.body_to_inline(self.env, call) {
             // Such a call may never be made. If it is, it fails then.
             Err(error)
-                if (call.strict || call.volatility == 'i')
+                if (call.strict || call.properties.is_immutable())
                     && error.class() == ErrorClass::SyntaxOrAccessRule =>
             {
                 None
@@ -128,12 +131,13 @@ impl Inliner<'_, '_> {
         let mut value = body.target_list.swap_remove(0).expr;
         if value.ty().type_oid != call.ty.type_oid
             || visit::any(&value, &mut |node, _| {
-                matches!(node, Expr::SubLink(_)) || call.volatility != 'v' && is_volatile(node)
+                matches!(node, Expr::SubLink(_))
+                    || !call.properties.is_volatile() && properties::calls_volatile(node)
             })
             || !(1..).zip(&call.args).all(|(number, arg)| may_move(arg, uses(&value, number)))
             || call.strict && !is_strict(&value, &call.args)
-            || call.volatility == 'i'
-                && (!redoubt_analyze::is_immutable(&value) || self.is_part_of_table(call.proc_oid)?)
+            || call.properties.is_immutable()
+                && (!properties::is_immutable(&value) || self.is_part_of_table(call.proc_oid)?)
         {
             return Ok(());
         }
@@ -159,7 +163,8 @@ impl Inliner<'_, '_> {
             return Ok(());
         };
         if visit::any(&function.call, &mut |node, _| {
-            is_volatile(node) || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
+            properties::calls_volatile(node)
+                || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
         }) {
             return Ok(());
         }
@@ -198,7 +203,7 @@ fn is_strict(value: &Expr, args: &[Expr]) -> bool {
     // A cast to a domain may refuse NULL.
     let may_see_null = visit::any(value, &mut |node, _| match node {
         Expr::Relabel { ty, .. } | Expr::CoerceViaIo { ty, .. } => !is_built_in(ty.type_oid),
-        Expr::Call(call) => !call.strict || call.volatility == 'v',
+        Expr::Call(call) => !call.strict || call.properties.is_volatile(),
         other => !matches!(
             other,
             Expr::Param { .. }
@@ -213,10 +218,6 @@ fn is_strict(value: &Expr, args: &[Expr]) -> bool {
 
 fn has_null(arg: &Expr) -> bool {
     visit::any(arg, &mut |node, _| matches!(node, Expr::Const { value: Datum::Null, .. }))
-}
-
-fn is_volatile(node: &Expr) -> bool {
-    visit::own_calls(node).any(|call| call.volatility == 'v')
 }
 
 fn uses(value: &Expr, parameter: usize) -> usize {

@@ -4,6 +4,7 @@ use crate::env::StatementEnv;
 use crate::facts::{SessionFacts, Users};
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
+use redoubt_analyze::properties::Properties;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{AnalyzeContext, Params};
 use redoubt_catalog::acl::{AclObject, Privileges};
@@ -511,16 +512,8 @@ impl Relations for StatementScope<'_> {
         &self.tx.state.triggers.deferred
     }
 
-    fn native_volatility(&self, function: Oid) -> PgResult<Option<char>> {
-        /// The languages `internal` and `c`.
-        const NATIVE: [Oid; 2] = [12, 13];
-        /// In the symbols of those that are stable, and yet run a query, which may call anything.
-        const RUN_QUERIES: [&str; 3] = ["_to_xml", "crosstab", "connectby"];
-        let row = self.catalog().proc_by_oid(function)?;
-        Ok(row
-            .filter(|row| is_built_in(row.oid) || NATIVE.contains(&row.prolang))
-            .filter(|row| row.provolatile != 's' || !RUN_QUERIES.iter().any(|part| row.prosrc.contains(part)))
-            .map(|row| row.provolatile))
+    fn function_properties(&self, function: Oid) -> PgResult<Option<Properties>> {
+        Ok(self.catalog().proc_by_oid(function)?.map(|row| row.properties()))
     }
 
     fn pushdown_mode(&self) -> redoubt_exec::PushdownMode {

@@ -10,6 +10,7 @@ use crate::remembered::Remembered;
 use crate::run::Planned;
 use crate::scope::{StatementScope, analysis};
 use crate::transaction::Transaction;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
 use redoubt_error::{PgResult, unless_transient};
@@ -197,7 +198,9 @@ fn compile_folded(
     param_types: &[Oid],
 ) -> PgResult<Option<RowEvaluator>> {
     let mut is_variable = |expr: &Expr, _| match expr {
-        Expr::Call(call) => call.volatility != 'i' || call.returns_set || !is_built_in(call.proc_oid),
+        Expr::Call(call) => {
+            !call.properties.is_immutable() || call.returns_set || !is_built_in(call.proc_oid)
+        }
         other => !matches!(
             other,
             Expr::Const { .. } | Expr::Param { .. } | Expr::Relabel { .. } | Expr::CoerceViaIo { .. }
@@ -206,11 +209,7 @@ fn compile_folded(
     let mut calls = Vec::new();
     visit::visit_query(query, 0, &mut |expr, _| {
         let Expr::Call(call) = expr else { return true };
-        let widens = matches!(
-            (&*call.name, &call.arg_types[..]),
-            ("int8" | "float8" | "numeric", [types::INT4 | types::INT8])
-        );
-        if widens || visit::any(expr, &mut is_variable) {
+        if !properties::can_fail(expr) || visit::any(expr, &mut is_variable) {
             return true;
         }
         if visit::any(expr, &mut |node, _| matches!(node, Expr::Param { .. })) {

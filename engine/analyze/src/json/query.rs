@@ -4,6 +4,7 @@ use super::{Role, call, flag, refuse, word};
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::{Coercion, constant};
 use crate::group::contains;
+use crate::properties::is_volatile;
 use crate::query::{ColumnType, Expr};
 use crate::scope::NsItem;
 use crate::visit;
@@ -117,9 +118,6 @@ impl Analyzer<'_> {
         for column in columns.iter().filter(|column| !matches!(column.kind, JsonSearchKind::Rows(_))) {
             let clause = self.json_clause(column, depth + 1)?;
             // A DEFAULT is computed once for each document.
-            let is_volatile = |default| {
-                visit::any(default, &mut |node, _| visit::own_calls(node).any(|call| call.volatility == 'v'))
-            };
             if is_volatile(&clause.on_empty[1]) || is_volatile(&clause.on_error[1]) {
                 return Err(PgError::unsupported("a volatile DEFAULT in JSON_TABLE").at(Some(column.pos)));
             }

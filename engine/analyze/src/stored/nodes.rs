@@ -11,18 +11,18 @@ use crate::rule::RuleAction;
 use redoubt_error::PgResult;
 
 macro_rules! structs {
-    ($as:ident for $($name:ident { $($field:ident),* $(; $($unstored:ident),*)? })*) => {$(
+    ($as:ident for $($name:ident { $($field:ident $(as $label:ident)?),* $(; $($unstored:ident),*)? })*) => {$(
         impl $as for $name {
             fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
                 writer.put('(')?;
-                $(writer.field(stringify!($field), &self.$field)?;)*
+                $(writer.field([$(stringify!($label),)? stringify!($field)][0], &self.$field)?;)*
                 writer.put(')')
             }
 
             fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
                 reader.sign('(')?;
                 let node = Self {
-                    $($field: reader.field(stringify!($field))?,)*
+                    $($field: reader.field([$(stringify!($label),)? stringify!($field)][0])?,)*
                     $($($unstored: Default::default(),)*)?
                 };
                 reader.sign(')').map(|()| node)
@@ -74,7 +74,7 @@ structs! { Fields for
     }
     Cte { name, query, recursive, materialized, references, column_names, columns, written, has_column_list }
     Call {
-        proc_oid, name, strict, volatility, returns_set, variadic, args, arg_types, ty, input_collation, form;
+        proc_oid, name, strict, properties as volatility, returns_set, variadic, args, arg_types, ty, input_collation, form;
         function, position
     }
 }

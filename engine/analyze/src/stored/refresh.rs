@@ -4,6 +4,7 @@ use super::codec::{Fields, Node, Reader, Writer};
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
 use crate::coerce::{Coercion, constant};
+use crate::properties::{Properties, Volatility};
 use crate::query::{Call, CallForm, ColumnType, Expr};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, types};
@@ -39,6 +40,17 @@ impl Node for Call {
     }
 }
 
+/// Only the volatility is stored, for calls that have no row in `pg_proc`.
+impl Node for Properties {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        self.volatility.letter().write(writer)
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        char::read(reader).map(|letter| Properties::native(Volatility::from_letter(letter)))
+    }
+}
+
 impl Node for Expr {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         Fields::write(self, writer)
@@ -59,8 +71,8 @@ impl Analyzer<'_> {
         }
         let proc = self.proc_must(call.proc_oid)?;
         let now = self.call_of(&proc, Vec::new());
-        (call.function, call.name, call.strict, call.volatility) =
-            (now.function, now.name, now.strict, now.volatility);
+        (call.function, call.name, call.strict, call.properties) =
+            (now.function, now.name, now.strict, now.properties);
         let defaulted = call.defaulted();
         if defaulted.is_empty() {
             return Ok(());

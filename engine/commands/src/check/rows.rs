@@ -2,6 +2,7 @@
 
 use super::{DROPPED, EXAMPLES, Finding, Rows, Tally, repair, with_examples};
 use redoubt_access::{HeapCheck, deform};
+use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Var};
 use redoubt_analyze::visit;
 use redoubt_catalog::names::quote_identifier;
@@ -85,7 +86,7 @@ pub(super) fn check_constraint(
     let condition =
         read_over(rows.scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape_of(rows.table)))?;
     if let Some(problem) = rows.describe("rows that violate it", &violations(rows, &condition)?)? {
-        if !redoubt_analyze::is_immutable(&condition) {
+        if !properties::is_immutable(&condition) {
             findings.push(Finding::Skipped("rows violate it now, but it is not immutable"));
             return Ok(());
         }

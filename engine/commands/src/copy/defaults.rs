@@ -2,6 +2,7 @@
 
 use super::lines::bad_format;
 use redoubt_analyze::analyze_column_default;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_error::PgResult;
@@ -32,7 +33,7 @@ impl<'a> Defaults<'a> {
         for &at in places {
             let expr = with_analysis(scope, |context| analyze_column_default(table, at as i16 + 1, context))?;
             let expr = expr.filter(|expr| table.desc.attrs[at].has_default || !is_none(expr));
-            defaults.reads_earlier_rows |= expr.as_ref().is_some_and(redoubt_plan::may_read_changes);
+            defaults.reads_earlier_rows |= expr.as_ref().is_some_and(properties::may_read_changes);
             defaults
                 .columns
                 .push(expr.map(|expr| scope.compile(&expr, &TupleDesc::new(Vec::new()))).transpose()?);

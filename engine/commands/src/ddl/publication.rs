@@ -490,7 +490,7 @@ fn fault_of(node: &Expr) -> Option<&'static str> {
             "User-defined operators are not allowed."
         }
         _ if !is_built_in(node.ty().type_oid) => "User-defined types are not allowed.",
-        _ if calls().any(|call| !is_built_in(call.proc_oid) || call.volatility != 'i') => {
+        _ if calls().any(|call| !is_built_in(call.proc_oid) || !call.properties.is_immutable()) => {
             "User-defined or built-in mutable functions are not allowed."
         }
         _ if !is_built_in(node.ty().collation)

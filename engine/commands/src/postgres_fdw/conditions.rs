@@ -2,6 +2,7 @@
 //! under any settings and collation, and no row can make them fail, so they may go before a security barrier's.
 
 use super::{Table, literal};
+use redoubt_analyze::properties::Volatility;
 use redoubt_analyze::query::{Call, CallForm, Expr};
 use redoubt_exec::ForeignRead;
 use redoubt_functions::types::{
@@ -54,8 +55,8 @@ pub(super) fn text(table: &Table<'_>, read: &ForeignRead<'_>, condition: &Expr) 
 }
 
 fn comparison(table: &Table<'_>, read: &ForeignRead<'_>, call: &Call, quantifier: &str) -> Option<String> {
-    let (CallForm::Operator { symbol, oid: ..FIRST_NORMAL_OID }, [left, right], 'i') =
-        (&call.form, &call.args[..], call.volatility)
+    let (CallForm::Operator { symbol, oid: ..FIRST_NORMAL_OID }, [left, right], Volatility::Immutable) =
+        (&call.form, &call.args[..], call.properties.volatility)
     else {
         return None;
     };
@@ -91,8 +92,8 @@ fn operand(table: &Table<'_>, read: &ForeignRead<'_>, expr: &Expr) -> Option<Str
         }
         Expr::Call(call)
             if matches!(
-                (&call.form, &call.args[..], call.volatility, call.proc_oid),
-                (CallForm::ImplicitCast, [Expr::Param { .. }], 'i', ..FIRST_NORMAL_OID)
+                (&call.form, &call.args[..], call.properties.volatility, call.proc_oid),
+                (CallForm::ImplicitCast, [Expr::Param { .. }], Volatility::Immutable, ..FIRST_NORMAL_OID)
             ) =>
         {
             operand(table, read, &call.args[0]).map(cast)

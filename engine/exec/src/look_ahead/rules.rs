@@ -1,6 +1,7 @@
 //! When rows may be computed before their turn.
 
 use crate::exec::Exec;
+use redoubt_analyze::properties::Effect;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::PgResult;
 use redoubt_plan::aggregate::AggStrategy;
@@ -12,11 +13,6 @@ use redoubt_plan::range::RangeKind;
 use redoubt_plan::{NodeId, NodeKind, Plan, children};
 use redoubt_txn::Isolation;
 use redoubt_version::is_built_in;
-
-/// Not immutable, but no call has a bearing on another.
-const INDEPENDENT: [&str; 5] = ["now", "gen_random_uuid", "uuid_generate_v4", "uuidv4", "uuidv7"];
-/// The calls of these only have to keep their order.
-const GENERATORS: [&str; 3] = ["nextval", "random", "clock_timestamp"];
 
 /// Whether the input of a nested loop or of a ModifyTable may run ahead of it.
 pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
@@ -33,8 +29,10 @@ pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
         return Ok(false);
     }
     if let NodeKind::ModifyTable(node) = kind {
-        let generates = |program: &Program| !has_no_subquery(program) || calls_generator(plan, program);
-        let is_sole_caller = !programs_of(node).chain([&plan.nodes[consumer.index()].project]).any(generates);
+        let mut is_sole_caller = true;
+        for program in programs_of(node).chain([&plan.nodes[consumer.index()].project]) {
+            is_sole_caller &= has_no_subquery(program) && !calls_generator(x, program)?;
+        }
         // The other commands compute a row again after a concurrent update.
         return are_calls_order_free(x, is_sole_caller && node.operation == CommandType::Insert);
     }
@@ -70,15 +68,17 @@ fn are_calls_order_free(x: &Exec<'_>, allows_generators: bool) -> PgResult<bool>
         _ => false,
     });
     for site in x.plan.call_sites.iter().filter(|site| site.proc_oid != 0) {
-        let is_free = match x.ctx.storage.relations.native_volatility(site.proc_oid)? {
-            None => false,
-            Some('i') => true,
+        let Some(function) = x.ctx.storage.relations.function_properties(site.proc_oid)? else {
+            return Ok(false);
+        };
+        let is_free = match function.effect {
+            Effect::RunsQueries => false,
+            _ if function.is_immutable() => true,
             // `json_populate_record` and its like check the domains of their result.
-            Some(_) if returns_users_type(site) => false,
-            Some(_) if INDEPENDENT.contains(&&*site.name) => true,
-            Some(volatility) => {
-                !has_triggers && (volatility == 's' || allows_generators && is_generator(site))
-            }
+            _ if returns_users_type(site) => false,
+            Effect::Independent => true,
+            Effect::Generates => !has_triggers && allows_generators,
+            Effect::Unknown | Effect::ReadsSettings => !has_triggers && !function.is_volatile(),
         };
         if !is_free {
             return Ok(false);
@@ -142,14 +142,20 @@ pub(crate) fn has_no_subquery(program: &Program) -> bool {
     !program.steps.iter().any(|step| matches!(step, Step::SubPlan { .. }))
 }
 
-fn is_generator(site: &CallSite) -> bool {
-    GENERATORS.contains(&&*site.name)
-}
-
-fn calls_generator(plan: &Plan, program: &Program) -> bool {
-    program.steps.iter().any(
-        |step| matches!(step, Step::Call { site, .. } if is_generator(&plan.call_sites[site.0 as usize])),
-    )
+fn calls_generator(x: &Exec<'_>, program: &Program) -> PgResult<bool> {
+    for step in &program.steps {
+        if let Step::Call { site, .. } = step
+            && let function @ 1.. = x.plan.call_sites[site.0 as usize].proc_oid
+            && x.ctx
+                .storage
+                .relations
+                .function_properties(function)?
+                .is_some_and(|it| it.effect == Effect::Generates)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The target and its partitions or children.

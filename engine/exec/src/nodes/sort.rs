@@ -6,6 +6,7 @@ use crate::node::{Node, PlanState};
 use crate::spill::ExternalSort;
 use crate::spill::external_sort::TopItems;
 use crate::spill::sorted_row::SortedRow;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
@@ -98,12 +99,10 @@ fn sort_of<'a>(x: &Exec<'a>, id: NodeId) -> (&'a [SortKey], &'a Option<Bound>) {
 }
 
 /// Such a key, as in `ORDER BY random()`, is computed anew for each row of an outer query.
-fn is_volatile(x: &Exec<'_>, key: &SortKey) -> bool {
+fn is_computed_anew(x: &Exec<'_>, key: &SortKey) -> bool {
     let Expr::Var(var) = &key.expr else { return false };
     let RangeKind::Computed(exprs) = &x.plan.ranges[var.rt].kind else { return false };
-    visit::any(&exprs[var.attno as usize - 1], &mut |node, _| {
-        visit::own_calls(node).any(|call| call.volatility == 'v')
-    })
+    properties::is_volatile(&exprs[var.attno as usize - 1])
 }
 
 /// The number of rows wanted, if it is limited.
@@ -170,7 +169,7 @@ impl Node for SortState {
         // A bounded sort may have thrown away what a new bound wants.
         let (keys, bound) = sort_of(x, self.id);
         let is_passing = |key: &SortKey| {
-            key.presorted || changed.contains(key.slot) || !changed.is_empty() && is_volatile(x, key)
+            key.presorted || changed.contains(key.slot) || !changed.is_empty() && is_computed_anew(x, key)
         };
         if self.child.depends_on(x, changed) || bound.is_some() || keys.iter().any(is_passing) {
             (self.sorted, self.pending) = (None, None);

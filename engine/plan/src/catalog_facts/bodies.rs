@@ -41,7 +41,7 @@ impl CatalogFacts<'_> {
         if query.command != CommandType::Select || !self.same_type(&result.expr, proc.prorettype)? {
             return Err(damaged());
         }
-        Ok(Some(SqlBody { query, strict: proc.proisstrict, volatility: proc.provolatile }))
+        Ok(Some(SqlBody { query, strict: proc.proisstrict }))
     }
 
     /// Whether an expression's values are values of a type, or of the type that it is a domain over.

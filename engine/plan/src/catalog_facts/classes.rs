@@ -36,7 +36,7 @@ impl CatalogFacts<'_> {
             return Ok(true);
         }
         let function = self.view.operator_by_oid(operator)?.map_or(0, |row| row.oprcode);
-        Ok(self.proc(function)?.is_some_and(|proc| proc.is_built_in()))
+        Ok(self.proc(function)?.is_some_and(|proc| proc.properties.is_native))
     }
 
     /// Whether an inequality has one of a minmax class's five strategies, but not the one that it has in its type's order.

@@ -335,7 +335,7 @@ impl CatalogFacts<'_> {
             function: self.function(proc.symbol()),
             name: proc.name.clone(),
             strict: proc.strict,
-            volatility: proc.volatility,
+            properties: proc.properties,
             returns_set: false,
             variadic: false,
             arg_types: args.iter().map(|arg| arg.ty().type_oid).collect(),

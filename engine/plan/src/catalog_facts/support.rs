@@ -47,7 +47,7 @@ impl CatalogFacts<'_> {
                 function: Some(function),
                 name: proc.proname.clone(),
                 strict: proc.proisstrict,
-                volatility: proc.provolatile,
+                properties: proc.properties(),
                 returns_set: false,
                 variadic: false,
                 args: vec![call.args[side].clone(), call.args.get(2).cloned().unwrap_or(zero)],

@@ -32,7 +32,7 @@ pub fn operator_call(
         function: Some(function),
         name: proc.name.clone(),
         strict: proc.strict,
-        volatility: proc.volatility,
+        properties: proc.properties,
         returns_set: false,
         variadic: false,
         args: vec![left, right],

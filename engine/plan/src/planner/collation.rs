@@ -3,6 +3,7 @@
 use crate::builder::Builder;
 use crate::facts::IndexColumn;
 use crate::node::KeyEquality;
+use redoubt_analyze::properties::{Properties, Volatility};
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use redoubt_functions::collation::{self, Collator, INDETERMINATE};
@@ -115,7 +116,7 @@ pub(crate) fn collated_call(function: ScalarFn, name: &str, args: Vec<Expr>, ty:
         function: Some(function),
         name: name.into(),
         strict: false,
-        volatility: 'i',
+        properties: Properties::native(Volatility::Immutable),
         returns_set: false,
         variadic: false,
         arg_types: args.iter().map(|arg| arg.ty().type_oid).collect(),

@@ -1,26 +1,16 @@
 //! Questions about expressions.
 
 use crate::flatten::{any_level, reads_ctes};
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_functions::{Datum, Oid};
 
-/// Whether evaluating it twice may give two answers. Aggregates and window functions are judged
-/// by their arguments.
-pub(crate) fn is_volatile(expr: &Expr) -> bool {
-    visit::any(expr, &mut calls_volatile)
-}
-
-/// The same of a whole query.
-pub(crate) fn is_volatile_query(query: &Query) -> bool {
-    visit::any_in_query(query, &mut calls_volatile)
-}
-
 /// Whether it may have another value for each row. A volatile call in a subquery that runs once does not count.
 pub(crate) fn varies_by_row(expr: &Expr) -> bool {
     let mut varies = false;
-    visit::visit(expr, 0, &mut |node, depth| {
-        varies |= calls_volatile(node, depth);
+    visit::visit(expr, 0, &mut |node, _| {
+        varies |= properties::calls_volatile(node);
         !matches!(node, Expr::SubLink(link) if runs_once(link))
     });
     varies
@@ -34,11 +24,9 @@ pub(super) fn runs_once(link: &SubLink) -> bool {
 
 /// Whether it matters how often or how far a query runs. What a stored WITH query calls is out of sight here.
 pub(crate) fn may_have_effects(query: &mut Query) -> bool {
-    is_volatile_query(query) || reads_ctes(query) || any_level(query, |level| !level.row_marks.is_empty())
-}
-
-fn calls_volatile(node: &Expr, _depth: usize) -> bool {
-    visit::own_calls(node).any(|call| call.volatility == 'v')
+    properties::is_volatile_query(query)
+        || reads_ctes(query)
+        || any_level(query, |level| !level.row_marks.is_empty())
 }
 
 /// Whether a set-returning call stands in it (not inside a subquery).

@@ -141,7 +141,9 @@ impl Direct {
             // Those of text depend on a collation.
             (_, Some(FastOp::Text(_)) | None) => {
                 let is_plain = is_built_in(call.proc_oid)
-                    && (call.strict, call.volatility, call.variadic) == (true, 'i', false)
+                    && call.strict
+                    && call.properties.is_immutable()
+                    && !call.variadic
                     && (1..=3).contains(&args.len())
                     && call.arg_types.iter().chain([&call.ty.type_oid]).all(|oid| PLAIN_TYPES.contains(oid));
                 // Other constants may take long: the planner computes them.

@@ -8,6 +8,7 @@ use super::program::{Slot, Step, Target, VariableType};
 pub(super) use crate::caller::Columns;
 use crate::routine::same_columns;
 use parking_lot::Mutex;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::{ColumnType, CommandType, Expr, Query};
 use redoubt_analyze::{
     AnalyzeContext, NameConflict, Params, RecordFields, VariableName, VariableNames, analyze_statement, visit,
@@ -425,7 +426,7 @@ impl Expression {
         let Some(made_under) = Circumstances::recorded(scope, recording) else { return Ok(None) };
         let guarded = guarded_functions(&scope.catalog(), &query)?;
         let mut expr = query.target_list.swap_remove(0).expr;
-        let is_immutable = redoubt_analyze::is_immutable(&expr);
+        let is_immutable = properties::is_immutable(&expr);
         visit::params_to_columns(&mut expr);
         let attribute = |input: &Input| {
             let ty = machine.type_of(input.slot);

@@ -448,7 +448,7 @@ fn run_utility(
         UtilityStatement::Copy(copy) if copy.filename.is_none() => {
             refuse("cannot COPY to/from client in an SQL function".into())
         }
-        _ if function.row.provolatile != 'v' => {
+        _ if !function.row.is_volatile() => {
             refuse(format!("{} is not allowed in a non-volatile function", utility.tag()))
         }
         _ => {
@@ -467,13 +467,13 @@ fn run_statement(
     each: &mut dyn FnMut(Datum) -> bool,
 ) -> PgResult<()> {
     let tx = env.tx;
-    let callers = match function.row.provolatile {
-        'v' => {
+    let callers = match function.row.is_volatile() {
+        true => {
             // It sees what the statements before it have done, its caller's so far among them.
             tx.txn().advance_command()?;
             None
         }
-        _ => Some(&env.scope.snapshot),
+        false => Some(&env.scope.snapshot),
     };
     let (planned, (columns, shape)) = function.plan(env.scope, callers, statement, is_last)?;
     let plan = &planned.plan;

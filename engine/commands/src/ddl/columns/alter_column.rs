@@ -15,6 +15,7 @@ use crate::ddl::tables::alter_table::current;
 use crate::ddl::tables::rewrite::{Versions, evaluate, rebuild_indexes, rewrite_table};
 use crate::ddl::tables::row_check::check_no_nulls;
 use crate::ddl::tables::row_type::check_no_member_of_itself;
+use redoubt_analyze::properties::is_volatile;
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{analyze_column_default, analyze_default, analyze_type_default, visit};
 use redoubt_catalog::Relation;
@@ -257,11 +258,6 @@ fn default_of_new(
         Some(raw) => analyze_default(raw, &attribute, context).map(Some),
         None => analyze_type_default(&attribute, context),
     })
-}
-
-/// Whether each row must compute it for itself.
-fn is_volatile(expr: &Analyzed) -> bool {
-    visit::any(expr, &mut |node, _| matches!(node, Analyzed::Call(call) if call.volatility == 'v'))
 }
 
 /// The number of a column that a user may change.

@@ -183,7 +183,7 @@ fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: O
     if row.prorettype != types::FLOAT8 {
         return refuse(format!("range subtype diff function {signature} must return type double precision"));
     }
-    if row.provolatile != 'i' {
+    if !row.properties().is_immutable() {
         return refuse(format!("range subtype diff function {signature} must be immutable"));
     }
     if !scope.facts().superuser() {

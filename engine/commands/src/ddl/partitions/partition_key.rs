@@ -1,8 +1,9 @@
 //! PARTITION BY: what a table is cut by (PostgreSQL's `ComputePartitionAttrs`).
 
 use crate::ddl::indexes::index_columns::{class_of, key_collation, plain_column};
+use redoubt_analyze::properties::is_immutable;
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::{Place, References, analyze_expression, is_immutable, references_of, without_position};
+use redoubt_analyze::{Place, References, analyze_expression, references_of, without_position};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::PgPartitionedTable;
 use redoubt_catalog::{BTREE, HASH, Relation, join_expressions, split_expressions};

@@ -10,6 +10,7 @@ use crate::join::JoinType;
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, LevelPlanner, SpecialJoin};
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, LockStrength};
 use redoubt_error::{PgError, PgResult, code};
 use std::cell::Cell;
@@ -309,7 +310,7 @@ impl LevelPlanner<'_, '_> {
             } else {
                 return Ok(None);
             };
-            if operator == 0 || self.equality_of(call, operator)?.is_none() || inspect::is_volatile(qual) {
+            if operator == 0 || self.equality_of(call, operator)?.is_none() || properties::is_volatile(qual) {
                 return Ok(None);
             }
             if !self.builder.same_equality(expr.ty().collation, call.input_collation) {
@@ -327,7 +328,7 @@ impl LevelPlanner<'_, '_> {
             self.lateral.push(mentioned.clone());
         }
         let mut required = mentioned.clone();
-        let volatile = inspect::is_volatile(&qual);
+        let volatile = properties::is_volatile(&qual);
         let mut constant = false;
         if mentioned.is_empty() {
             if let Some(outer_scope) = place.outer_scope {
@@ -436,7 +437,7 @@ impl LevelPlanner<'_, '_> {
         if let Some((call, operator)) = operator_of(&expr) {
             left = self.local_relids(&call.args[0]);
             right = self.local_relids(&call.args[1]);
-            if !inspect::is_volatile(&expr) {
+            if !properties::is_volatile(&expr) {
                 equality = self.equality_of(call, operator)?;
             }
         }

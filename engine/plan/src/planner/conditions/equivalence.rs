@@ -12,6 +12,7 @@ use crate::equal::same;
 use crate::facts::operator_call;
 use crate::planner::level::LevelPlanner;
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
@@ -106,7 +107,7 @@ impl LevelPlanner<'_, '_> {
         collation: Oid,
     ) -> PgResult<usize> {
         let expr = strip_relabel(expr);
-        let volatile = crate::planner::inspect::is_volatile(expr);
+        let volatile = properties::is_volatile(expr);
         if !volatile && let Some(found) = self.find_class(expr, &[family], collation) {
             return Ok(found);
         }
@@ -141,7 +142,7 @@ impl LevelPlanner<'_, '_> {
     /// must be treated like any other.
     pub(crate) fn absorb_equality(&mut self, clause: &Rc<Clause>, below_outer: bool) -> PgResult<bool> {
         let Some(equality) = &clause.equality else { return Ok(false) };
-        if equality.families.is_empty() || crate::planner::inspect::is_volatile(&clause.expr) {
+        if equality.families.is_empty() || properties::is_volatile(&clause.expr) {
             return Ok(false);
         }
         let Some((call, _)) = clause.operator() else { return Ok(false) };

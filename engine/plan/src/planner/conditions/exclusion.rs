@@ -10,6 +10,7 @@ use crate::partition::SATISFIES_HASH;
 use crate::planner::inspect;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use crate::planner::path::index_paths::over_range;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
@@ -55,7 +56,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(false);
         }
         let mut wanted = Vec::with_capacity(clauses.len());
-        for clause in clauses.iter().filter(|clause| !inspect::is_volatile(&clause.expr)) {
+        for clause in clauses.iter().filter(|clause| !properties::is_volatile(&clause.expr)) {
             conjuncts(self.spelled_out(&clause.expr)?, &mut wanted);
         }
         let mut known = Vec::new();
@@ -80,7 +81,7 @@ impl LevelPlanner<'_, '_> {
     fn holds_for_stored_rows(&self, constraint: &Expr) -> bool {
         let is_exact =
             |var: &Var| matches!(nests_loose_domain(self.builder.ctx.env, var.type_oid), Ok(false));
-        redoubt_analyze::is_immutable(constraint)
+        properties::is_immutable(constraint)
             && !visit::any(constraint, &mut |node, _| matches!(node, Expr::Var(var) if !is_exact(var)))
     }
 

@@ -93,7 +93,7 @@ impl LevelPlanner<'_, '_> {
             _ => return Ok(None),
         };
         // A user's function may order values in any way.
-        if value.is_null() || !self.builder.compares_by_type(call)? {
+        if value.is_null() || !call.properties.is_native {
             return Ok(None);
         }
         let Some(member) = catalog.btree_members(operator)?.first().copied() else { return Ok(None) };

@@ -5,6 +5,7 @@ use crate::facts::Rewrite;
 use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
 use crate::planner::prep::pushdown::{Pushed, is_plain_union_all, push_down};
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_error::PgResult;
 use std::rc::Rc;
@@ -67,7 +68,7 @@ impl LevelPlanner<'_, '_> {
             _ => {
                 let mut is_own = self.local_relids(expr).singleton() == Some(range);
                 crate::planner::inspect::each_var(expr, &mut |var| is_own &= var.rt == range);
-                (is_own && self.builder.is_leakproof(expr) && !crate::planner::inspect::is_volatile(expr))
+                (is_own && self.builder.is_leakproof(expr) && !properties::is_volatile(expr))
                     .then(|| expr.clone())
             }
         }

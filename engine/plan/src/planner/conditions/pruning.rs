@@ -15,6 +15,7 @@ use crate::planner::path::index_paths::over_range;
 use crate::planner::plan::sublink::outer_columns;
 use crate::prune::{Choice, Comparison, EQUAL, KeyTest, Pruning, Search};
 use crate::range::RangeKind;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::{Call, CallForm, Expr, SubLinkKind};
 use redoubt_analyze::visit;
 use redoubt_catalog::ddl::FIRST_UNPINNED_OID;
@@ -71,7 +72,7 @@ impl Builder<'_> {
             (self.ctx.catalog.partition_facts(relid)?, crate::planner::relset::RelSet::single(item));
         let is_outer = |_: &Call, operand: &Expr| {
             !inspect::mentions(operand, &own)
-                && !inspect::is_volatile(operand)
+                && !properties::is_volatile(operand)
                 && !visit::any(operand, &mut |node, _| matches!(node, Expr::SubLink(_)))
         };
         let tests = Finder::new(self, item, joins, &is_outer).tests(&facts)?;
@@ -110,8 +111,8 @@ impl Builder<'_> {
             _ => false,
         };
         let is_known = |call: &Call, operand: &Expr| {
-            call.volatility != 'v'
-                && !inspect::is_volatile(operand)
+            !call.properties.is_volatile()
+                && !properties::is_volatile(operand)
                 && !visit::any(operand, &mut |node, _| varies(node))
         };
         let mut finder = Finder::new(self, item, &clauses, &is_known);
@@ -272,7 +273,7 @@ impl<'f, 'c> Finder<'f, 'c> {
 const SHARED_OPERANDS: usize = 32;
 
 fn is_constant(call: &Call, operand: &Expr) -> bool {
-    call.volatility == 'i' && constant(operand).is_some()
+    call.properties.is_immutable() && constant(operand).is_some()
 }
 
 fn constant(expr: &Expr) -> Option<&Datum> {

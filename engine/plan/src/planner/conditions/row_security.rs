@@ -11,6 +11,7 @@ use crate::planner::plan::modify_tree::TABLEOID;
 use crate::planner::prep::common_conjuncts::canonical_conjuncts;
 use crate::planner::relset::RelSet;
 use crate::slot::Slot;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::{CheckedRow, CommandType, Expr, PolicyCheck};
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
@@ -58,27 +59,10 @@ impl Builder<'_> {
         }
     }
 
-    /// Whether an expression tells of a row by its result alone: not by an error, a notice or a side effect.
+    /// [`properties::is_leakproof`] by this catalog's domains.
     pub(crate) fn is_leakproof(&self, expr: &Expr) -> bool {
-        let catalog = self.ctx.catalog;
-        !visit::any(expr, &mut |node, _| {
-            let is_harmless = match node {
-                Expr::Var(_)
-                | Expr::And(_)
-                | Expr::Or(_)
-                | Expr::Not(_)
-                | Expr::IsNull { .. }
-                | Expr::BooleanTest { .. }
-                | Expr::Collate { .. } => true,
-                Expr::Call(call)
-                | Expr::ScalarArrayOp { call, .. }
-                | Expr::Distinct { equality: call, .. } => {
-                    matches!(catalog.proc(call.proc_oid), Ok(Some(facts)) if facts.leakproof)
-                }
-                Expr::Relabel { ty, .. } => matches!(catalog.has_constraints(ty.type_oid), Ok(false)),
-                _ => false,
-            };
-            !is_harmless && visit::any(node, &mut |inner, _| matches!(inner, Expr::Var(_)))
+        properties::is_leakproof(expr, &|type_oid| {
+            matches!(self.ctx.catalog.has_constraints(type_oid), Ok(false))
         })
     }
 

@@ -32,8 +32,8 @@ impl Builder<'_> {
 
     /// The code of a call that may be made now: an immutable one, or for an estimate a harmless stable one.
     pub(crate) fn function_to_fold(&self, call: &Call) -> PgResult<Option<ScalarFn>> {
-        if call.volatility == 'i' || !is_harmless(call) {
-            return Ok(call.function.filter(|_| call.volatility == 'i'));
+        if call.properties.is_immutable() || !call.is_safe_to_try() {
+            return Ok(call.function.filter(|_| call.properties.is_immutable()));
         }
         let facts = self.ctx.catalog.proc(call.proc_oid)?.filter(|facts| &*facts.language == "internal");
         Ok(facts.and_then(|facts| self.ctx.catalog.function(facts.symbol())))
@@ -62,7 +62,7 @@ impl LevelPlanner<'_, '_> {
             &call.args[side],
             &mut |node, _| matches!(node, Expr::Var(var) if self.has_hidden_rows(var)),
         );
-        if is_hidden && !self.builder.ctx.catalog.proc(call.proc_oid)?.is_some_and(|facts| facts.leakproof) {
+        if is_hidden && !call.properties.is_leakproof {
             return Ok((side, None));
         }
         Ok((side, self.builder.estimated(&call.args[1 - side])?))
@@ -80,15 +80,4 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn hides_rows(&self, range: usize) -> bool {
         self.builder.hiding.contains(self.builder.ranges[range].parent.unwrap_or(range))
     }
-}
-
-/// Whether a stable built-in cannot reach a user's code, as others do through views and domains. An error in such code must
-/// not be ignored without a rollback.
-fn is_harmless(call: &Call) -> bool {
-    use redoubt_functions::types::{DATE, INTERVAL, TIMESTAMP, TIMESTAMPTZ, TSQUERY};
-    const OTHERS: [&str; 6] = ["current_setting", "concat", "format", "to_char", "extract", "date_part"];
-    is_built_in(call.proc_oid)
-        && call.arg_types.iter().all(|oid| is_built_in(*oid))
-        && (matches!(call.ty.type_oid, DATE | TIMESTAMP | TIMESTAMPTZ | INTERVAL | TSQUERY)
-            || OTHERS.contains(&&*call.name))
 }

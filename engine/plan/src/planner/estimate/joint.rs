@@ -264,7 +264,7 @@ fn tested_keys(object: &JointStats, expr: &Expr) -> Option<Keys> {
         Expr::And(parts) | Expr::Or(parts) => &parts[..],
         Expr::Not(arg) | Expr::IsNull { arg, row: false, .. } => std::slice::from_ref(&**arg),
         Expr::Call(call) | Expr::ScalarArrayOp { call, .. }
-            if call.function.is_some() && call.volatility == 'i' =>
+            if call.function.is_some() && call.properties.is_immutable() =>
         {
             match &call.form {
                 CallForm::Operator { symbol, .. }

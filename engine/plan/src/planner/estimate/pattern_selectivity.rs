@@ -17,10 +17,9 @@ impl LevelPlanner<'_, '_> {
         let (side, pattern) = self.compared_value(call)?;
         let column = strip_relabel(&call.args[side]);
         let facts = self.column_facts(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
-        // Of stable functions only pg_trgm's are known to read nothing but a setting.
         let (Some(stats), Some(function), Some(pattern)) = (
             facts.and_then(|facts| facts.stats),
-            call.function.filter(|_| call.volatility == 'i' || call.name.contains("similarity")),
+            call.function.filter(|_| call.properties.is_immutable() || call.is_safe_to_try()),
             pattern.filter(|pattern| !pattern.is_null()),
         ) else {
             return Ok(if negated { 1.0 - default } else { default });

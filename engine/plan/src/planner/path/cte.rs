@@ -8,6 +8,7 @@ use crate::planner::path;
 use crate::planner::plan::sublink::outer_columns;
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::CtePlan;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
@@ -171,7 +172,7 @@ pub(crate) fn drop_unused_targets(query: &mut Query, used: &[i16]) {
         if used.contains(&visible)
             || is_key
             || inspect::returns_set(&entry.expr)
-            || inspect::is_volatile(&entry.expr)
+            || properties::is_volatile(&entry.expr)
         {
             continue;
         }

@@ -11,6 +11,7 @@ use crate::planner::path::{self, Path};
 use crate::planner::prep::pullup::is_plain;
 use crate::planner::prep::pushdown::{Pushed, is_plain_union_all, push_down};
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Query, RangeTblEntry, RteKind};
 use redoubt_error::PgResult;
 use std::rc::Rc;
@@ -43,8 +44,8 @@ impl LevelPlanner<'_, '_> {
         // Other stored WITH queries run once, whoever reads them.
         let is_changing_store = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Cte { self_reference, outer, .. } if *self_reference || !outer.is_empty());
         self.from.len() > 1
-            && !base.restrictions.iter().any(|clause| inspect::is_volatile(&clause.expr))
-            && !inspect::is_volatile_query(query)
+            && !base.restrictions.iter().any(|clause| properties::is_volatile(&clause.expr))
+            && !properties::is_volatile_query(query)
             && !any_level(query, |level| {
                 !level.row_marks.is_empty() || level.rtable.iter().any(is_changing_store)
             })

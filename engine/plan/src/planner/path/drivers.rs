@@ -4,6 +4,7 @@ use crate::planner::conditions::clause::Clause;
 use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
@@ -38,7 +39,7 @@ impl LevelPlanner<'_, '_> {
             clause.required.is_subset_of(&allowed)
                 || clause.relids.contains(range)
                     && clause.relids.is_subset_of(&allowed)
-                    && !inspect::is_volatile(&clause.expr)
+                    && !properties::is_volatile(&clause.expr)
         };
         let clauses = self.bases[&range].join_clauses.iter();
         let mut tested: Vec<Rc<Clause>> =

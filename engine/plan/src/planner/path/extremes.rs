@@ -8,6 +8,7 @@ use crate::planner::inspect;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use crate::planner::path::{Path, PathKey, order_satisfies};
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use std::rc::Rc;
@@ -45,7 +46,7 @@ impl LevelPlanner<'_, '_> {
         let ([value], [], None) = (&call.args[..], &call.order_by[..], &call.filter) else { return Ok(None) };
         let catalog = self.builder.ctx.catalog;
         let sort_operator = catalog.aggregate(call.proc_oid)?.map_or(0, |facts| facts.sort_operator);
-        if sort_operator == 0 || inspect::is_volatile(value) {
+        if sort_operator == 0 || properties::is_volatile(value) {
             return Ok(None);
         }
         let descending = match catalog.btree_members(sort_operator)?.first().map(|member| member.strategy) {
@@ -72,7 +73,7 @@ impl LevelPlanner<'_, '_> {
             BaseKind::Subquery(_) => extremes.len() == 1,
             _ => false,
         };
-        let is_volatile = base.restrictions.iter().any(|clause| inspect::is_volatile(&clause.expr));
+        let is_volatile = base.restrictions.iter().any(|clause| properties::is_volatile(&clause.expr));
         if !may_be_ordered || is_volatile && extremes.len() > 1 {
             return Ok(None);
         }

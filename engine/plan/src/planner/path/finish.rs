@@ -10,6 +10,7 @@ use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, Path, PathKey, PathKind};
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult, code};
@@ -64,7 +65,7 @@ impl LevelPlanner<'_, '_> {
             // The rows that OFFSET skips have their effects too.
             let targets = &self.query.target_list;
             let volatile =
-                Vec::from_iter((0..targets.len()).filter(|at| inspect::is_volatile(&targets[*at].expr)));
+                Vec::from_iter((0..targets.len()).filter(|at| properties::is_volatile(&targets[*at].expr)));
             paths = self.compute_at(paths, &volatile)?;
         }
         if self.query.limit_count.is_some() || self.query.limit_offset.is_some() {
@@ -113,7 +114,7 @@ impl LevelPlanner<'_, '_> {
                 continue;
             }
             let postponed = inspect::returns_set(&entry.expr)
-                || inspect::is_volatile(&entry.expr)
+                || properties::is_volatile(&entry.expr)
                 || limited && self.expr_cost(&entry.expr)?.total > dear;
             if sort_columns[index] || !postponed {
                 early.push(index);
@@ -233,7 +234,7 @@ impl LevelPlanner<'_, '_> {
     fn targets_with_own_calls(&self, targets: &[usize], calls: &mut Vec<Expr>) -> Vec<(usize, usize)> {
         let exprs = targets.iter().map(|&at| (at, &self.query.target_list[at].expr));
         let sets = Vec::from_iter(exprs.filter(|(_, expr)| inspect::returns_set(expr)));
-        if !sets.iter().all(|(_, expr)| calls.contains(expr)) || !calls.iter().any(inspect::is_volatile) {
+        if !sets.iter().all(|(_, expr)| calls.contains(expr)) || !calls.iter().any(properties::is_volatile) {
             return Vec::new();
         }
         *calls = sets.iter().map(|&(_, expr)| expr.clone()).collect();
@@ -274,7 +275,7 @@ impl LevelPlanner<'_, '_> {
             for sorted in grouped.cloned().chain(self.in_order(&paths, &full, 0.0)?) {
                 let unique = match order.is_empty()
                     && self.builder.allows(Rewrite::DistinctLimit)
-                    && !inspect::is_volatile_query(&self.query)
+                    && !properties::is_volatile_query(&self.query)
                 {
                     // All rows have the same keys.
                     true => first_row_of(&sorted, sorted.order.clone()),

@@ -7,6 +7,7 @@ use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, AggregateSpec, Path, PathKey, PathKind, SortItem};
 use crate::planner::prep::grouping_keys::referenced_key;
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult, code};
@@ -32,7 +33,7 @@ impl LevelPlanner<'_, '_> {
             for (at, (input, key)) in replaced.enumerate() {
                 let column = self.builder.computed_var(range, at);
                 // A sort must not compute such a key a second time.
-                if inspect::is_volatile(input) {
+                if properties::is_volatile(input) {
                     targets[key.target].expr = column.clone();
                 }
                 *input = column;
@@ -162,7 +163,7 @@ impl LevelPlanner<'_, '_> {
         for (at, entry) in query.target_list.iter_mut().enumerate() {
             // A constant that is grouped by is NULL in the sets without it, and volatile keys may look alike.
             let key = group_by.iter().position(|key| key.target == at);
-            match key.filter(|_| query.grouping_sets.is_some() || inspect::is_volatile(&entry.expr)) {
+            match key.filter(|_| query.grouping_sets.is_some() || properties::is_volatile(&entry.expr)) {
                 Some(key) => entry.expr = self.builder.computed_var(range, key),
                 None => self.replace_grouped(&mut entry.expr, outputs, range),
             }
@@ -451,7 +452,7 @@ impl LevelPlanner<'_, '_> {
 fn stands_for(key: &Expr, expr: &Expr, depth: usize) -> bool {
     key == expr
         && (depth == 0
-            || !inspect::is_volatile(key) && visit::any(key, &mut |node, _| matches!(node, Expr::Var(_))))
+            || !properties::is_volatile(key) && visit::any(key, &mut |node, _| matches!(node, Expr::Var(_))))
 }
 
 /// Distinct combinations left when `rows` of `tuples` rows pass the restrictions.

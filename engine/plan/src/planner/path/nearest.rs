@@ -9,6 +9,7 @@ use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{ByDistance, Path, PathKind};
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::NearestMethod;
 use redoubt_functions::{DISTANCE_STRATEGY, Oid};
@@ -93,7 +94,7 @@ impl LevelPlanner<'_, '_> {
             let (call, _) = operator_of(&member.expr).filter(|(_, found)| *found == operator)?;
             let column = call.args.iter().position(|arg| matches_column(range, &index.columns[0], arg))?;
             let from = &call.args[1 - column];
-            (self.local_relids(from).is_empty() && !inspect::is_volatile(from)).then(|| ByDistance {
+            (self.local_relids(from).is_empty() && !properties::is_volatile(from)).then(|| ByDistance {
                 distance: member.expr.clone(),
                 from: from.clone(),
                 column: 0,
@@ -121,11 +122,8 @@ impl LevelPlanner<'_, '_> {
                         },
                     )?;
                     let from = &call.args[1 - side];
-                    (self.local_relids(from).is_empty() && !inspect::is_volatile(from)).then(|| ByDistance {
-                        distance: member.expr.clone(),
-                        from: from.clone(),
-                        column,
-                        strategy,
+                    (self.local_relids(from).is_empty() && !properties::is_volatile(from)).then(|| {
+                        ByDistance { distance: member.expr.clone(), from: from.clone(), column, strategy }
                     })
                 })
             },

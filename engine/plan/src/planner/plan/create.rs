@@ -17,6 +17,7 @@ use crate::planner::level::Level;
 use crate::planner::path::{Path, PathKind, SortItem};
 use crate::program::{SiteId, Value};
 use crate::slot::Slot;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
@@ -121,7 +122,7 @@ impl Builder<'_> {
         });
         let mut wanted: Vec<(Expr, Slot)> = wanted.cloned().collect();
         // A literal that became a parameter must fail its cast before a sequence has moved, as a folded one does.
-        if self.writes && wanted.iter().any(|(expr, _)| crate::planner::inspect::is_volatile(expr)) {
+        if self.writes && wanted.iter().any(|(expr, _)| properties::is_volatile(expr)) {
             wanted.sort_by_key(|(expr, _)| !is_of_parameters(expr));
         }
         let program = self.compile_all_into(wanted.iter().map(|(expr, slot)| (expr, *slot)))?;
@@ -187,7 +188,7 @@ impl Builder<'_> {
             return Ok(child);
         }
         let ties = ties.map(|keys| self.group_keys(child, keys)).transpose()?;
-        let is_volatile = offset.iter().chain(count).any(crate::planner::inspect::is_volatile);
+        let is_volatile = offset.iter().chain(count).any(properties::is_volatile);
         let offset = offset.as_ref().map(|expr| self.compile(expr)).transpose()?;
         let count = count.as_ref().map(|expr| self.compile(expr)).transpose()?;
         // A sort right below need not keep more rows than will be taken.
@@ -304,7 +305,7 @@ impl Builder<'_> {
 
 fn is_of_parameters(expr: &Expr) -> bool {
     !redoubt_analyze::visit::any(expr, &mut |node, _| match node {
-        Expr::Call(call) => call.volatility != 'i',
+        Expr::Call(call) => !call.properties.is_immutable(),
         _ => !matches!(node, Expr::Param { .. } | Expr::Const { .. } | Expr::Relabel { .. }),
     })
 }

@@ -9,6 +9,7 @@ use crate::planner::inspect;
 use crate::planner::path::{self, Path};
 use crate::planner::prep::pullup::{has_level_up, is_plain, reads_changing_store};
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
@@ -70,7 +71,7 @@ impl Builder<'_> {
         let is_simple = is_plain(&query)
             && query.target_list.is_empty()
             && query.limit_count.is_none()
-            && !inspect::is_volatile_query(&query)
+            && !properties::is_volatile_query(&query)
             && !reads_changing_store(&query);
         let Some(condition) =
             query.jointree.quals.take().filter(|condition| is_simple && !has_level_up(condition))

@@ -12,6 +12,7 @@ use crate::program::{Program, Value};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::CtePlan;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, TupleDesc};
@@ -194,9 +195,7 @@ impl Builder<'_> {
                 .map(|entry| (entry.expr.clone(), target.new_row.plus(entry.target_attno as usize - 1)))
                 .collect();
             // A literal that the plan cache has made a parameter must still fail before a sequence is advanced.
-            outputs.sort_by_key(|(expr, _)| {
-                crate::planner::inspect::is_volatile(expr) || !redoubt_analyze::is_immutable(expr)
-            });
+            outputs.sort_by_key(|(expr, _)| properties::is_volatile(expr) || !properties::is_immutable(expr));
             return self.project_row(child, outputs);
         }
         let view_row = level.targets.iter().rfind(|entry| entry.junk && target.rules.relation.kind == 'v');

@@ -9,6 +9,7 @@ use crate::modify::{ModifyTable, RoutedTable, Router, RouterKey, RouterPlace, Ro
 use crate::program::{CallSite, Program};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::Slot;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::TargetEntry;
 use redoubt_analyze::query::{CommandType, Expr, OnConflict, Var};
 use redoubt_error::{PgError, PgResult};
@@ -97,7 +98,7 @@ impl Builder<'_> {
                     key.last_mut()?.conform(self.ctx.env).ok()?;
                 }
                 _ if crate::planner::conditions::pruning::has_parameter(value)
-                    && redoubt_analyze::is_immutable(value)
+                    && properties::is_immutable(value)
                     && !redoubt_analyze::visit::any(value, &mut |node, _| varies(node)) => {}
                 _ => return None,
             }

@@ -11,6 +11,7 @@ use crate::planner::relset::RelSet;
 use crate::program::Value;
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{HashedKey, SubPlan, SubPlanId, SubPlanKind};
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
@@ -105,7 +106,7 @@ impl Builder<'_> {
         let columns = self.output_slots(root, &planned)?;
         let kind = self.sublink_kind(link, root, &columns, hashed)?;
         let is_read_again = matches!(kind, SubPlanKind::Quantified { .. } | SubPlanKind::RowCompare { .. });
-        let is_volatile = crate::planner::inspect::is_volatile_query(&link.query);
+        let is_volatile = properties::is_volatile_query(&link.query);
         if is_volatile && correlated {
             self.read_outer_keys(root, &link.query)?;
         }

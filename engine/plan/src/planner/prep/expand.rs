@@ -8,6 +8,7 @@
 use crate::builder::Builder;
 use crate::facts::{PlannerContext, SqlBody};
 use crate::planner::inspect;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit::{self, put_argument};
 use redoubt_error::PgResult;
@@ -70,7 +71,7 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
     };
     let mut value = value.labelled(call.ty);
     // The function itself reports what is wrong with constants, and says where.
-    if simple && call.volatility == 'i' && fails_at_once(call, &mut value, ctx)? {
+    if simple && call.properties.is_immutable() && fails_at_once(call, &mut value, ctx)? {
         return Ok(None);
     }
     Ok(Some(if needs_guard { guarded(value, call) } else { value }))
@@ -89,7 +90,7 @@ fn arguments_may_move(call: &Call, body: &mut SqlBody, simple: bool) -> bool {
         true
     });
     call.args.iter().zip(uses).all(|(arg, uses)| {
-        let volatile = inspect::is_volatile(arg);
+        let volatile = properties::is_volatile(arg);
         let nested = visit::any(arg, &mut |node, _| {
             matches!(
                 node,

@@ -8,6 +8,7 @@
 
 use crate::builder::Builder;
 use crate::planner::inspect::replace_case_test;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
@@ -222,8 +223,8 @@ impl Builder<'_> {
         let (Some(values), Some(type_oid)) = (values, self.ctx.catalog.array_type(element.type_oid)?) else {
             return Ok(None);
         };
-        let is_equality = crate::planner::plan::sublink::symbol(first) == "="
-            && !crate::planner::inspect::is_volatile(&first.args[0]);
+        let is_equality =
+            crate::planner::plan::sublink::symbol(first) == "=" && !properties::is_volatile(&first.args[0]);
         let array =
             fold_array(&values, element.type_oid, ColumnType { type_oid, ..element }).filter(|_| is_equality);
         Ok(array.map(|array| Expr::ScalarArrayOp {
@@ -317,11 +318,11 @@ impl Builder<'_> {
     fn fold_call(&self, call: &Call) -> PgResult<Option<Expr>> {
         if call.returns_set || !call.args.iter().all(|arg| matches!(arg, Expr::Const { .. })) {
             let null = call.strict && !call.returns_set && call.args.iter().any(is_null_const);
-            return Ok(
-                (null && call.volatility != 'v').then(|| Expr::Const { value: Datum::Null, ty: call.ty })
-            );
+            return Ok((null && !call.properties.is_volatile())
+                .then(|| Expr::Const { value: Datum::Null, ty: call.ty }));
         }
-        let is_fixed = call.volatility == 'i' || call.volatility == 's' && self.folds_stable.get();
+        let is_fixed =
+            call.properties.is_immutable() || !call.properties.is_volatile() && self.folds_stable.get();
         if !is_fixed || call.ty.type_oid == types::RECORD {
             return Ok(None);
         }
@@ -546,7 +547,7 @@ fn fields_to_columns(expr: &mut Expr) {
             && let Expr::Row { fields, .. } = &**row
             && let Some(column @ Expr::Var(_)) = fields.get(*field as usize - 1)
             && column.ty() == *ty
-            && !crate::planner::inspect::is_volatile(row)
+            && !properties::is_volatile(row)
             && !crate::planner::inspect::returns_set(row)
             && !crate::planner::inspect::has_aggregate(row)
             && !crate::planner::inspect::has_window(row)

@@ -1,7 +1,7 @@
 //! A subquery that only equalities link with the outer row is computed for all keys at once, and joined, if it has one
 //! answer for each: it aggregates, is asked whether it has a row, or finds its row by a unique key.
 //!
-//! That computes groups which nobody asks for, so nothing in the subquery may be able to fail.
+//! That computes groups which nobody asks for, so nothing in the subquery may be volatile or able to fail.
 
 use crate::builder::{Builder, column_var};
 use crate::facts::IndexColumn;
@@ -13,6 +13,7 @@ use crate::planner::level::{JoinTree, LevelPlanner};
 use crate::planner::plan::sublink::{outer_ranges, simplify_exists};
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
@@ -183,7 +184,7 @@ impl Builder<'_> {
         let Some(value) = self.value_of(target, &mut query)? else { return Ok(None) };
         if links.is_empty()
             || !outer_ranges(&query).is_empty()
-            || visit::any_in_query(&query, &mut |node, _| !self.cannot_fail(node))
+            || visit::any_in_query(&query, &mut |node, _| properties::can_fail(node) || properties::calls_volatile(node))
             // Two copies of one subquery would share the slots of its tables.
             || self.grouped_subqueries.contains(&link.query.jointree.items)
         {
@@ -226,7 +227,7 @@ impl Builder<'_> {
             !is_aggregate
         });
         let has_subquery = visit::any(&target, &mut |node, _| matches!(node, Expr::SubLink(_)));
-        Ok((!has_subquery && !inspect::is_volatile(&target)).then_some(Value::Aggregates(target)))
+        Ok((!has_subquery && !properties::is_volatile(&target)).then_some(Value::Aggregates(target)))
     }
 
     /// Whether a query reads one table, in which no two rows have equal targets.

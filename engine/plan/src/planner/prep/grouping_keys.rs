@@ -5,7 +5,8 @@
 //! reference, which the grouping replaces by its output column.
 
 use crate::planner::collation::collated_call;
-use crate::planner::inspect::is_volatile;
+use redoubt_analyze::properties::Volatility;
+use redoubt_analyze::properties::is_volatile;
 use redoubt_analyze::query::{Call, ColumnType, Expr, Query};
 use redoubt_analyze::visit;
 use redoubt_error::PgError;
@@ -57,7 +58,7 @@ fn reference(key: usize, ty: ColumnType) -> Expr {
     let place = Expr::Const { value: Datum::Int4(key as i32), ty: integer };
     let mut reference = collated_call(unresolved, NAME, vec![place], ty);
     if let Expr::Call(call) = &mut reference {
-        call.volatility = 's';
+        call.properties.volatility = Volatility::Stable;
     }
     reference
 }

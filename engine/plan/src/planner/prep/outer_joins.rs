@@ -8,6 +8,7 @@ use crate::planner::inspect;
 use crate::planner::level::{JoinTree, LevelPlanner};
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
@@ -143,7 +144,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether the conditions leave at most one row of the join of these tables: one after the other is found by a unique key.
     fn matches_once(&self, mut open: RelSet, conditions: &[Expr]) -> PgResult<bool> {
-        if conditions.iter().any(inspect::is_volatile) {
+        if conditions.iter().any(properties::is_volatile) {
             return Ok(false);
         }
         while !open.is_empty() {

@@ -16,6 +16,7 @@ use crate::planner::path::base::empty_query;
 use crate::planner::plan::sublink::outer_ranges;
 use crate::planner::relset::RelSet;
 use crate::range::{PlanRange, RangeKind};
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
@@ -133,7 +134,7 @@ impl LevelPlanner<'_, '_> {
         let local = self.builder.local_index[range];
         let mut entry = self.query.rtable.get(local).filter(|entry| entry.lateral)?.clone();
         let RteKind::Subquery(query) = &mut entry.kind else { return None };
-        if inspect::is_volatile_query(query) || outer_ranges(query).overlaps(&level.difference(left)) {
+        if properties::is_volatile_query(query) || outer_ranges(query).overlaps(&level.difference(left)) {
             return None;
         }
         let mut own = Vec::new();
@@ -287,7 +288,7 @@ impl LevelPlanner<'_, '_> {
         }
         let mut seen = Vec::new();
         for (attno, target) in (1..).zip(query.target_list.iter().filter(|entry| !entry.junk)) {
-            if inspect::is_volatile(&target.expr) {
+            if properties::is_volatile(&target.expr) {
                 return false;
             }
             if !(nullable || has_sets) || !(used.contains(&attno) || used.contains(&0)) {

@@ -5,6 +5,7 @@ use crate::builder::Builder;
 use crate::facts::Rewrite;
 use crate::planner::conditions::clause::conjuncts;
 use crate::planner::inspect;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
@@ -176,7 +177,7 @@ fn source_type(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
 
 /// Whether a copy of the expression has the same value, at little cost.
 fn is_repeatable(expr: &Expr) -> bool {
-    !inspect::is_volatile(expr)
+    !properties::is_volatile(expr)
         && !inspect::returns_set(expr)
         && !visit::any(expr, &mut |node, depth| {
             depth == 0 && matches!(node, Expr::SubLink(link) if !inspect::runs_once(link))

@@ -4,6 +4,7 @@ use super::fold::bool_const;
 use crate::builder::Builder;
 use crate::facts::{Rewrite, operator_call};
 use crate::planner::inspect;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::{Call, ColumnType, Expr, SqlValueFunction};
 use redoubt_error::PgResult;
 use redoubt_functions::collation::is_pattern_family;
@@ -55,7 +56,7 @@ impl Builder<'_> {
         Ok(match tests.len() {
             0 => is_never_null(value).then(|| bool_const(!range.spans.is_empty())),
             1 => tests.pop(),
-            _ => (is_cheap && !inspect::is_volatile(value) && !inspect::returns_set(value))
+            _ => (is_cheap && !properties::is_volatile(value) && !inspect::returns_set(value))
                 .then_some(Expr::And(tests)),
         })
     }

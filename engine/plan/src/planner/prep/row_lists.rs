@@ -42,7 +42,8 @@ fn as_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
         matches!(strip_relabel(expr), Expr::Var(var)
             if var.levels_up == 0 && matches!(rtable[var.rt].kind, RteKind::Relation { relkind: 'r' | 'm', .. }))
     };
-    let equality = |test| operator_of(test).filter(|(call, _)| symbol(call) == "=" && call.volatility == 'i');
+    let equality =
+        |test| operator_of(test).filter(|(call, _)| symbol(call) == "=" && call.properties.is_immutable());
     let models: Vec<_> = first.iter().map(equality).collect::<Option<_>>()?;
     if !models.iter().all(|(call, _)| is_of_table(&call.args[0])) {
         return None;
@@ -78,7 +79,9 @@ fn is_value(expr: &Expr) -> bool {
     match strip_relabel(expr) {
         Expr::Const { .. } | Expr::Param { .. } => true,
         Expr::Call(call) => {
-            call.form == CallForm::ImplicitCast && call.volatility == 'i' && call.args.iter().all(is_value)
+            call.form == CallForm::ImplicitCast
+                && call.properties.is_immutable()
+                && call.args.iter().all(is_value)
         }
         _ => false,
     }

@@ -10,6 +10,7 @@ use crate::planner::inspect;
 use crate::planner::level::{JoinTree, LevelPlanner};
 use crate::planner::plan::sublink::{outer_ranges, simplify_exists, symbol};
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 
 impl LevelPlanner<'_, '_> {
@@ -126,7 +127,7 @@ impl LevelPlanner<'_, '_> {
         }
         let mut mentioned = RelSet::new();
         for test in &link.tests {
-            if inspect::is_volatile(&test.left) {
+            if properties::is_volatile(&test.left) {
                 return None;
             }
             inspect::each_var(&test.left, &mut |var| mentioned.insert(var.rt));
@@ -163,7 +164,7 @@ impl LevelPlanner<'_, '_> {
         if query.jointree.items.is_empty() || outer_ranges(&query).overlaps(available) {
             return None;
         }
-        if inspect::is_volatile(&condition) || has_level_up(&condition) {
+        if properties::is_volatile(&condition) || has_level_up(&condition) {
             return None;
         }
         let mut mentioned = RelSet::new();

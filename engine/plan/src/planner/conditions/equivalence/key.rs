@@ -21,7 +21,8 @@ impl Builder<'_> {
     pub(crate) fn resolve_equality(&self, call: &Call, operator: Oid) -> PgResult<Option<Equality>> {
         let catalog = self.ctx.catalog;
         let Some(facts) = catalog.operator(operator)? else { return Ok(None) };
-        if !facts.can_merge && !facts.can_hash || !self.compares_by_type(call)? {
+        // A user's function need not agree with how keys of its type are hashed and sorted.
+        if !facts.can_merge && !facts.can_hash || !call.properties.is_native {
             return Ok(None);
         }
         let mut families = Vec::new();
@@ -35,12 +36,6 @@ impl Builder<'_> {
         }
         let (left_type, right_type) = (facts.left_type, facts.right_type);
         Ok(Some(Equality { operator, left_type, right_type, families, hashable: facts.can_hash }))
-    }
-
-    /// Whether a comparison agrees with how keys of its type are hashed and sorted. A user's function need not.
-    pub(crate) fn compares_by_type(&self, call: &Call) -> PgResult<bool> {
-        Ok(is_built_in(call.proc_oid)
-            || self.ctx.catalog.proc(call.proc_oid)?.is_some_and(|proc| proc.is_built_in()))
     }
 
     /// The type by which an operator that is declared for one type compares an operand of the `actual` one.

@@ -3,6 +3,7 @@
 use super::*;
 use crate::planner::inspect;
 use crate::planner::path::finish;
+use redoubt_analyze::properties;
 
 /// The number of distinct keys is a guess, so a cache has to promise a clear gain.
 const MAX_MISS_RATIO: f64 = 0.5;
@@ -49,7 +50,7 @@ impl LevelPlanner<'_, '_> {
         if stops_early
             || !inner.outer.is_subset_of(pair.outer)
             || !base.lateral.is_empty()
-            || tested.iter().chain(&base.restrictions).any(|clause| inspect::is_volatile(&clause.expr))
+            || tested.iter().chain(&base.restrictions).any(|clause| properties::is_volatile(&clause.expr))
         {
             return Ok(Vec::new());
         }

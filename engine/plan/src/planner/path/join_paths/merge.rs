@@ -129,7 +129,7 @@ impl LevelPlanner<'_, '_> {
         family: Oid,
         [outer, inner]: [Oid; 2],
     ) -> PgResult<bool> {
-        let is_immutable = clause.operator().is_some_and(|(call, _)| call.volatility == 'i');
+        let is_immutable = clause.operator().is_some_and(|(call, _)| call.properties.is_immutable());
         let operator = |strategy| self.builder.ctx.catalog.btree_operator(family, strategy, outer, inner);
         Ok((is_immutable || pair.join == JoinType::Full)
             && is_built_in(family)

@@ -3,6 +3,7 @@
 use super::*;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::path::{AggregateSpec, PathKey};
+use redoubt_analyze::properties;
 use redoubt_analyze::query::SortGroup;
 use redoubt_analyze::visit;
 
@@ -15,7 +16,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Vec<Vec<Rc<Path>>>> {
         let Some(joined) = self.partitioned.get(&self.from) else { return Ok(Vec::new()) };
         let has_one_place = |expr: &Expr| {
-            inspect::is_volatile(expr) || visit::any(expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+            properties::is_volatile(expr) || visit::any(expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
         };
         if !self.builder.ctx.settings.enable_partitionwise_aggregate
             || self.query.grouping_sets.is_some()

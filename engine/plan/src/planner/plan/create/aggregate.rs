@@ -8,6 +8,7 @@ use crate::planner::level::Level;
 use crate::planner::path::{AggregateSpec, Path, PathKind};
 use crate::program::{CallSite, Program, SiteId};
 use crate::slot::Slot;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::{Aggregate, Expr, WindowFunc};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, aggregate as library, io, types};
@@ -356,7 +357,7 @@ impl Builder<'_> {
         };
         let facts = self.aggregate_facts(call.proc_oid, &call.name)?;
         // The arguments are computed a second time when a row leaves.
-        let repeatable = !call.args.iter().chain(&call.filter).any(crate::planner::inspect::is_volatile);
+        let repeatable = !call.args.iter().chain(&call.filter).any(properties::is_volatile);
         let Some(moving) = facts.moving.as_ref().filter(|_| moves && repeatable) else {
             return self.aggregate_call_by(&facts, &aggregate, out);
         };

@@ -10,6 +10,7 @@ use crate::planner::level::Level;
 use crate::planner::path::{JoinPath, Path, PathKey, PathKind};
 use crate::program::SiteId;
 use crate::slot::SlotSet;
+use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, RteKind};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::collation;
@@ -40,7 +41,7 @@ impl Builder<'_> {
         if let PathKind::Values { range, .. } = join.inner.kind
             && join.inner.outer.is_empty()
             && let RteKind::Values(rows) = &level.rtable[self.local_index[range]].kind
-            && rows.iter().flatten().any(crate::planner::inspect::is_volatile)
+            && rows.iter().flatten().any(properties::is_volatile)
         {
             inner = self.keeping_rows(inner, true);
         }

@@ -3,7 +3,6 @@
 use super::append::{ColumnsByRange, item_row, member_columns};
 use crate::builder::Builder;
 use crate::node::{NodeId, NodeKind, SetCall};
-use crate::planner::inspect::is_volatile;
 use crate::planner::level::Level;
 use crate::planner::path::{Path, PathKind};
 use crate::planner::prep::placeholder::PRESENCE;
@@ -11,6 +10,7 @@ use crate::program::CallSite;
 use crate::range::RangeKind;
 use crate::scan::*;
 use crate::slot::Slot;
+use redoubt_analyze::properties::is_volatile;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Attribute, Datum, TupleDesc, types};

@@ -1,0 +1,245 @@
+//! What an expression may do. A rewrite that moves, repeats or skips one asks here, and never goes by a function's name.
+//!
+//! | to do this with an expression | it needs |
+//! |---|---|
+//! | compute it more often, or less often | not [`is_volatile`] |
+//! | keep its value beyond the statement | [`is_immutable`] |
+//! | compute it for rows that the query leaves out | not [`can_fail`] |
+//! | compute it for rows that a policy hides | [`is_leakproof`] |
+//! | test it before equal rows are taken together | [`respects_equality`] |
+//! | compute it before the statement's earlier rows are stored | not [`may_read_changes`] |
+//! | call it for an estimate, and ignore its error | [`Call::is_safe_to_try`] |
+
+use crate::query::{Aggregate, Call, ColumnType, Expr, Query};
+use crate::visit;
+pub use redoubt_catalog::function_properties::{Effect, Failure, Properties, Volatility};
+use redoubt_functions::{Datum, Env, Oid, collation, types};
+use redoubt_version::is_built_in;
+
+/// So many numbers of a declared precision cannot overflow together.
+const MAX_FACTORS: usize = 32;
+
+impl Call {
+    /// Whether a stable call changes nothing and cannot reach a user's code, as others do through views and domains. An
+    /// error in such code must not be ignored without a rollback.
+    pub fn is_safe_to_try(&self) -> bool {
+        !self.properties.is_volatile()
+            && matches!(self.properties.effect, Effect::ReadsSettings | Effect::Independent)
+            && self.arg_types.iter().copied().all(is_built_in)
+    }
+}
+
+/// Whether evaluating it twice may give two answers. Aggregates and window functions are judged by their arguments.
+pub fn is_volatile(expr: &Expr) -> bool {
+    visit::any(expr, &mut |node, _| calls_volatile(node))
+}
+
+/// The same of a whole query.
+pub fn is_volatile_query(query: &Query) -> bool {
+    visit::any_in_query(query, &mut |node, _| calls_volatile(node))
+}
+
+/// The same of one node, its arguments aside.
+pub fn calls_volatile(node: &Expr) -> bool {
+    visit::own_calls(node).any(|call| call.properties.is_volatile())
+}
+
+/// Whether it may see what its statement has done so far, as the queries of a volatile function do.
+pub fn may_read_changes(expr: &Expr) -> bool {
+    visit::any(expr, &mut |node, _| {
+        visit::own_calls(node).filter(|call| call.properties.is_volatile()).any(|call| {
+            match call.properties.effect {
+                Effect::RunsQueries => true,
+                // Some of the extensions' functions read tables.
+                Effect::Unknown => !is_built_in(call.proc_oid),
+                Effect::ReadsSettings | Effect::Independent | Effect::Generates => false,
+            }
+        })
+    })
+}
+
+/// Whether an expression gives the same answer for ever (`contain_mutable_functions`).
+pub fn is_immutable(expr: &Expr) -> bool {
+    let mut immutable = true;
+    visit::visit(expr, 0, &mut |node, _| {
+        immutable &=
+            visit::own_calls(node).all(|call| call.properties.is_immutable() || is_fixed_concatenation(call));
+        match node {
+            // Text input and output may look at settings; only the types that do not are few.
+            Expr::CoerceViaIo { arg, ty, .. } => {
+                immutable &= io_is_immutable(arg.ty().type_oid) && io_is_immutable(ty.type_oid);
+            }
+            Expr::SqlValue { .. } => immutable = false,
+            _ => {}
+        }
+        immutable
+    });
+    immutable
+}
+
+/// `text || anynonarray` and its reverse are stable only for the sake of the types whose output is.
+fn is_fixed_concatenation(call: &Call) -> bool {
+    const TEXTANYCAT: Oid = 2003;
+    const ANYTEXTCAT: Oid = 2004;
+    matches!(call.proc_oid, TEXTANYCAT | ANYTEXTCAT)
+        && call.args.iter().map(|arg| arg.ty().type_oid).all(|oid| is_built_in(oid) && io_is_immutable(oid))
+}
+
+/// Whether a type's text input and output functions are immutable.
+fn io_is_immutable(type_oid: Oid) -> bool {
+    !matches!(
+        type_oid,
+        types::DATE
+            | types::TIME
+            | types::TIMETZ
+            | types::TIMESTAMP
+            | types::TIMESTAMPTZ
+            | types::INTERVAL
+            | types::MONEY
+            | types::RECORD
+            | types::REGCLASS
+            | types::REGPROC
+            | types::REGTYPE
+    )
+}
+
+/// Whether it tells of a row by its result alone: not by an error, a notice or a side effect. `is_unconstrained` says that
+/// a type is no domain that refuses values.
+pub fn is_leakproof(expr: &Expr, is_unconstrained: &dyn Fn(Oid) -> bool) -> bool {
+    !visit::any(expr, &mut |node, _| {
+        let is_harmless = match node {
+            Expr::Var(_)
+            | Expr::And(_)
+            | Expr::Or(_)
+            | Expr::Not(_)
+            | Expr::IsNull { .. }
+            | Expr::BooleanTest { .. }
+            | Expr::Collate { .. } => true,
+            Expr::Call(call) | Expr::ScalarArrayOp { call, .. } | Expr::Distinct { equality: call, .. } => {
+                call.properties.is_leakproof
+            }
+            Expr::Relabel { ty, .. } => is_unconstrained(ty.type_oid),
+            _ => false,
+        };
+        !is_harmless && visit::any(node, &mut |inner, _| matches!(inner, Expr::Var(_)))
+    })
+}
+
+/// Whether one node, its arguments aside, may raise an error for some row.
+pub fn can_fail(node: &Expr) -> bool {
+    match node {
+        Expr::Var(_)
+        | Expr::Const { .. }
+        | Expr::Param { .. }
+        | Expr::SqlValue { .. }
+        | Expr::And(_)
+        | Expr::Or(_)
+        | Expr::Not(_)
+        | Expr::IsNull { .. }
+        | Expr::BooleanTest { .. }
+        | Expr::Coalesce { .. }
+        | Expr::Case { .. }
+        | Expr::CaseTest(_)
+        | Expr::Collate { .. } => false,
+        // A domain has constraints.
+        Expr::Relabel { ty, .. } => {
+            redoubt_functions::builtin_type(ty.type_oid).is_none_or(|info| info.typtype == 'd')
+        }
+        Expr::CoerceViaIo { arg, ty, .. } => ty.type_oid != types::TEXT || !is_built_in(arg.ty().type_oid),
+        Expr::Call(_)
+        | Expr::ScalarArrayOp { .. }
+        | Expr::Distinct { .. }
+        | Expr::NullIf { .. }
+        | Expr::RowCompare { .. } => visit::own_calls(node).any(call_can_fail),
+        Expr::Aggregate(call) => aggregate_can_fail(call),
+        Expr::ArrayCoerce { .. }
+        | Expr::MinMax { .. }
+        | Expr::Array { .. }
+        | Expr::Row { .. }
+        | Expr::FieldSelect { .. }
+        | Expr::Subscript { .. }
+        | Expr::Store(_)
+        | Expr::Grouping { .. }
+        | Expr::WindowFunc(_)
+        | Expr::SubLink(_)
+        | Expr::SetToDefault(_) => true,
+    }
+}
+
+fn call_can_fail(call: &Call) -> bool {
+    match call.properties.failure {
+        Failure::Never => call.input_collation == collation::INDETERMINATE,
+        Failure::NumericOverflow => factors(&call.args).is_none_or(|count| count > MAX_FACTORS),
+        // Some collations do not allow LIKE at all.
+        Failure::TrailingEscape => {
+            !collation::is_basic(call.input_collation)
+                || !matches!(&call.args[..], [_, Expr::Const { value: Datum::Text(pattern), .. }] if !pattern.ends_with('\\'))
+        }
+        Failure::Possible => true,
+    }
+}
+
+/// Of how many numbers of at most 2,000 digits these expressions are sums or products.
+fn factors(operands: &[Expr]) -> Option<usize> {
+    let of_one = |operand: &Expr| match operand {
+        Expr::Var(var) => (var.type_oid == types::NUMERIC && var.typmod >= 0).then_some(1),
+        Expr::Const { value: Datum::Numeric(number), .. } => (number.to_string().len() <= 2000).then_some(1),
+        Expr::Call(call) => match (call.properties.failure, &call.arg_types[..]) {
+            (Failure::Never, [types::INT2 | types::INT4 | types::INT8]) => Some(1),
+            (Failure::NumericOverflow, _) => factors(&call.args),
+            _ => None,
+        },
+        _ => None,
+    };
+    operands.iter().map(of_one).sum()
+}
+
+/// Aggregates have no symbols, so the built-in ones go by their names.
+fn aggregate_can_fail(call: &Aggregate) -> bool {
+    let is_total = match &*call.name {
+        "sum" | "avg" => matches!(call.ty.type_oid, types::INT8 | types::NUMERIC),
+        name => matches!(name, "count" | "min" | "max" | "bool_and" | "bool_or"),
+    };
+    !(is_total && is_built_in(call.proc_oid) && call.levels_up == 0)
+}
+
+/// Whether no function can tell two equal values of a type apart. It can `1.0` and `1.00`, or `'1 day'` and `'24 hours'`.
+pub fn equal_means_identical(ty: ColumnType, env: &dyn Env) -> bool {
+    use types::*;
+    match ty.type_oid {
+        BOOL | CHAR | INT2 | INT4 | INT8 | OID | DATE | TIME | TIMESTAMP | TIMESTAMPTZ | UUID | BYTEA => true,
+        TEXT | VARCHAR | NAME => matches!(collation::for_equality(env, ty.collation), Ok(None)),
+        other => match env.type_info(other) {
+            Ok(Some(info)) if info.typtype == 'd' => {
+                equal_means_identical(ColumnType { type_oid: info.basetype, ..ty }, env)
+            }
+            Ok(Some(info)) => info.typtype == 'e',
+            _ => false,
+        },
+    }
+}
+
+/// Whether equal values of `key` give an expression one result, even if they are not identical: it only tests the key for NULL,
+/// or gives it to calls that `compares_alike` says have the same equality.
+pub fn respects_equality(expr: &Expr, key: &Expr, compares_alike: &dyn Fn(&Call) -> bool) -> bool {
+    fn unlabelled(expr: &Expr) -> &Expr {
+        if let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = expr { unlabelled(arg) } else { expr }
+    }
+    let is_key = |node: &Expr| unlabelled(node) == unlabelled(key);
+    let mut respects = true;
+    visit::visit(expr, 0, &mut |node, _| {
+        respects &= match node {
+            _ if is_key(node) => false,
+            Expr::IsNull { arg, .. } if is_key(arg) => true,
+            Expr::Call(call) | Expr::ScalarArrayOp { call, .. } | Expr::Distinct { equality: call, .. }
+                if call.args.iter().any(is_key) =>
+            {
+                compares_alike(call)
+                    && call.args.iter().all(|arg| is_key(arg) || respects_equality(arg, key, compares_alike))
+            }
+            _ => return respects,
+        };
+        false
+    });
+    respects
+}

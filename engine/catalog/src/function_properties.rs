@@ -1,0 +1,202 @@
+//! What a function may do: what `pg_proc` says of it, and what is known of the code in the binary.
+//!
+//! The code is known by its symbol, which neither a new name nor a user's function of the same name changes.
+//! `redoubt_analyze::properties` asks the same questions of whole expressions.
+
+use crate::rows::PgProc;
+use redoubt_functions::{Oid, types};
+use redoubt_version::is_built_in;
+use rustc_hash::FxHashMap;
+use std::sync::LazyLock;
+
+/// For how long equal arguments give one result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Volatility {
+    /// For ever.
+    Immutable,
+    /// Within a statement.
+    Stable,
+    /// Not even twice.
+    Volatile,
+}
+
+impl Volatility {
+    /// From `pg_proc.provolatile`.
+    pub fn from_letter(letter: char) -> Self {
+        match letter {
+            'i' => Self::Immutable,
+            's' => Self::Stable,
+            _ => Self::Volatile,
+        }
+    }
+
+    /// As in `pg_proc.provolatile`.
+    pub fn letter(self) -> char {
+        match self {
+            Self::Immutable => 'i',
+            Self::Stable => 's',
+            Self::Volatile => 'v',
+        }
+    }
+}
+
+/// What a call reads or changes besides its arguments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Whatever its volatility allows, short of running queries.
+    Unknown,
+    /// It reads settings or the catalogs, and changes nothing.
+    ReadsSettings,
+    /// Nothing that a statement does has a bearing on it, nor it on anything.
+    Independent,
+    /// It takes the next value of a series. Such calls only have to keep their order.
+    Generates,
+    /// It runs a user's code or query, which may do anything.
+    RunsQueries,
+}
+
+/// For which arguments a call raises an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// For none.
+    Never,
+    /// Only if its result has more digits than `numeric` holds.
+    NumericOverflow,
+    /// Only if the second, a pattern of LIKE, ends in its escape character.
+    TrailingEscape,
+    /// Nothing is known.
+    Possible,
+}
+
+/// What a function may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Properties {
+    /// As it is declared.
+    pub volatility: Volatility,
+    /// It is the server's or a built-in extension's, and no user has written its code.
+    pub is_native: bool,
+    /// It tells of its arguments by its result alone.
+    pub is_leakproof: bool,
+    /// What else it reads or changes.
+    pub effect: Effect,
+    /// When it fails.
+    pub failure: Failure,
+}
+
+impl Properties {
+    /// Of code in the binary that has no row in `pg_proc`.
+    pub fn native(volatility: Volatility) -> Self {
+        let (effect, failure) = (Effect::Unknown, Failure::Possible);
+        Self { volatility, is_native: true, is_leakproof: false, effect, failure }
+    }
+
+    /// Whether it is declared VOLATILE.
+    pub fn is_volatile(self) -> bool {
+        self.volatility == Volatility::Volatile
+    }
+
+    /// Whether it is declared IMMUTABLE.
+    pub fn is_immutable(self) -> bool {
+        self.volatility == Volatility::Immutable
+    }
+}
+
+/// An extension's symbols stand without their argument types.
+const EFFECTS: [(Effect, &str); 4] = [
+    (
+        Effect::ReadsSettings,
+        "show_config_by_name show_config_by_name_missing_ok text_concat text_format text_format_nv
+         extract_timestamptz timestamptz_part timestamp_to_char timestamptz_to_char interval_to_char
+         numeric_to_char int4_to_char int8_to_char float4_to_char float8_to_char
+         pg_trgm:similarity_op pg_trgm:word_similarity_op pg_trgm:word_similarity_commutator_op
+         pg_trgm:strict_word_similarity_op pg_trgm:strict_word_similarity_commutator_op",
+    ),
+    (
+        Effect::Independent,
+        "now gen_random_uuid uuidv7 uuidv7_interval pgcrypto:gen_random_uuid uuid-ossp:uuid_generate_v4",
+    ),
+    (Effect::Generates, "nextval_oid clock_timestamp drandom int4random int8random numeric_random"),
+    (
+        Effect::RunsQueries,
+        "query_to_xml query_to_xmlschema query_to_xml_and_xmlschema cursor_to_xml cursor_to_xmlschema
+         table_to_xml table_to_xmlschema table_to_xml_and_xmlschema
+         schema_to_xml schema_to_xmlschema schema_to_xml_and_xmlschema
+         database_to_xml database_to_xmlschema database_to_xml_and_xmlschema
+         ts_stat1 ts_stat2 tsquery_rewrite_query crosstab crosstab_hash
+         tablefunc:crosstab tablefunc:crosstab2 tablefunc:crosstab3 tablefunc:crosstab4 tablefunc:connectby",
+    ),
+];
+
+/// Leakproof functions never fail, and need no entry. `*` stands for each of the six comparisons.
+const FAILURES: [(Failure, &str); 3] = [
+    (
+        Failure::Never,
+        "numeric_* enum_* jsonb_* array_* range_* multirange_* tsvector_* tsquery_* citext:citext_*
+         date_*_timestamp date_*_timestamptz timestamp_*_date timestamp_*_timestamptz
+         timestamptz_*_date timestamptz_*_timestamp
+         lower upper rtrim1 citext:citext_to_text jsonb_object_field jsonb_object_field_text jsonb_contains
+         range_overlaps range_contains range_contained_by range_contains_elem elem_contained_by_range",
+    ),
+    (Failure::NumericOverflow, "numeric_add numeric_sub numeric_mul"),
+    (Failure::TrailingEscape, "textlike textnlike"),
+];
+
+fn by_symbol<T: Copy>(table: &[(T, &str)]) -> FxHashMap<String, T> {
+    let mut found = FxHashMap::default();
+    for (property, symbols) in table {
+        for symbol in symbols.split_whitespace() {
+            found.extend(
+                ["eq", "ne", "lt", "le", "gt", "ge"].map(|test| (symbol.replace('*', test), *property)),
+            );
+        }
+    }
+    found
+}
+
+impl PgProc {
+    /// Whether it is declared VOLATILE.
+    pub fn is_volatile(&self) -> bool {
+        Volatility::from_letter(self.provolatile) == Volatility::Volatile
+    }
+
+    /// What it may do.
+    pub fn properties(&self) -> Properties {
+        /// `internal` and `c`.
+        const NATIVE_LANGUAGES: [Oid; 2] = [12, 13];
+        static EFFECT: LazyLock<FxHashMap<String, Effect>> = LazyLock::new(|| by_symbol(&EFFECTS));
+        static FAILURE: LazyLock<FxHashMap<String, Failure>> = LazyLock::new(|| by_symbol(&FAILURES));
+        let volatility = Volatility::from_letter(self.provolatile);
+        let declared = Properties { is_leakproof: self.proleakproof, ..Properties::native(volatility) };
+        if !is_built_in(self.oid) && !NATIVE_LANGUAGES.contains(&self.prolang) {
+            return Properties { is_native: false, effect: Effect::RunsQueries, ..declared };
+        }
+        let symbol = self.prosrc.split_once('(').map_or(&*self.prosrc, |(name, _)| name);
+        // These are stable for the sake of the time zone, the date style or the configuration of text search.
+        let reads_settings = volatility == Volatility::Stable
+            && is_built_in(self.oid)
+            && [types::DATE, types::TIMESTAMP, types::TIMESTAMPTZ, types::INTERVAL, types::TSQUERY]
+                .contains(&self.prorettype);
+        let effect = EFFECT.get(symbol).copied().or(reads_settings.then_some(Effect::ReadsSettings));
+        let failure = if self.proleakproof { Some(Failure::Never) } else { FAILURE.get(symbol).copied() };
+        Properties {
+            effect: effect.unwrap_or(Effect::Unknown),
+            failure: failure.unwrap_or(Failure::Possible),
+            ..declared
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_servers_symbols_exist() {
+        let facts = [include_str!("../facts/pg_proc.tsv"), include_str!("../facts/18/pg_proc.tsv")];
+        let fields = rustc_hash::FxHashSet::from_iter(facts.iter().flat_map(|file| file.split('\t')));
+        for symbol in by_symbol(&EFFECTS).into_keys().chain(by_symbol(&FAILURES).into_keys()) {
+            let is_extensions = symbol.contains(':') || symbol.starts_with("crosstab");
+            assert!(is_extensions || fields.contains(&*symbol), "{symbol}");
+        }
+    }
+}
