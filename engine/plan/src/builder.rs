@@ -77,9 +77,8 @@ pub(crate) struct Builder<'a> {
     pub repeatable_unions: RelSet,
     /// Something changes data or locks rows.
     pub writes: bool,
-    /// The subqueries around this place that are being planned once more, with join conditions in them: whose rows drive
-    /// each, and how many those are.
-    pub replanning: Vec<(RelSet, f64)>,
+    /// The subqueries around this place that are being planned once more, with join conditions in them.
+    pub replanning: Vec<crate::planner::path::driven_subquery::Replanning>,
     /// As [`crate::Plan::prunable_partitions`].
     pub prunable_partitions: Cell<usize>,
     /// As [`crate::Plan::has_pages`].

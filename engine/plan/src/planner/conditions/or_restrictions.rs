@@ -3,7 +3,7 @@
 use super::clause::Clause;
 use crate::facts::Rewrite;
 use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
-use crate::planner::prep::pushdown::{Pushed, is_plain_union_all, push_down};
+use crate::planner::prep::pushdown::{Pushed, Source, is_plain_union_all, push_down};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Query};
@@ -27,7 +27,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn push_down_ors(&self, base: &mut BaseRel, query: &mut Query) -> PgResult<()> {
         for (or, implied) in self.implied_by_ors(base) {
             if is_plain_union_all(query)
-                && push_down(self.builder, query, base.range, &implied)? != Pushed::Nowhere
+                && push_down(self.builder, query, base.range, &implied, Source::Join)? != Pushed::Nowhere
             {
                 base.pushed_ors.push(or.serial);
             }

@@ -88,7 +88,8 @@ impl LevelPlanner<'_, '_> {
         let range = base.range;
         for clause in std::mem::take(&mut base.restrictions) {
             if !is_barrier || self.builder.is_leakproof(&clause.expr) {
-                match push_down(self.builder, &mut query, range, &clause.expr)? {
+                let source = self.source_of(&clause);
+                match push_down(self.builder, &mut query, range, &clause.expr, source)? {
                     Pushed::Wholly => continue,
                     // The branches that have it count it in their estimates.
                     Pushed::Partly => clause.selectivity.set(1.0),

@@ -9,7 +9,7 @@ use crate::planner::inspect;
 use crate::planner::level::{BaseRel, LevelPlanner};
 use crate::planner::path::{self, Path};
 use crate::planner::prep::pullup::is_plain;
-use crate::planner::prep::pushdown::{Pushed, is_plain_union_all, push_down};
+use crate::planner::prep::pushdown::{Pushed, Source, push_down};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Expr, Query, RangeTblEntry, RteKind};
@@ -36,6 +36,16 @@ const MIN_GAIN: f64 = 3.0;
 pub(crate) struct Unplanned {
     query: Query,
     places: Vec<(usize, usize)>,
+}
+
+/// A subquery while it is planned with a join's conditions inside.
+pub(crate) struct Replanning {
+    /// The relations whose rows drive it.
+    outer: RelSet,
+    /// How many rows those are.
+    loops: f64,
+    /// A condition has become one that can fail, so the plan must not be used.
+    can_fail: bool,
 }
 
 impl LevelPlanner<'_, '_> {
@@ -91,15 +101,17 @@ impl LevelPlanner<'_, '_> {
             let Some(query) = self.with_joins(&unplanned.query, range, &joins)? else { continue };
             plans_left -= 1;
             self.builder.restore_places(&unplanned.places);
-            self.builder.replanning.push((outer.clone(), self.loops_under(&outer)));
+            let loops = self.loops_under(&outer);
+            self.builder.replanning.push(Replanning { outer: outer.clone(), loops, can_fail: false });
             let planned =
                 self.builder.plan_subquery(query, &self.builder.used_columns(range), &Default::default())?;
-            self.builder.replanning.pop();
+            let can_fail = self.builder.replanning.pop().expect("just pushed").can_fail;
             // Whichever plan is chosen must find its entries where it has put them.
             let is_alike = self.builder.places_of(&unplanned.query) == places;
             self.builder.restore_places(&places);
             if let Some(sub) = path::cheapest_total(&planned.paths)
                 && is_alike
+                && !can_fail
                 && sub.total * MIN_GAIN < whole
             {
                 let scan = self.subquery_scan(range, &planned.level, sub, clauses, Vec::new())?;
@@ -109,38 +121,47 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
+    /// Inside a driven subquery, a join's condition looks like a restriction.
+    pub(super) fn source_of(&self, restriction: &Clause) -> Source {
+        let is_driving = |around: &Replanning| inspect::mentions(&restriction.expr, &around.outer);
+        if self.builder.replanning.iter().any(is_driving) { Source::Join } else { Source::Restriction }
+    }
+
+    /// Looks at the joins' conditions again where they have arrived. Pulling up and equivalence classes have put expressions in the
+    /// places of their columns.
+    pub(super) fn check_driving_conditions(&mut self) -> PgResult<()> {
+        for at in 0..self.builder.replanning.len() {
+            for clause in
+                self.bases.values().flat_map(|base| base.restrictions.iter().chain(&base.join_clauses))
+            {
+                if inspect::mentions(&clause.expr, &self.builder.replanning[at].outer)
+                    && self.builder.can_fail_on(&clause.expr, &clause.relids)?
+                {
+                    self.builder.replanning[at].can_fail = true;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// How often a search by these conditions runs because a subquery around it is driven. Later runs find pages cached.
     pub(crate) fn driven_loops<'c>(&self, conditions: impl Iterator<Item = &'c Rc<Clause>> + Clone) -> f64 {
         let drives = |outer| conditions.clone().any(|condition| inspect::mentions(&condition.expr, outer));
-        self.builder.replanning.iter().filter(|(outer, _)| drives(outer)).map(|(_, loops)| loops).product()
+        self.builder
+            .replanning
+            .iter()
+            .filter(|around| drives(&around.outer))
+            .map(|around| around.loops)
+            .product()
     }
 
     /// A copy of the subquery that tests some of these conditions.
     fn with_joins(&self, written: &Query, range: usize, joins: &[Rc<Clause>]) -> PgResult<Option<Query>> {
-        // Users count on a subquery to filter its rows before a join's condition can fail on them.
-        let is_simple = is_plain_union_all(written)
-            || is_plain(written) && written.distinct.is_none() && written.sort.is_empty();
         let (mut query, mut has_moved) = (written.clone(), false);
         for join in joins.iter().filter(|join| join.relids.contains(range)) {
-            if is_simple && tests_bare_columns(&join.expr, &RelSet::single(range))
-                || join.equality.is_some()
-                || self.builder.is_leakproof(&join.expr)
-            {
-                has_moved |= push_down(self.builder, &mut query, range, &join.expr)? != Pushed::Nowhere;
-            }
+            has_moved |=
+                push_down(self.builder, &mut query, range, &join.expr, Source::Join)? != Pushed::Nowhere;
         }
         Ok(has_moved.then_some(query))
-    }
-}
-
-/// Whether a condition tests the columns of these relations as they are, and computes nothing from them first.
-fn tests_bare_columns(condition: &Expr, of: &RelSet) -> bool {
-    let is_bare = |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::mentions(arg, of);
-    match condition {
-        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_bare_columns(part, of)),
-        Expr::Call(call) => call.args.iter().all(is_bare),
-        Expr::ScalarArrayOp { call, .. } => call.args.iter().all(is_bare),
-        Expr::IsNull { arg, .. } => is_bare(arg),
-        other => is_bare(other),
     }
 }

@@ -62,6 +62,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             self.add_security_quals(range)?;
         }
         let items = self.deconstruct(tree)?;
+        self.check_driving_conditions()?;
         self.wanted_order = self.order_wanted()?;
         self.add_full_join_keys()?;
         self.extremes = self.find_extremes()?;

@@ -461,7 +461,7 @@ fn is_nullable(tree: &JoinTree, range: usize) -> bool {
     }
 }
 
-fn from_ranges(query: &Query) -> RelSet {
+pub(super) fn from_ranges(query: &Query) -> RelSet {
     let mut ranges = RelSet::new();
     query.jointree.items.iter().for_each(|item| item_ranges(item, &mut ranges));
     ranges

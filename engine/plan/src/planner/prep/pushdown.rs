@@ -1,5 +1,7 @@
 //! Conditions on the columns of a subquery move into it, where they can use indexes and keep rows out of joins, groups
 //! and sorts. A condition moves only if dropping rows early cannot change the rows that stay.
+//!
+//! It must not be volatile. One of WHERE otherwise moves as in PostgreSQL; one of a join needs more (`join_pushdown.rs`).
 
 use crate::builder::Builder;
 use crate::facts::Rewrite;
@@ -21,12 +23,22 @@ pub(crate) enum Pushed {
     Wholly,
 }
 
+/// What a condition comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// A condition on the subquery alone.
+    Restriction,
+    /// A join with other relations.
+    Join,
+}
+
 /// Copies a condition over `range` into the subquery that `range` stands for.
 pub(crate) fn push_down(
     builder: &Builder<'_>,
     query: &mut Query,
     range: usize,
     condition: &Expr,
+    source: Source,
 ) -> PgResult<Pushed> {
     let mut columns = Vec::new();
     inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
@@ -36,7 +48,7 @@ pub(crate) fn push_down(
         && is_repeatable(condition)
         && !(builder.ctx.settings.groups_subqueries && has_subquery())
         && !super::pullup::has_level_up(condition);
-    if moves { push_into(builder, query, range, &columns, condition) } else { Ok(Pushed::Nowhere) }
+    if moves { push_into(builder, query, range, &columns, condition, source) } else { Ok(Pushed::Nowhere) }
 }
 
 fn push_into(
@@ -45,8 +57,12 @@ fn push_into(
     range: usize,
     columns: &[i16],
     condition: &Expr,
+    source: Source,
 ) -> PgResult<Pushed> {
-    if accepts(query, columns) && !(merges_rows(query) && may_split_groups(builder, condition)?) {
+    if accepts(query, columns)
+        && !(merges_rows(query) && may_split_groups(builder, condition)?)
+        && (source == Source::Restriction || builder.may_test_inside(query, range, condition)?)
+    {
         insert(query, range, condition);
         return Ok(Pushed::Wholly);
     }
@@ -56,7 +72,7 @@ fn push_into(
         for entry in &mut query.rtable {
             if let RteKind::Subquery(branch) = &mut entry.kind
                 && types_of(branch, columns) == types
-                && push_into(builder, branch, range, columns, condition)? != Pushed::Nowhere
+                && push_into(builder, branch, range, columns, condition, source)? != Pushed::Nowhere
             {
                 pushed = Pushed::Partly;
             }
@@ -236,12 +252,18 @@ fn insert(query: &mut Query, range: usize, condition: &Expr) {
         }
         return;
     }
+    let condition = over_targets(condition, range, query);
+    add(if query.has_aggs { &mut query.having } else { &mut query.jointree.quals }, condition);
+}
+
+/// A condition over `range` as one over what the query computes for those columns.
+pub(super) fn over_targets(condition: &Expr, range: usize, query: &Query) -> Expr {
     let mut condition = condition.clone();
     inspect::replace_vars(&mut condition, &mut |var| {
         let target = target_of(query, var.attno).filter(|_| var.rt == range)?;
         Some(query.target_list[target].expr.clone())
     });
-    add(if query.has_aggs { &mut query.having } else { &mut query.jointree.quals }, condition);
+    condition
 }
 
 fn add(conditions: &mut Option<Expr>, condition: Expr) {

@@ -1,0 +1,141 @@
+//! When a join's condition may be tested inside a subquery. As written it meets only the rows that the subquery delivers.
+//! Inside it also meets those that are filtered out or superseded, so it must not be able to fail, and must respect the
+//! equality by which the subquery takes rows together.
+
+use super::pullup::from_ranges;
+use super::pushdown::over_targets;
+use crate::builder::Builder;
+use crate::facts::IndexColumn;
+use crate::planner::inspect;
+use crate::planner::path::cte::is_union_all;
+use crate::planner::path::index_paths::matches_column;
+use crate::planner::relset::RelSet;
+use crate::range::RangeKind;
+use redoubt_analyze::query::*;
+use redoubt_analyze::{properties, visit};
+use redoubt_error::PgResult;
+use redoubt_functions::Oid;
+use redoubt_version::is_built_in;
+
+impl Builder<'_> {
+    /// For a condition over `range`, which stands for the query.
+    pub(super) fn may_test_inside(&self, query: &Query, range: usize, condition: &Expr) -> PgResult<bool> {
+        if let Some(operation) = &query.set_operation {
+            let mut columns = Vec::new();
+            if !is_union_all(operation) {
+                inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(*var)));
+            }
+            for column in columns {
+                let family = self.ctx.catalog.default_btree_family(column.type_oid)?;
+                if !self.keeps_groups_whole(condition, &Expr::Var(column), &[family]) {
+                    return Ok(false);
+                }
+            }
+            for entry in &query.rtable {
+                if let RteKind::Subquery(leaf) = &entry.kind
+                    && !self.may_test_inside(leaf, range, condition)?
+                {
+                    return Ok(false);
+                }
+            }
+            return Ok(true);
+        }
+        let condition = over_targets(condition, range, query);
+        let distinct = query.distinct.iter().flat_map(|(Distinct::All(keys) | Distinct::On(keys))| keys);
+        let partitions = query.windows.iter().flat_map(|window| &window.partition_by);
+        for key in distinct.chain(partitions).chain(&query.group_by) {
+            let families = self.ctx.catalog.btree_families(key.eq_operator)?;
+            if !self.keeps_groups_whole(&condition, &query.target_list[key.target].expr, &families) {
+                return Ok(false);
+            }
+        }
+        Ok(!self.can_fail_on(&condition, &from_ranges(query))?)
+    }
+
+    /// Whether a condition has one answer for all values of a key that these operator families take for equal.
+    fn keeps_groups_whole(&self, condition: &Expr, key: &Expr, families: &[Oid]) -> bool {
+        let compares_alike = |call: &Call| {
+            self.families_of(call).is_ok_and(|own| own.iter().any(|family| families.contains(family)))
+                && self.same_equality(call.input_collation, key.ty().collation)
+        };
+        families.iter().copied().any(is_built_in) && properties::equal_means_identical(key.ty(), self.ctx.env)
+            || properties::respects_equality(condition, key, &compares_alike)
+    }
+
+    fn families_of(&self, call: &Call) -> PgResult<Vec<Oid>> {
+        match call.form {
+            CallForm::Operator { oid, .. } => self.ctx.catalog.btree_families(oid),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// Whether some row of these relations may make an expression fail. What an index holds has been computed for all rows.
+    pub(crate) fn can_fail_on(&self, expr: &Expr, relations: &RelSet) -> PgResult<bool> {
+        let mut found = Ok(false);
+        visit::visit(expr, 0, &mut |node, _| {
+            let is_suspect = |part: &Expr| properties::can_fail(part) && inspect::mentions(part, relations);
+            if !matches!(found, Ok(false)) || !visit::any(node, &mut |part, _| is_suspect(part)) {
+                return false;
+            }
+            found = match self.is_indexed(node, &|_| Ok(true)) {
+                Ok(true) => return false,
+                Ok(false) if is_suspect(node) => self.is_search(node).map(|is_search| !is_search),
+                other => other,
+            };
+            true
+        });
+        found
+    }
+
+    /// Whether a node is a comparison, or a test that an index of its operand answers. Those take any stored value.
+    fn is_search(&self, node: &Expr) -> PgResult<bool> {
+        let (Expr::Call(call) | Expr::ScalarArrayOp { call, .. }) = node else { return Ok(false) };
+        if !call.properties.is_native || call.args.len() < 2 {
+            return Ok(false);
+        }
+        let (catalog, mut is_search) = (self.ctx.catalog, !self.families_of(call)?.is_empty());
+        for (side, operand) in call.args[..2].iter().enumerate() {
+            let answers = |column: &IndexColumn| {
+                let CallForm::Operator { oid, .. } = call.form else {
+                    return Ok(!catalog.implied_conditions(call, side)?.is_empty());
+                };
+                let commutator = catalog.operator(oid)?.map_or(0, |facts| facts.commutator);
+                Ok(catalog.strategy([oid, commutator][side], column.family)?.is_some())
+            };
+            is_search = is_search || self.is_indexed(operand, &answers)?;
+        }
+        Ok(is_search)
+    }
+
+    /// Whether an expression over one table is a fitting column of an index with all rows, in each of its partitions.
+    fn is_indexed(&self, expr: &Expr, fits: &dyn Fn(&IndexColumn) -> PgResult<bool>) -> PgResult<bool> {
+        let mut ranges = RelSet::new();
+        inspect::each_var(expr, &mut |var| {
+            ranges.insert(var.rt);
+        });
+        let Some(range) = ranges.singleton() else { return Ok(false) };
+        let RangeKind::Relation { relid, desc, .. } = &self.ranges[range].kind else { return Ok(false) };
+        let has_index = |relid: Oid, expr: &Expr| {
+            let indexes = self.ctx.catalog.indexes(relid)?;
+            let complete = indexes.iter().filter(|index| index.valid && index.predicate.is_none());
+            for column in complete.flat_map(|index| &index.columns[..index.key_columns]) {
+                if matches_column(range, column, expr) && fits(column)? {
+                    return Ok(true);
+                }
+            }
+            PgResult::Ok(false)
+        };
+        let Some(tree) = self.ctx.catalog.inheritance_tree(*relid)? else { return has_index(*relid, expr) };
+        for table in tree.iter().filter(|table| table.relkind != 'p') {
+            let mut own = expr.clone();
+            inspect::replace_vars(&mut own, &mut |var| {
+                let column = desc.attrs.get(usize::try_from(var.attno - 1).ok()?)?;
+                Some(Expr::Var(Var { attno: table.desc.position(&column.name)? as i16 + 1, ..*var }))
+            });
+            if !has_index(table.relid, &own)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
