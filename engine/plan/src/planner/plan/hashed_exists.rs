@@ -1,5 +1,7 @@
 //! An EXISTS that could not become a join runs for every outer row. If no index makes that cheap and only equalities
 //! link it with that row, it is asked as `(outer values) IN (SELECT ...) IS TRUE`, which is hashed once.
+//!
+//! The subquery must not be volatile. Where PostgreSQL would not hash it, it must not be able to fail either.
 
 use super::sublink::{outer_ranges, simplify_exists};
 use crate::builder::Builder;
@@ -97,7 +99,7 @@ impl Builder<'_> {
         query.jointree.quals = Some(Expr::And(rest));
         // A plan for DataFusion must not fail where that for the row executor would have used an index.
         let may_fail = (self.expression_rows <= FEW_ROWS || self.ctx.settings.groups_subqueries)
-            && visit::any_in_query(&query, &mut may_rely_on_link);
+            && visit::any_in_query(&query, &mut |node, _| properties::can_fail(node) && has_column(node));
         let is_hashable = !may_fail && outer_ranges(&query).is_empty() && self.hashable_tests(&tests)?;
         Ok(is_hashable.then_some((query, tests)))
     }
@@ -154,10 +156,9 @@ impl Builder<'_> {
     }
 }
 
-/// Whether a node parses, expands or divides by a column. That commonly works only for the rows that the outer row is
-/// linked with, and hashing would try it on all.
+/// Whether a node parses, expands or divides by a column. That commonly works only for the outer rows that another equality
+/// links, and hashing would try it on all.
 fn may_rely_on_link(node: &Expr, _depth: usize) -> bool {
-    let has_column = |expr: &Expr| visit::any(expr, &mut |node, _| matches!(node, Expr::Var(_)));
     match node {
         Expr::CoerceViaIo { arg, ty, .. } => ty.type_oid != redoubt_functions::types::TEXT && has_column(arg),
         Expr::Call(call) if call.returns_set => has_column(node),
@@ -166,4 +167,8 @@ fn may_rely_on_link(node: &Expr, _depth: usize) -> bool {
         }
         _ => false,
     }
+}
+
+fn has_column(expr: &Expr) -> bool {
+    visit::any(expr, &mut |node, _| matches!(node, Expr::Var(_)))
 }
