@@ -20,14 +20,13 @@ const MAX_DEPTH: usize = 6;
 
 /// Returns the tables that the bodies read, inlined or not.
 pub(crate) fn inline_calls(env: &StatementEnv<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
-    let mut inliner = Inliner { env, open: Vec::new(), is_endless: false, tables: Vec::new() };
+    let mut inliner = Inliner::new(env);
     inliner.query(query).map(|()| inliner.tables)
 }
 
 /// Indexes, partition keys and generated columns may call a function whose body is immutable, whatever it is declared.
 pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> PgResult<bool> {
-    let (mut inliner, mut expr, mut done) =
-        (Inliner { env, open: Vec::new(), is_endless: false, tables: Vec::new() }, expr.clone(), Ok(()));
+    let (mut inliner, mut expr, mut done) = (Inliner::new(env), expr.clone(), Ok(()));
     visit::rewrite(&mut expr, 0, &mut |node, _| {
         // Only the volatility of the result matters, so neither strictness nor the cost of the arguments does.
         if let Expr::Call(call) = node
@@ -63,7 +62,11 @@ struct Inliner<'a, 'e> {
     tables: Vec<Oid>,
 }
 
-impl Inliner<'_, '_> {
+impl<'a, 'e> Inliner<'a, 'e> {
+    fn new(env: &'a StatementEnv<'e>) -> Self {
+        Inliner { env, open: Vec::new(), is_endless: false, tables: Vec::new() }
+    }
+
     fn query(&mut self, query: &mut Query) -> PgResult<()> {
         if !visit::any_in_query(query, &mut |node, _| candidate(node).is_some()) {
             return Ok(());
@@ -143,7 +146,8 @@ impl Inliner<'_, '_> {
         }
         visit::rewrite(&mut value, 0, &mut |node, depth| visit::put_argument(node, depth, &call.args));
         *node = value.labelled(call.ty);
-        Ok(())
+        // The walk goes on below this node. An argument that has come here must become what it becomes elsewhere, as in GROUP BY.
+        self.scalar(node)
     }
 
     /// Indexes, partition keys, constraints and statistics objects know an immutable function by its call.
