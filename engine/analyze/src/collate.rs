@@ -115,6 +115,7 @@ fn inputs(expr: &Expr) -> Vec<&Expr> {
         Expr::Relabel { arg, .. }
         | Expr::CoerceViaIo { arg, .. }
         | Expr::ArrayCoerce { arg, .. }
+        | Expr::Placeholder { value: arg, .. }
         | Expr::Subscript { arg, .. } => vec![arg],
         Expr::Case { whens, otherwise, .. } => {
             whens.iter().map(|(_, result)| result).chain([&**otherwise]).collect()

@@ -38,6 +38,9 @@ pub fn same(a: &Expr, b: &Expr) -> bool {
         }
         (Expr::NullIf { equality: a, .. }, Expr::NullIf { equality: b, .. }) => same_call(a, b),
         (Expr::Case { .. }, Expr::Case { .. }) => same_case(a, b),
+        (Expr::Placeholder { presence: pa, value: a }, Expr::Placeholder { presence: pb, value: b }) => {
+            same(pa, pb) && same(a, b)
+        }
         (Expr::CaseTest(a), Expr::CaseTest(b)) => a == b,
         (Expr::Collate { arg: a, collation: ca, .. }, Expr::Collate { arg: b, collation: cb, .. }) => {
             ca == cb && same(a, b)

@@ -140,6 +140,7 @@ pub fn can_fail(node: &Expr) -> bool {
         | Expr::Coalesce { .. }
         | Expr::Case { .. }
         | Expr::CaseTest(_)
+        | Expr::Placeholder { .. }
         | Expr::Collate { .. } => false,
         // A domain has constraints.
         Expr::Relabel { ty, .. } => {

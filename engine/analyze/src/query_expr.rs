@@ -104,6 +104,13 @@ pub enum Expr {
     },
     /// The value under test inside CASE or an array element cast.
     CaseTest(ColumnType),
+    /// A computed column of a subquery below an outer join, which only the planner makes.
+    Placeholder {
+        /// True where the join has a row of the subquery, else NULL.
+        presence: Box<Expr>,
+        /// The result where it has. Elsewhere this must not be computed, and the result is NULL.
+        value: Box<Expr>,
+    },
     /// COALESCE.
     Coalesce {
         /// Arguments.
@@ -525,6 +532,7 @@ impl Expr {
             | Expr::SetToDefault(ty) => *ty,
             Expr::Var(v) => ColumnType { type_oid: v.type_oid, typmod: v.typmod, collation: v.collation },
             Expr::Call(c) => c.ty,
+            Expr::Placeholder { value, .. } => value.ty(),
             Expr::Store(store) => store.ty,
             Expr::Aggregate(a) => a.ty,
             Expr::WindowFunc(w) => w.ty,

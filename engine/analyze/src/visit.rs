@@ -35,6 +35,10 @@ macro_rules! walkers {
                     $expr(arg, depth, f);
                     $expr(element, depth, f);
                 }
+                Expr::Placeholder { presence, value } => {
+                    $expr(presence, depth, f);
+                    $expr(value, depth, f);
+                }
                 Expr::And(args) | Expr::Or(args) => args.$iter().for_each(|arg| $expr(arg, depth, f)),
                 Expr::Distinct { equality, .. } | Expr::NullIf { equality, .. } => {
                     $calls($($r)+ **equality, depth, f)

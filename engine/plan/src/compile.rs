@@ -138,6 +138,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
                 self.unary(target, |out| Step::ViaText { arg, from, to, typmod, out })
             }
             Expr::Case { .. } => self.case(expr, target),
+            Expr::Placeholder { presence, value } => self.placeholder(presence, value, target),
             Expr::Coalesce { args, .. } => self.coalesce(args, target),
             Expr::FieldSelect { arg, field, ty, .. } => {
                 let (arg, field) = (self.value(arg, None)?, *field);
@@ -320,6 +321,18 @@ impl<'b, 'a> Compiler<'b, 'a> {
         if arg.is_some() {
             self.tests.pop();
         }
+        Ok(self.deliver(out, target))
+    }
+
+    fn placeholder(&mut self, presence: &Expr, value: &Expr, target: Option<Slot>) -> PgResult<Slot> {
+        let out = self.builder.new_slot();
+        let condition = self.value(presence, None)?;
+        let absent = self.emit_jump(Step::JumpUnless { condition, to: 0 });
+        self.value_into(value, out)?;
+        let end = self.emit_jump(Step::Jump(0));
+        self.land(&[absent]);
+        self.value_into(&Expr::Const { value: Datum::Null, ty: value.ty() }, out)?;
+        self.land(&[end]);
         Ok(self.deliver(out, target))
     }
 

@@ -79,6 +79,7 @@ impl Printer<'_> {
                 Some(row) => self.coercion(row, expr.ty(), true, expr, true),
                 None => self.case(arg.as_deref(), whens, otherwise),
             },
+            Expr::Placeholder { value, .. } => self.expr(value, true),
             Expr::CaseTest(_) => {
                 self.text("CASE_TEST_EXPR");
                 Ok(())

@@ -128,6 +128,7 @@ enums! { Fields for
         NullIf { equality, ty },
         Case { arg, whens, otherwise, ty },
         CaseTest(ty),
+        Placeholder { presence, value },
         Coalesce { args, ty },
         MinMax { greatest, args, ty },
         ScalarArrayOp { call, any },

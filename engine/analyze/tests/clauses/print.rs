@@ -195,6 +195,7 @@ pub fn expr(e: &Expr) -> String {
             let inner = query(&link.query).replace('\n', "; ");
             format!("{:?}[{inner}]", link.kind)
         }
+        Expr::Placeholder { .. } => unreachable!("only the planner makes it"),
         Expr::SetToDefault(_) => "default".into(),
         Expr::FieldSelect { arg, field, .. } => format!("({}).{field}", expr(arg)),
         other => format!("{other:?}"),

@@ -96,9 +96,9 @@ impl Printer<'_> {
             let replaced = match node {
                 Expr::Var(Var { rt: TESTED, .. }) => Ok(Some(tested.to_owned())),
                 Expr::Var(var) => self.column(var, prefix).map(Some),
-                Expr::Case { .. } => placeholder::parts(node)
-                    .map(|(_, value)| self.expr(value, prefix).map(|text| format!("({text})")))
-                    .transpose(),
+                Expr::Placeholder { value, .. } => {
+                    self.expr(value, prefix).map(|text| Some(format!("({text})")))
+                }
                 Expr::Row { fields, .. } => Ok(self.whole_new_row(fields)),
                 _ if node.current_of().is_some() => Ok(node.current_of().map(|row| match &row.args[0] {
                     Expr::Const { value: redoubt_functions::Datum::Text(name), .. } => {

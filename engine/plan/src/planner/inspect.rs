@@ -99,8 +99,7 @@ pub fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
         | Expr::Collate { arg, .. }
         | Expr::ArrayCoerce { arg, .. }
         | Expr::Not(arg) => null(arg),
-        Expr::Case { .. } => crate::planner::prep::placeholder::parts(expr)
-            .is_some_and(|(presence, value)| is_null(&Expr::Var(*presence)) || null(value)),
+        Expr::Placeholder { presence, value } => null(presence) || null(value),
         // Over an empty array ANY is false and ALL is true, even for a NULL.
         Expr::ScalarArrayOp { call, .. } => {
             call.strict && is_non_empty_array(&call.args[1]) && null(&call.args[0])

@@ -363,7 +363,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Statistics of a plain column of this level.
     pub(crate) fn column_facts(&self, expr: &Expr) -> PgResult<Option<ColumnFacts>> {
-        let expr = placeholder::parts(expr).map_or(expr, |(_, value)| value);
+        let expr = if let Expr::Placeholder { value, .. } = expr { value } else { expr };
         let Expr::Var(var) = strip_casts(expr) else { return self.expression_facts(expr) };
         let Some(base) = self.bases.get(&var.rt) else { return Ok(None) };
         let is_bool = var.type_oid == types::BOOL;

@@ -127,6 +127,7 @@ impl Builder<'_> {
             },
             Expr::CoerceViaIo { arg, ty, .. } => self.fold_via_text(arg, *ty)?,
             Expr::Not(arg) => fold_not(arg),
+            Expr::Placeholder { presence, value } => super::placeholder::folded(presence, value),
             Expr::FieldSelect { arg, field, ty, .. } => fold_field(arg, *field as usize - 1, *ty),
             Expr::ArrayCoerce { arg, element, ty } => self.fold_array_cast(arg, element, *ty)?,
             Expr::Distinct { equality, negated } => {

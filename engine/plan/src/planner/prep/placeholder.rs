@@ -2,7 +2,9 @@
 //!
 //! Such a column must be NULL where the join finds no row, even if it is `1` or `coalesce(x, 0)`. One relation of the
 //! subquery, the *witness*, gets a *presence* column that is true in all its rows, and that outer joins make NULL like any
-//! other. A placeholder is `CASE WHEN presence THEN value END`, so the rest of the planner needs no rule for it.
+//! other. An [`Expr::Placeholder`] has its value only where the presence is true.
+//!
+//! The value is computed at each use, so it must not be volatile.
 
 use crate::builder::{Builder, column_var};
 use crate::join::JoinType;
@@ -31,16 +33,12 @@ pub(crate) fn presence(witness: usize) -> Expr {
 
 /// A value that is NULL where the witness has no row.
 pub(crate) fn new(witness: usize, value: Expr) -> Expr {
-    let ty = value.ty();
-    let otherwise = Box::new(Expr::Const { value: Datum::Null, ty });
-    Expr::Case { arg: None, whens: vec![(presence(witness), value)], otherwise, ty }
+    Expr::Placeholder { presence: Box::new(presence(witness)), value: Box::new(value) }
 }
 
-/// The presence column and the value of a placeholder.
-pub(crate) fn parts(expr: &Expr) -> Option<(&Var, &Expr)> {
-    let Expr::Case { whens, .. } = expr else { return None };
-    let [(Expr::Var(presence @ Var { attno: PRESENCE, .. }), value)] = &whens[..] else { return None };
-    Some((presence, value))
+/// The value alone, if its witness has turned out to be always there.
+pub(super) fn folded(presence: &Expr, value: &Expr) -> Option<Expr> {
+    matches!(presence, Expr::Const { value: Datum::Bool(true), .. }).then(|| value.clone())
 }
 
 /// A relation that has a part in every row of a query. Full joins have none.
@@ -120,8 +118,10 @@ fn unwrap_in_tree(tree: &mut JoinTree, present: &mut RelSet) {
 
 /// A visitor.
 fn unwrap(node: &mut Expr, present: &RelSet) -> bool {
-    while let Some((_, value)) = parts(node).filter(|(presence, _)| present.contains(presence.rt)) {
-        *node = value.clone();
+    while let Expr::Placeholder { presence, value } = node
+        && matches!(**presence, Expr::Var(witness) if present.contains(witness.rt))
+    {
+        *node = (**value).clone();
     }
     true
 }
