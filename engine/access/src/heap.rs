@@ -17,6 +17,7 @@ mod lockers;
 mod modify;
 mod overflow;
 mod page;
+pub(crate) mod partial;
 mod prune;
 mod pushdown;
 mod scan;

@@ -52,6 +52,7 @@ pub use gist::{
     gist_distance_rank, gist_key, gist_position, is_coarser_gist_key,
 };
 pub use heap::block_rows::BlockRows;
+pub use heap::partial::{Partial, PartialTuple, StoredValue, Whole};
 pub use heap::{
     Condition, Damage, Direction, FetchBuf, Heap, HeapCheck, HeapScan, InsertOptions, Liveness, LockedRow,
     Locker, LongValues, MAX_TUPLE_BYTES, MapPin, Pushdown, RowChain, RowQueue, RowVersions, TableId,
@@ -59,7 +60,5 @@ pub use heap::{
 };
 pub use nearest::{GraphBuilder, Nearest, NearestSearch};
 pub use saved_counters::{CounterRecord, SavedCounters};
-pub use tuple::{
-    HEADER_BYTES, MAX_COLUMNS, Tid, TupleRef, begin_tuple, deform, deform_needed, form_tuple, same_columns,
-};
+pub use tuple::{HEADER_BYTES, MAX_COLUMNS, Tid, TupleRef, begin_tuple, deform, deform_needed, form_tuple};
 pub use workers::Workers;

@@ -12,7 +12,7 @@
 
 use redoubt_buffer::fields::{u16_at, u32_at, u64_at};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Datum, TupleDesc};
+use redoubt_functions::{Attribute, Datum, TupleDesc};
 use redoubt_txn::{CommandId, RowCommand, Stamps, Xid};
 
 use crate::value::{self, Values};
@@ -155,14 +155,16 @@ impl<'a> TupleRef<'a> {
 pub fn form_tuple(desc: &TupleDesc, values: &[Datum], out: &mut Vec<u8>) -> PgResult<()> {
     assert_eq!(desc.len(), values.len(), "a row has a value for each column");
     begin_tuple(values.len(), out)?;
-    for (attr, value) in desc.attrs.iter().zip(values) {
-        if !value.may_be_of(attr.type_oid) && !attr.dropped {
-            let message = format!("column \"{}\" cannot store a value of kind {}", attr.name, value.kind());
-            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
-        }
-        value::encode(if attr.dropped { &Datum::Null } else { value }, out)?;
+    desc.attrs.iter().zip(values).try_for_each(|(attr, value)| append_value(attr, value, out))
+}
+
+#[inline]
+pub(crate) fn append_value(attr: &Attribute, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
+    if !value.may_be_of(attr.type_oid) && !attr.dropped {
+        let message = format!("column \"{}\" cannot store a value of kind {}", attr.name, value.kind());
+        return Err(PgError::new(code::DATATYPE_MISMATCH, message));
     }
-    Ok(())
+    value::encode(if attr.dropped { &Datum::Null } else { value }, out)
 }
 
 /// Makes `out` the header of a row whose values, so many, the caller appends.
@@ -231,41 +233,6 @@ pub fn deform_needed(
         });
     }
     Ok(())
-}
-
-/// Whether a new version of a row has the old one's value, byte for byte, in every column that `columns` marks. The old
-/// version may be older than a column, or than its type.
-///
-/// # Errors
-/// `XX001` when the bytes are damaged.
-pub fn same_columns(
-    old: TupleRef<'_>,
-    new: TupleRef<'_>,
-    desc: &TupleDesc,
-    columns: &[bool],
-) -> PgResult<bool> {
-    let (mut old_values, mut new_values) = (old.values(), new.values());
-    for (at, (attr, &is_marked)) in desc.attrs.iter().zip(columns).enumerate() {
-        let (stored, bytes) = ((at < old.natts()).then(|| old_values.raw()).transpose()?, new_values.raw()?);
-        if !is_marked || stored == Some(bytes) {
-            continue;
-        }
-        // A value of an earlier type has another tag.
-        let is_current =
-            stored.is_some_and(|stored| attr.read_as.is_none() || stored.first() == bytes.first());
-        if is_current || stored_anew(old, desc, at)? != bytes {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-/// The bytes that a column's value would get in a new version of the row.
-#[cold]
-fn stored_anew(tuple: TupleRef<'_>, desc: &TupleDesc, at: usize) -> PgResult<Vec<u8>> {
-    let (mut row, mut bytes) = (Vec::new(), Vec::new());
-    deform(tuple, desc, at + 1, &mut row)?;
-    crate::value::encode(&row[at], &mut bytes).map(|()| bytes)
 }
 
 /// Says whether some of a row's values are references.

@@ -77,7 +77,7 @@ const TSQUERY: u8 = 0x4a;
 const RANGE: u8 = 0x4b;
 const MULTIRANGE: u8 = 0x4c;
 const EXTENSION: u8 = 0x4d;
-/// A reference to a value stored elsewhere, 10 bytes; the heap resolves it before anybody reads the row.
+/// A reference to a value stored elsewhere, 10 bytes. Only a [`crate::PartialTuple`] has them.
 pub(crate) const EXTERNAL: u8 = 0x50;
 const SHORT_TEXT: u8 = 0x80;
 

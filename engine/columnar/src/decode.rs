@@ -6,7 +6,7 @@ use crate::run::BATCH_ROWS;
 use crate::user_types::{BaseTypes, base_type, base_types};
 use arrow::array::ArrayRef;
 use redoubt_access::value::{Values, encode};
-use redoubt_access::{Direction, Heap, HeapScan, Pushdown};
+use redoubt_access::{Direction, Heap, HeapScan, PartialTuple, Pushdown, StoredValue};
 use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, TupleDesc};
@@ -51,8 +51,7 @@ pub(crate) struct Decoder {
 
 impl Decoder {
     pub(crate) fn new(heap: &Arc<Heap>, snapshot: &Snapshot, within: &Range<BlockNo>) -> Decoder {
-        let scan =
-            HeapScan::over(heap.clone(), snapshot.clone(), within.start, within.end).keeping_references();
+        let scan = HeapScan::over(heap.clone(), snapshot.clone(), within.start, within.end);
         let scan = if heap.is_large(heap.nblocks()) { scan.once() } else { scan };
         Decoder {
             heap: heap.clone(),
@@ -107,15 +106,17 @@ impl Decoder {
         let expected_rows = max_rows.min((self.blocks.len() + 1) * (self.rows_left_in_block + 4));
         let mut collectors: Vec<_> =
             columns.iter().map(|id| Collector::new(id.repr, expected_rows)).collect();
-        let (mut rows, mut bytes, mut unread_bytes, mut scratch) = (0, 0, 0, Vec::new());
-        let is_wanted = |column| columns.iter().any(|id| id.attribute == column);
+        let (mut rows, mut bytes, mut unread_bytes) = (0, 0, 0);
         while rows < max_rows && bytes + unread_bytes < max_bytes && self.has_row()? {
-            let (_, tuple) = self.scan.next(Direction::Forward)?.expect("the block has a row left");
-            let tuple = self.heap.with_long_values(tuple, is_wanted, &mut scratch)?;
+            let (_, row) = self.scan.next_partial(Direction::Forward)?.expect("the block has a row left");
             self.rows_left_in_block -= 1;
             rows += 1;
+            let Some(tuple) = row.whole() else {
+                let (read, unread) = collect_with_long_values(&self.heap, row, columns, &mut collectors)?;
+                (bytes, unread_bytes) = (bytes + read, unread_bytes + unread);
+                continue;
+            };
             bytes += tuple.bytes().len();
-            unread_bytes += Heap::referenced_bytes(tuple)? * ASSUMED_COMPRESSION;
             let (mut values, stored, mut next) = (tuple.values(), tuple.natts(), 0);
             for (collector, id) in collectors.iter_mut().zip(columns) {
                 if id.attribute >= stored {
@@ -132,4 +133,27 @@ impl Decoder {
         redoubt_functions::memory::keep(bytes)?;
         Ok((rows, collectors.into_iter().map(Collector::finish).collect()))
     }
+}
+
+/// Returns how many bytes it has read, and about how many the row's other columns have.
+fn collect_with_long_values(
+    heap: &Heap,
+    row: PartialTuple<'_>,
+    columns: &[ColumnId],
+    collectors: &mut [Collector],
+) -> PgResult<(usize, usize)> {
+    let size = |value: &StoredValue<'_>| match value {
+        StoredValue::Inline(bytes) => bytes.len(),
+        StoredValue::Unread(unread) => unread.stored_bytes as usize * ASSUMED_COMPRESSION,
+    };
+    let values = heap.stored_values(row)?;
+    let (mut read_bytes, mut other_bytes) = (0, values.iter().map(size).sum::<usize>());
+    for (collector, id) in collectors.iter_mut().zip(columns) {
+        let stored = values.get(id.attribute);
+        let bytes = heap.bytes_of(stored.copied().unwrap_or(StoredValue::Inline(&id.missing)))?;
+        collector.push_stored(&mut Values::new(&bytes))?;
+        read_bytes += bytes.len();
+        other_bytes -= stored.map_or(0, size);
+    }
+    Ok((read_bytes, other_bytes))
 }

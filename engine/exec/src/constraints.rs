@@ -17,10 +17,10 @@ impl<'a> Exec<'a> {
     /// # Errors
     /// `23502`, `23514`, and those of the expressions.
     pub(crate) fn check_row(&mut self, node: &'a ModifyTable, table: &OpenTable) -> PgResult<()> {
-        let first = node.new_row.index();
         for (at, attr) in node.rules.desc.attrs.iter().enumerate() {
-            self.frame[first + at].conform(self.ctx.env)?;
-            if attr.not_null && !attr.dropped && self.frame[first + at].is_null() && !attr.is_virtual() {
+            let value = &mut self.frame[node.new_row.plus(at).index()];
+            value.conform(self.ctx.env)?;
+            if attr.not_null && !attr.dropped && value.is_null() && !attr.is_virtual() {
                 return Err(self.not_null_violation(node, table, at));
             }
         }
@@ -103,7 +103,7 @@ impl<'a> Exec<'a> {
         }
         let Some(rules) = relations.rules_of(node.relid)? else { return Ok(true) };
         let mut bound = relations.compile(&Expr::And(rules.partition.clone()), &rules.desc)?;
-        bound.evaluate(self.ctx, &self.frame[node.new_row.index()..][..rules.desc.len()])?;
+        bound.evaluate(self.ctx, &self.whole_row(node, node.new_row)?)?;
         Ok(!matches!(bound.output(0), Datum::Bool(false)))
     }
 
@@ -154,7 +154,7 @@ impl<'a> Exec<'a> {
             values.push(if column.is_virtual() {
                 "virtual".into()
             } else {
-                value_text(self.ctx, column.type_oid, self.get(slot))
+                value_text(self.ctx, column.type_oid, &*self.complete_value(slot)?)
             });
         }
         Ok(match (may_read_all, values.join(", ")) {

@@ -4,6 +4,7 @@ use crate::context::ExecContext;
 use crate::cte::CteState;
 use crate::instrument::Meter;
 use crate::interpret::ArrayCache;
+use crate::late_values::UnreadSources;
 use crate::node::PlanState;
 use crate::recheck::Candidates;
 use crate::referential::EventQueue;
@@ -41,6 +42,7 @@ pub(crate) struct Runtime {
     pub meter: Option<Box<Meter>>,
     /// In the action of a foreign key: the snapshot that must see every row that is changed.
     pub crosscheck: Option<Arc<Snapshot>>,
+    pub unread_sources: UnreadSources,
 }
 
 /// An execution while it runs: plan, circumstances, frame.
@@ -70,6 +72,7 @@ pub(crate) struct Exec<'a> {
     pub meter: Option<Box<Meter>>,
     /// In the action of a foreign key: the snapshot that must see every row that is changed.
     pub crosscheck: Option<Arc<Snapshot>>,
+    pub unread_sources: UnreadSources,
 }
 
 impl<'a> Exec<'a> {
@@ -85,6 +88,7 @@ impl<'a> Exec<'a> {
             touched,
             meter,
             crosscheck,
+            unread_sources,
         } = runtime;
         Exec {
             plan,
@@ -103,6 +107,7 @@ impl<'a> Exec<'a> {
             touched,
             meter,
             crosscheck,
+            unread_sources,
         }
     }
 
@@ -118,9 +123,22 @@ impl<'a> Exec<'a> {
             touched,
             meter,
             crosscheck,
+            unread_sources,
             ..
         } = self;
-        Runtime { frame, arrays, subplans, ctes, work_tables, processed, events, touched, meter, crosscheck }
+        Runtime {
+            frame,
+            arrays,
+            subplans,
+            ctes,
+            work_tables,
+            processed,
+            events,
+            touched,
+            meter,
+            crosscheck,
+            unread_sources,
+        }
     }
 
     /// Reads a slot.

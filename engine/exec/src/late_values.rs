@@ -1,60 +1,134 @@
-//! Long values that are read after the rest of their row, if the row is still wanted then. The statement's snapshot keeps
-//! the row version where it is.
+//! Long values that are read after the rest of their row, or never. Until then a slot holds a [`Datum::Unread`], and the
+//! statement's snapshot keeps the value where it is.
 
 use crate::exec::Exec;
-use crate::table::{TableReader, deform_into};
-use redoubt_access::{FetchBuf, Heap, Tid, TupleRef};
+use crate::table::deform_into;
+use redoubt_access::value::Values;
+use redoubt_access::{Heap, PartialTuple, StoredValue};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{ArrayValue, Datum, TidValue, types};
+use redoubt_functions::{Attribute, Datum, TupleDesc, UnreadValue};
 use redoubt_plan::Slot;
-use redoubt_plan::scan::ScanColumns;
+use redoubt_plan::modify::ModifyTable;
+use redoubt_plan::slot::RowSlots;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Delivers the columns of a row that still has references. Those leave their place in their slot, as an array of
-/// `internal`: no column has that type, and sorts and joins can store it.
-#[cold]
-pub(crate) fn deliver_with_places(
-    table: &TableReader,
-    scan: &ScanColumns,
-    tid: Tid,
-    row: TupleRef<'_>,
-    frame: &mut [Datum],
-) -> PgResult<()> {
-    let unread = Heap::referenced_columns(row)?;
-    let mut present = Vec::with_capacity(scan.columns.len());
-    for &(attno, slot) in &scan.columns {
-        if !unread.contains(&(attno as usize - 1)) {
-            present.push((attno, slot));
-            continue;
+/// The heaps that an execution's unread values are in, by the numbers of their storage.
+pub(crate) type UnreadSources = BTreeMap<u32, Arc<Heap>>;
+
+/// A column's value from what a row has stored for it, which is nothing if the row is older than the column.
+pub(crate) fn read_column(
+    heap: &Heap,
+    attr: &Attribute,
+    stored: Option<&StoredValue<'_>>,
+) -> PgResult<Datum> {
+    match stored {
+        _ if attr.dropped => Ok(Datum::Null),
+        None => Ok(attr.missing.clone().unwrap_or(Datum::Null)),
+        Some(stored) => {
+            let mut value = Values::new(&heap.bytes_of(*stored)?).read()?;
+            attr.convert_stored(&mut value).map(|()| value)
         }
-        let place = vec![
-            Datum::Int8(scan.range as i64),
-            Datum::Int2(attno),
-            Datum::Tid(TidValue { block: tid.block, slot: tid.slot }),
-        ];
-        frame[Slot::index(slot)] = Datum::Array(Arc::new(ArrayValue::from_elems(types::INTERNAL, place)));
     }
-    deform_into(row, &table.desc, &present, frame)
 }
 
 impl Exec<'_> {
-    /// Replaces the places in these slots by the values.
+    /// Reads columns of a row into their slots. Long values stay unread in those that are late.
+    #[inline]
+    pub(crate) fn deform_partial(
+        &mut self,
+        (heap, desc): (&Arc<Heap>, &TupleDesc),
+        row: PartialTuple<'_>,
+        columns: &[(i16, Slot)],
+        is_late: &dyn Fn(Slot) -> bool,
+    ) -> PgResult<()> {
+        match row.whole() {
+            Some(row) => deform_into(row, desc, columns, &mut self.frame),
+            None => self.deform_with_references((heap, desc), row, columns, is_late),
+        }
+    }
+
+    #[inline(never)]
+    fn deform_with_references(
+        &mut self,
+        (heap, desc): (&Arc<Heap>, &TupleDesc),
+        row: PartialTuple<'_>,
+        columns: &[(i16, Slot)],
+        is_late: &dyn Fn(Slot) -> bool,
+    ) -> PgResult<()> {
+        let values = heap.stored_values(row)?;
+        for &(attno, slot) in columns {
+            let attr = &desc.attrs[attno as usize - 1];
+            let value = match values.get(attno as usize - 1) {
+                // A value of an earlier type can be converted only here, where its column is known.
+                Some(StoredValue::Unread(unread))
+                    if is_late(slot) && !attr.dropped && attr.read_as.is_none() =>
+                {
+                    self.unread_sources.entry(unread.storage).or_insert_with(|| heap.clone());
+                    Datum::Unread(*unread)
+                }
+                stored => read_column(heap, attr, stored)?,
+            };
+            self.set(slot, value);
+        }
+        Ok(())
+    }
+
+    fn read_now(&self, unread: UnreadValue) -> PgResult<Datum> {
+        let heap = self.unread_sources.get(&unread.storage);
+        let heap = heap.ok_or_else(|| PgError::internal("an unread value has left its statement"))?;
+        Values::new(&heap.bytes_of(StoredValue::Unread(unread))?).read()
+    }
+
+    /// The value in a slot, read now if need be.
+    pub(crate) fn complete_value(&self, slot: Slot) -> PgResult<Cow<'_, Datum>> {
+        match self.get(slot) {
+            Datum::Unread(unread) => self.read_now(*unread).map(Cow::Owned),
+            value => Ok(Cow::Borrowed(value)),
+        }
+    }
+
+    /// Reads the values in these slots.
     pub(crate) fn complete(&mut self, slots: &[Slot]) -> PgResult<()> {
         for &slot in slots {
-            if let Datum::Array(place) = self.get(slot)
-                && place.elem_type == types::INTERNAL
-                && let [Datum::Int8(range), Datum::Int2(attno), Datum::Tid(tid)] = place.elems[..]
-            {
-                let (table, mut row) = (TableReader::open(self, range as usize)?, FetchBuf::default());
-                let found = table.table.heap.fetch_to_update(
-                    Tid::new(tid.block, tid.slot),
-                    |column| column + 1 == attno as usize,
-                    &mut row,
-                )?;
-                found.ok_or_else(|| PgError::internal("a row has gone before its long value was read"))?;
-                deform_into(row.tuple(), &table.desc, &[(attno, slot)], &mut self.frame)?;
+            if let Cow::Owned(value) = self.complete_value(slot)? {
+                self.set(slot, value);
             }
         }
         Ok(())
+    }
+
+    /// The old or the new row of a node, with all its values.
+    #[inline]
+    pub(crate) fn whole_row(&self, node: &ModifyTable, row: RowSlots) -> PgResult<Cow<'_, [Datum]>> {
+        self.row_with(node, row, &|_| true)
+    }
+
+    /// The same with the values of some attributes. The others may stay unread.
+    #[inline]
+    pub(crate) fn row_with(
+        &self,
+        node: &ModifyTable,
+        row: RowSlots,
+        is_wanted: &dyn Fn(i16) -> bool,
+    ) -> PgResult<Cow<'_, [Datum]>> {
+        let values = &self.frame[row.plus(0).index()..][..node.rules.desc.len()];
+        let mut found = Cow::Borrowed(values);
+        if !self.unread_sources.is_empty() {
+            for (at, value) in values.iter().enumerate() {
+                if let Datum::Unread(unread) = value
+                    && is_wanted(at as i16 + 1)
+                {
+                    found.to_mut()[at] = self.read_now(*unread)?;
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Writes a whole row.
+    pub(crate) fn set_row(&mut self, row: RowSlots, values: &[Datum]) {
+        self.frame[row.plus(0).index()..][..values.len()].clone_from_slice(values);
     }
 }

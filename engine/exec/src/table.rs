@@ -2,7 +2,8 @@
 
 use crate::context::OpenTable;
 use crate::exec::Exec;
-use redoubt_access::{Heap, Tid, TupleRef};
+use crate::late_values::read_column;
+use redoubt_access::{PartialTuple, Tid, TupleRef};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, RecordValue, TidValue, TupleDesc};
 use redoubt_plan::range::RangeKind;
@@ -23,8 +24,6 @@ pub(crate) struct TableReader {
     pub desc: TupleDesc,
     /// The row delivered last.
     pub last: Cell<Option<TableRow>>,
-    /// Storage aggregates the rows. They cannot be fetched again by their places, so no value is late.
-    pub has_folded_rows: bool,
 }
 
 impl TableReader {
@@ -34,7 +33,7 @@ impl TableReader {
             return Err(PgError::internal("a table scan needs a table"));
         };
         let table = x.ctx.storage.relations.open(*relid)?;
-        Ok(TableReader { table, desc: desc.clone(), last: Cell::new(None), has_folded_rows: false })
+        Ok(TableReader { table, desc: desc.clone(), last: Cell::new(None) })
     }
 
     /// Writes the columns that are wanted of a row into their slots.
@@ -43,23 +42,17 @@ impl TableReader {
         &self,
         scan: &ScanColumns,
         tid: Tid,
-        tuple: TupleRef<'_>,
-        frame: &mut [Datum],
+        tuple: PartialTuple<'_>,
+        x: &mut Exec<'_>,
     ) -> PgResult<()> {
         self.last.set(Some((scan.relid, tid)));
-        let is_late = |slot| !self.has_folded_rows && scan.late.contains(slot);
-        let is_wanted = |column: usize| {
-            scan.whole_row.is_some()
-                || scan.columns.iter().any(|(attno, slot)| *attno as usize == column + 1 && !is_late(*slot))
-        };
-        let mut scratch = Vec::new();
-        let tuple = self.table.heap.with_long_values(tuple, is_wanted, &mut scratch)?;
-        match Heap::has_references(tuple) && !scan.late.is_empty() {
-            true => crate::late_values::deliver_with_places(self, scan, tid, tuple, frame)?,
-            false => deform_into(tuple, &self.desc, &scan.columns, frame)?,
-        }
+        x.deform_partial((&self.table.heap, &self.desc), tuple, &scan.columns, &|slot| {
+            scan.late.contains(slot)
+        })?;
+        let frame = &mut x.frame;
         for &(attno, slot) in &scan.system {
-            let locker = (attno == XMAX && !tuple.xmax().is_valid()).then(|| self.table.heap.locker_of(tid));
+            let locker =
+                (attno == XMAX && !tuple.stamps().xmax.is_valid()).then(|| self.table.heap.locker_of(tid));
             frame[slot.index()] = match locker.flatten() {
                 Some(xid) => Datum::Oid(xid.low_bits()),
                 None => system_column(attno, scan.relid, tid, tuple),
@@ -71,9 +64,16 @@ impl TableReader {
         Ok(())
     }
 
-    fn whole_row(&self, tuple: TupleRef<'_>, scan: &ScanColumns) -> PgResult<Datum> {
-        let mut fields = Vec::with_capacity(self.desc.len());
-        redoubt_access::deform(tuple, &self.desc, self.desc.len(), &mut fields)?;
+    fn whole_row(&self, tuple: PartialTuple<'_>, scan: &ScanColumns) -> PgResult<Datum> {
+        let (heap, mut fields) = (&self.table.heap, Vec::with_capacity(self.desc.len()));
+        if let Some(tuple) = tuple.whole() {
+            redoubt_access::deform(tuple, &self.desc, self.desc.len(), &mut fields)?;
+        } else {
+            let values = heap.stored_values(tuple)?;
+            for (at, attr) in self.desc.attrs.iter().enumerate() {
+                fields.push(read_column(heap, attr, values.get(at))?);
+            }
+        }
         Ok(record_of(fields, &self.desc, scan))
     }
 }
@@ -111,7 +111,7 @@ pub(crate) fn deform_into(
 }
 
 /// The value of a system column.
-pub(crate) fn system_column(attno: i16, relid: Oid, tid: Tid, tuple: TupleRef<'_>) -> Datum {
+pub(crate) fn system_column(attno: i16, relid: Oid, tid: Tid, tuple: PartialTuple<'_>) -> Datum {
     let stamps = tuple.stamps();
     match attno {
         -1 => Datum::Tid(TidValue { block: tid.block, slot: tid.slot }),
@@ -137,7 +137,7 @@ pub(crate) fn deliver_row(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[u8]) 
     };
     let reader = TableReader::open(x, scan.range)?;
     let tuple = TupleRef::new(bytes).ok_or_else(|| PgError::internal("a row version without a header"))?;
-    reader.deliver(scan, tid, tuple, &mut x.frame)
+    reader.deliver(scan, tid, tuple.into(), x)
 }
 
 /// A table's row as one value, of the type of the FROM item that the table is read for.

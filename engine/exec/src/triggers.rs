@@ -12,6 +12,7 @@ use redoubt_plan::Slot;
 use redoubt_plan::facts::{PgTrigger, TableRules, TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::{ConflictUpdate, ModifyTable};
 use redoubt_version::Behavior;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// A trigger that fires.
@@ -190,6 +191,8 @@ pub(crate) fn row_as(row: &[Datum], from: &TupleDesc, to: &TupleDesc) -> Vec<Dat
     to.attrs.iter().enumerate().map(value).collect()
 }
 
+type EventRows<'f> = (Option<Cow<'f, [Datum]>>, Option<Cow<'f, [Datum]>>);
+
 impl<'a> Exec<'a> {
     /// The columns that the statement assigns in a table with triggers.
     fn assigned_in(&self, node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
@@ -208,15 +211,24 @@ impl<'a> Exec<'a> {
         triggers.iter().any(|trigger| is_wanted(trigger, event, TriggerTiming::Before, true, &assigned))
     }
 
-    /// The row before and after an event, as far as there is one.
-    pub(crate) fn rows_of(
+    /// The row before and after an event, as far as there is one, with all their values.
+    pub(crate) fn rows_of(&self, node: &ModifyTable, event: TriggerEvent) -> PgResult<EventRows<'_>> {
+        self.rows_with(node, event, &|_| true)
+    }
+
+    /// The same with the values of some attributes.
+    pub(crate) fn rows_with(
         &self,
         node: &ModifyTable,
         event: TriggerEvent,
-    ) -> (Option<&[Datum]>, Option<&[Datum]>) {
-        let row = |first: Slot| &self.frame[first.index()..first.index() + node.rules.desc.len()];
+        is_wanted: &dyn Fn(i16) -> bool,
+    ) -> PgResult<EventRows<'_>> {
+        let row = |slots| self.row_with(node, slots, is_wanted);
         let old = node.old_row.filter(|_| event != TriggerEvent::Insert);
-        (old.map(row), (event != TriggerEvent::Delete).then(|| row(node.new_row)))
+        Ok((
+            old.map(row).transpose()?,
+            (event != TriggerEvent::Delete).then(|| row(node.new_row)).transpose()?,
+        ))
     }
 
     /// BEFORE ... FOR EACH STATEMENT, of the table that the statement names. An INSERT that may update fires for both.
@@ -263,8 +275,8 @@ impl<'a> Exec<'a> {
             return Ok(true);
         }
         let columns = self.assigned_in(node, event);
-        let (old, new) = self.rows_of(node, event);
-        let (old, mut new) = (old.map(<[_]>::to_vec), new.map(<[_]>::to_vec));
+        let (old, new) = self.rows_of(node, event)?;
+        let (old, mut new) = (old.map(Cow::into_owned), new.map(Cow::into_owned));
         if let Some(new) = &mut new {
             // They are computed later, of what the triggers leave.
             for (attno, _) in &node.rules.generated {
@@ -300,8 +312,7 @@ impl<'a> Exec<'a> {
                 Some(_) => {}
             }
             if let Some(row) = &new {
-                let first = node.new_row.index();
-                self.frame[first..first + row.len()].clone_from_slice(row);
+                self.set_row(node.new_row, row);
             }
             if event == TriggerEvent::Insert && trigger.tgparentid != 0 {
                 self.check_stays(node, trigger)?;
@@ -347,15 +358,16 @@ impl<'a> Exec<'a> {
         if !is_wanted(trigger, event, TriggerTiming::After, true, &self.assigned_in(node, event)) {
             return Ok(false);
         }
-        let (old, new) = self.rows_of(node, event);
+        let (old, new) = self.rows_of(node, event)?;
+        let (old, new) = (old.as_deref(), new.as_deref());
         self.ctx.storage.relations.condition_holds(&Fired { old, new, places, ..Fired::new(trigger, event) })
     }
 
     /// Keeps a changed row if a trigger of the table that the statement names has asked for them.
-    pub(crate) fn keep_for_transitions(&mut self, node: &ModifyTable, event: TriggerEvent) {
+    pub(crate) fn keep_for_transitions(&mut self, node: &ModifyTable, event: TriggerEvent) -> PgResult<()> {
         let named = node.named.as_ref().unwrap_or(&node.rules);
         let is_it = |touched: &Touched| touched.is_named && Arc::ptr_eq(&touched.rules, named);
-        let Some(table) = self.touched.iter().rposition(is_it) else { return };
+        let Some(table) = self.touched.iter().rposition(is_it) else { return Ok(()) };
         let done = &self.touched[table].done;
         // What goes from one partition to another is deleted and inserted there, and updated for the statement.
         let at = done.iter().position(|done| done.event == event).unwrap_or(0);
@@ -364,12 +376,13 @@ impl<'a> Exec<'a> {
             wants_old |= trigger.tgoldtable.is_some();
             wants_new |= trigger.tgnewtable.is_some();
         }
-        let shown = |row: &[Datum]| row_as(row, &node.rules.desc, &named.desc);
-        let (old, new) = self.rows_of(node, event);
+        let shown = |row: Cow<'_, [Datum]>| row_as(&row, &node.rules.desc, &named.desc);
+        let (old, new) = self.rows_of(node, event)?;
         let (old, new) = (old.filter(|_| wants_old).map(shown), new.filter(|_| wants_new).map(shown));
         let changed = &mut self.touched[table].done[at].changed;
         changed.old.extend(old);
         changed.new.extend(new);
+        Ok(())
     }
 }
 

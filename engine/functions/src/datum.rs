@@ -95,6 +95,22 @@ pub enum Datum {
         /// The value as its type lays it out.
         bytes: Arc<[u8]>,
     },
+    /// A long value of any type that is still in its table. It is not NULL, and nothing else can be said of it: the executor
+    /// only carries it in its slots, and reads it before any function or client sees it.
+    Unread(UnreadValue),
+}
+
+/// Where a long value is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnreadValue {
+    /// The number of its table's storage. A rewrite gives the table another.
+    pub storage: u32,
+    /// Its length there, after compression.
+    pub stored_bytes: u32,
+    /// The block of its first piece.
+    pub block: u32,
+    /// That piece's slot.
+    pub slot: u16,
 }
 
 /// `tid`: a heap position. The slot counts from 1; (0,0) is invalid but representable.
@@ -189,6 +205,7 @@ impl Datum {
         match self {
             Datum::Null => "null",
             Datum::Void => "void",
+            Datum::Unread(_) => "unread",
             Datum::Bool(_) => "bool",
             Datum::Char(_) => "\"char\"",
             Datum::Int2(_) => "int2",

@@ -299,6 +299,7 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: Parts<'_>, width: Width) -> P
         | Datum::TsQuery(_)
         | Datum::Bit(_)
         | Datum::Null
+        | Datum::Unread(_)
         | Datum::Void => {
             return Err(datum.mismatch("a value with a hash"));
         }

@@ -4,7 +4,7 @@ use crate::facts::{IndexFacts, TableRules};
 use crate::node::{Filter, NodeId, NodeKind, Plan};
 use crate::partition::PartitionTable;
 use crate::program::{Program, SiteId, Value};
-use crate::slot::{Slot, SlotSet};
+use crate::slot::{RowSlots, Slot, SlotSet};
 use redoubt_analyze::query::{CommandType, LockStrength, LockWait, MatchKind, MergeCommand, PolicyCheck};
 use redoubt_functions::{Oid, ScalarFn};
 use std::sync::Arc;
@@ -23,9 +23,9 @@ pub struct ModifyTable {
     /// UPDATE, DELETE: the target row's ctid.
     pub ctid: Option<Slot>,
     /// The new row, one slot per attribute. INSERT: the child writes it.
-    pub new_row: Slot,
+    pub new_row: RowSlots,
     /// UPDATE, DELETE, ON CONFLICT: the existing row, one slot per attribute.
-    pub old_row: Option<Slot>,
+    pub old_row: Option<RowSlots>,
     /// UPDATE: attributes assigned and where the child puts their values.
     pub assigned: Vec<(i16, Slot)>,
     /// What the rows must obey.
@@ -55,7 +55,7 @@ pub struct ModifyTable {
     /// Per attribute: other tables may refer to it, by a unique index that is neither partial nor on
     /// expressions.
     pub referable: Vec<bool>,
-    /// UPDATE, per attribute: nothing reads or writes it, so a long value need not be fetched. May be empty.
+    /// UPDATE, per attribute: no expression or index reads it and nothing writes it, so a long value need not be fetched. May be empty.
     pub unread: Vec<bool>,
     /// ON CONFLICT.
     pub conflict: Option<Conflict>,
@@ -235,7 +235,7 @@ pub struct Conflict {
 #[derive(Debug)]
 pub struct ConflictUpdate {
     /// `excluded.*`, one slot per attribute.
-    pub excluded: Slot,
+    pub excluded: RowSlots,
     /// The existing row's system columns that the clauses read.
     pub system: Vec<(i16, Slot)>,
     /// WHERE.

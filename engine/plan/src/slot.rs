@@ -27,6 +27,19 @@ impl Slot {
     }
 }
 
+/// The slots of a table's row, one for each attribute. It is no range of the frame, because long values in it may be unread:
+/// the executor hands out the whole row only after reading them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RowSlots(pub(crate) Slot);
+
+impl RowSlots {
+    /// The slot of a column, counted from 0.
+    #[inline]
+    pub fn plus(self, column: usize) -> Slot {
+        self.0.plus(column)
+    }
+}
+
 impl fmt::Debug for Slot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "s{}", self.0)

@@ -8,6 +8,7 @@ use redoubt_txn::Snapshot;
 
 use crate::heap::Heap;
 use crate::heap::fetch::{Chain, FetchBuf, visible_in_chain};
+use crate::heap::partial::PartialTuple;
 use crate::tuple::{Tid, TupleRef};
 
 /// Copies of the visible versions; reused from block to block.
@@ -61,11 +62,11 @@ impl BlockRows {
         tid
     }
 
-    /// Takes the next row, which may need [`Heap::with_long_values`].
+    /// Takes the next row.
     #[inline]
-    pub fn pop(&mut self) -> Option<(Tid, TupleRef<'_>)> {
+    pub fn pop(&mut self) -> Option<(Tid, PartialTuple<'_>)> {
         let (tid, range) = self.rows.pop()?;
-        Some((tid, TupleRef::new(&self.bytes[range]).expect("a row version was copied")))
+        Some((tid, TupleRef::new(&self.bytes[range]).expect("a row version was copied").into()))
     }
 
     /// Forgets the rows that are left.

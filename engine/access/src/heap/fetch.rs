@@ -1,5 +1,7 @@
 //! Fetching single rows: by place, and through a chain of versions as an index entry points to it.
 
+use std::marker::PhantomData;
+
 use redoubt_buffer::{Access, BlockNo, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
@@ -7,32 +9,29 @@ use redoubt_txn::{Horizon, Read, RowKey, Snapshot, StatusMissing, ViewCache, Xid
 
 use crate::heap::Heap;
 use crate::heap::page::{Item, item};
+use crate::heap::partial::{Partial, PartialTuple, Whole};
 use crate::tuple::{Tid, TupleRef, mask};
 
 /// Where a fetched row version is copied to; reused from fetch to fetch.
-#[derive(Clone, Debug, Default)]
-pub struct FetchBuf {
+#[derive(Clone, Debug)]
+pub struct FetchBuf<Row = Whole> {
     bytes: Vec<u8>,
     pub(super) cache: ViewCache,
     /// The last row's page was not in memory.
     missed: bool,
     ahead: ReadAhead,
-    keeps_references: bool,
+    row: PhantomData<Row>,
     /// The page of the last row that an index led to. The next row is often there too.
     pin: Option<PinnedPage>,
 }
 
+impl Default for FetchBuf {
+    fn default() -> Self {
+        Self::empty()
+    }
+}
+
 impl FetchBuf {
-    /// One for which [`Heap::fetch_from_index`] leaves long values to [`Heap::with_long_values`].
-    pub fn keeping_references() -> Self {
-        FetchBuf { keeps_references: true, ..FetchBuf::default() }
-    }
-
-    /// A new scan begins, which may want only one row.
-    pub fn restart_read_ahead(&mut self) {
-        self.ahead = ReadAhead::default();
-    }
-
     /// The row version fetched last.
     ///
     /// # Panics
@@ -44,6 +43,33 @@ impl FetchBuf {
     /// Its bytes, header included.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
+    }
+}
+
+impl FetchBuf<Partial> {
+    /// One for rows whose long values are not all read.
+    pub fn partial() -> Self {
+        Self::empty()
+    }
+
+    /// The row version fetched last.
+    ///
+    /// # Panics
+    /// When none has been.
+    pub fn tuple(&self) -> PartialTuple<'_> {
+        TupleRef::new(&self.bytes).expect("a row version was fetched").into()
+    }
+}
+
+impl<Row> FetchBuf<Row> {
+    fn empty() -> Self {
+        let (bytes, cache, ahead) = Default::default();
+        Self { bytes, cache, missed: false, ahead, row: PhantomData, pin: None }
+    }
+
+    /// A new scan begins, which may want only one row.
+    pub fn restart_read_ahead(&mut self) {
+        self.ahead = ReadAhead::default();
     }
 
     /// Its bytes, to be completed.
@@ -93,6 +119,33 @@ impl Heap {
         snapshot: &Snapshot,
         buf: &mut FetchBuf,
     ) -> PgResult<Option<Tid>> {
+        let found = self.copy_from_index(root, snapshot, buf)?;
+        if found.is_some() {
+            self.complete(&mut buf.bytes)?;
+        }
+        Ok(found)
+    }
+
+    /// The same without the row's long values.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn fetch_partial_from_index(
+        &self,
+        root: Tid,
+        snapshot: &Snapshot,
+        buf: &mut FetchBuf<Partial>,
+    ) -> PgResult<Option<Tid>> {
+        self.copy_from_index(root, snapshot, buf)
+    }
+
+    #[inline]
+    fn copy_from_index<Row>(
+        &self,
+        root: Tid,
+        snapshot: &Snapshot,
+        buf: &mut FetchBuf<Row>,
+    ) -> PgResult<Option<Tid>> {
         let Some(pin) = self.pin_indexed(root.block, buf)? else { return Ok(None) };
         let found = self.retry(|| {
             let page = pin.read();
@@ -105,15 +158,16 @@ impl Heap {
             Ok(self.note_read(snapshot, Chain::new(&page, root.slot), found).map(|()| found))
         })??;
         buf.pin = Some(pin);
-        if found.is_some() && !buf.keeps_references {
-            self.complete(&mut buf.bytes)?;
-        }
         Ok(found)
     }
 
     /// Pins the block of an index entry, if the table still has it, and notes a miss for [`Heap::fetch_after_miss`].
     #[inline]
-    pub(super) fn pin_indexed(&self, block: BlockNo, buf: &mut FetchBuf) -> PgResult<Option<PinnedPage>> {
+    pub(super) fn pin_indexed<Row>(
+        &self,
+        block: BlockNo,
+        buf: &mut FetchBuf<Row>,
+    ) -> PgResult<Option<PinnedPage>> {
         if block >= self.nblocks() {
             return Ok(None);
         }
@@ -177,7 +231,7 @@ impl Heap {
 
     /// If the last [`Heap::fetch_from_index`] missed its page, fetches a window of the blocks that come next.
     #[inline]
-    pub fn fetch_after_miss(&self, buf: &mut FetchBuf, next: impl Iterator<Item = BlockNo>) {
+    pub fn fetch_after_miss<Row>(&self, buf: &mut FetchBuf<Row>, next: impl Iterator<Item = BlockNo>) {
         if std::mem::take(&mut buf.missed) {
             let mut last = None;
             let blocks =
@@ -216,7 +270,7 @@ impl Heap {
     }
 
     /// As [`Heap::fetch_any`], with references instead of long values.
-    pub(super) fn fetch_short(&self, tid: Tid, buf: &mut FetchBuf) -> PgResult<bool> {
+    pub(super) fn fetch_short<Row>(&self, tid: Tid, buf: &mut FetchBuf<Row>) -> PgResult<bool> {
         if tid.block >= self.nblocks() {
             return Ok(false);
         }

@@ -5,7 +5,7 @@
 //! value, ended by whoever ends the last row version that refers to it. An update that leaves a value alone passes the
 //! reference on. Whoever sees a row version finds the pieces it refers to, for vacuum removes a piece only when nobody
 //! can see the row version that ended with it. References are resolved before a row leaves this module's crate,
-//! unless a scan or an update asks to keep those of the columns that it does not read.
+//! unless it leaves as a [`crate::PartialTuple`].
 //!
 //! ```text
 //! reference   50, u32 length of the stored value, u32 block and u16 slot of the first piece
@@ -66,12 +66,12 @@ impl LongValues {
 /// Where a value's pieces are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Reference {
-    len: usize,
-    first: Tid,
+    pub(super) len: usize,
+    pub(super) first: Tid,
 }
 
 impl Reference {
-    fn encode(self) -> [u8; REFERENCE_BYTES] {
+    pub(super) fn encode(self) -> [u8; REFERENCE_BYTES] {
         let mut bytes = [EXTERNAL; REFERENCE_BYTES];
         // A value is shorter than 2^30 bytes in PostgreSQL; the length was checked.
         bytes[1..5].copy_from_slice(&(self.len as u32).to_le_bytes());
@@ -80,7 +80,7 @@ impl Reference {
         bytes
     }
 
-    fn decode(value: &[u8]) -> Option<Self> {
+    pub(super) fn decode(value: &[u8]) -> Option<Self> {
         (value.len() == REFERENCE_BYTES && value[0] == EXTERNAL).then(|| Self {
             len: u32_at(value, 1) as usize,
             first: Tid::new(u32_at(value, 5), u16_at(value, 9)),
@@ -187,84 +187,7 @@ impl Heap {
         Ok(())
     }
 
-    /// The row with the long values of the wanted columns, counted from 0. Those of the others can only be skipped. The
-    /// snapshot that found the row must still be held.
-    ///
-    /// # Errors
-    /// Those of reading pages.
-    #[inline]
-    pub fn with_long_values<'a>(
-        &self,
-        row: TupleRef<'a>,
-        is_wanted: impl Fn(usize) -> bool,
-        scratch: &'a mut Vec<u8>,
-    ) -> PgResult<TupleRef<'a>> {
-        if !row.has(mask::EXTERNAL) || !references(row.bytes())?.iter().any(|(column, _)| is_wanted(*column))
-        {
-            return Ok(row);
-        }
-        *scratch = self.resolve(row.bytes(), &is_wanted)?;
-        Ok(TupleRef::new(scratch).expect("resolving leaves the header"))
-    }
-
-    /// Whether some long values of a row have not been read.
-    #[inline]
-    pub fn has_references(row: TupleRef<'_>) -> bool {
-        row.has(mask::EXTERNAL)
-    }
-
-    /// Their columns, counted from 0.
-    ///
-    /// # Errors
-    /// `XX001` for a damaged row.
-    pub fn referenced_columns(row: TupleRef<'_>) -> PgResult<Vec<usize>> {
-        Ok(references(row.bytes())?.into_iter().map(|(column, _)| column).collect())
-    }
-
-    /// How many bytes are stored for the references that a row still has.
-    ///
-    /// # Errors
-    /// `XX001` for a damaged row.
-    #[inline]
-    pub fn referenced_bytes(row: TupleRef<'_>) -> PgResult<usize> {
-        if !row.has(mask::EXTERNAL) {
-            return Ok(0);
-        }
-        Ok(references_of(row)?.iter().map(|reference| reference.len).sum())
-    }
-
-    /// As [`Heap::fetch_any`], but only with the long values of the wanted columns. Lists the columns that keep references.
-    ///
-    /// # Errors
-    /// Those of reading pages.
-    pub fn fetch_to_update(
-        &self,
-        tid: Tid,
-        is_wanted: impl Fn(usize) -> bool,
-        buf: &mut FetchBuf,
-    ) -> PgResult<Option<Vec<usize>>> {
-        if !self.fetch_short(tid, buf)? {
-            return Ok(None);
-        }
-        if buf.tuple().has(mask::EXTERNAL) {
-            *buf.bytes_mut() = self.resolve(buf.bytes(), &is_wanted)?;
-        }
-        Heap::referenced_columns(buf.tuple()).map(Some)
-    }
-
-    /// Puts the references that `old` has kept into the row that is to replace it.
-    ///
-    /// # Errors
-    /// `XX001` for a damaged row.
-    pub fn pass_references(old: &FetchBuf, new: &mut Vec<u8>) -> PgResult<()> {
-        let values = raw_values(new)?;
-        let mut passed = vec![None; values.len()];
-        references(old.bytes())?.into_iter().for_each(|(column, reference)| passed[column] = Some(reference));
-        *new = with_references(new, &values, &passed);
-        Ok(())
-    }
-
-    fn resolve(&self, row: &[u8], is_wanted: &dyn Fn(usize) -> bool) -> PgResult<Vec<u8>> {
+    pub(super) fn resolve(&self, row: &[u8], is_wanted: &dyn Fn(usize) -> bool) -> PgResult<Vec<u8>> {
         let (mut whole, mut has_references) = (row[..HEADER_BYTES].to_vec(), false);
         for (column, value) in raw_values(row)?.into_iter().enumerate() {
             match Reference::decode(value) {
@@ -338,7 +261,7 @@ impl Heap {
     }
 
     /// Puts a value's pieces together.
-    fn load(&self, reference: Reference) -> PgResult<Vec<u8>> {
+    pub(super) fn load(&self, reference: Reference) -> PgResult<Vec<u8>> {
         let overflow = self.overflow()?.ok_or_else(missing_piece)?;
         let mut value = Vec::with_capacity(reference.len.min(1 << 20));
         let mut at = reference.first;

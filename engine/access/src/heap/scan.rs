@@ -14,6 +14,7 @@ use redoubt_txn::{Read, Snapshot, View, ViewCache};
 use crate::heap::Heap;
 use crate::heap::ahead::ScanAhead;
 use crate::heap::page::{Item, item};
+use crate::heap::partial::PartialTuple;
 use crate::heap::pushdown::{Pushdown, Window};
 use crate::heap::stand_ins::StandIns;
 use crate::tuple::{Tid, TupleRef, mask};
@@ -42,7 +43,6 @@ pub struct HeapScan {
     page: Page,
     /// The row handed out last, if it has long values.
     whole: Vec<u8>,
-    keeps_references: bool,
     /// The slots (from 1) of that block that the snapshot sees.
     visible: Vec<u16>,
     /// Where in `visible` the row handed out last is; beyond either end when the block is done.
@@ -103,7 +103,6 @@ impl HeapScan {
             block: None,
             page: Page::absent(PageId::new(0)),
             whole: Vec::new(),
-            keeps_references: false,
             visible: Vec::new(),
             at: 0,
             ahead,
@@ -117,12 +116,6 @@ impl HeapScan {
     /// Keeps the scan from pushing other pages out of the pool, however small it is.
     pub fn once(mut self) -> Self {
         self.access = Access::Once;
-        self
-    }
-
-    /// Leaves long values to [`Heap::with_long_values`].
-    pub fn keeping_references(mut self) -> Self {
-        self.keeps_references = true;
         self
     }
 
@@ -156,6 +149,29 @@ impl HeapScan {
     /// What the volume says.
     #[inline]
     pub fn next(&mut self, direction: Direction) -> PgResult<Option<(Tid, TupleRef<'_>)>> {
+        let Some(tid) = self.advance(direction)? else { return Ok(None) };
+        let mut tuple = row_at(&self.page, tid, self.stand_ins.get(self.at as usize));
+        if tuple.has(mask::EXTERNAL) {
+            self.whole.clear();
+            self.whole.extend_from_slice(tuple.bytes());
+            self.heap.complete(&mut self.whole)?;
+            tuple = TupleRef::new(&self.whole).expect("completing leaves the header");
+        }
+        Ok(Some((tid, tuple)))
+    }
+
+    /// The same without the row's long values.
+    ///
+    /// # Errors
+    /// What the volume says.
+    #[inline]
+    pub fn next_partial(&mut self, direction: Direction) -> PgResult<Option<(Tid, PartialTuple<'_>)>> {
+        let Some(tid) = self.advance(direction)? else { return Ok(None) };
+        Ok(Some((tid, row_at(&self.page, tid, self.stand_ins.get(self.at as usize)).into())))
+    }
+
+    #[inline]
+    fn advance(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
         let step = if direction == Direction::Forward { 1 } else { -1 };
         self.at += step;
         let mut pages = 0;
@@ -171,17 +187,7 @@ impl HeapScan {
         }
         let slot = self.current_slot().expect("the loop ends with one");
         let block = self.block.expect("a row is in a block");
-        let Item::Tuple(mut tuple) = item(&self.page, slot) else { unreachable!("only rows are visible") };
-        if let Some(row) = self.stand_ins.get(self.at as usize).and_then(TupleRef::new) {
-            tuple = row;
-        }
-        if tuple.has(mask::EXTERNAL) && !self.keeps_references {
-            self.whole.clear();
-            self.whole.extend_from_slice(tuple.bytes());
-            self.heap.complete(&mut self.whole)?;
-            tuple = TupleRef::new(&self.whole).expect("completing leaves the header");
-        }
-        Ok(Some((Tid::new(block, slot), tuple)))
+        Ok(Some(Tid::new(block, slot)))
     }
 
     /// Goes forward over the next rows of the current block as long as their stored bytes fail the conditions; counts them.
@@ -278,4 +284,10 @@ impl HeapScan {
         }
         self.stand_ins.load(page, visible)
     }
+}
+
+#[inline]
+fn row_at<'a>(page: &'a Page, tid: Tid, stand_in: Option<&'a [u8]>) -> TupleRef<'a> {
+    let Item::Tuple(tuple) = item(page, tid.slot) else { unreachable!("only rows are visible") };
+    stand_in.and_then(TupleRef::new).unwrap_or(tuple)
 }

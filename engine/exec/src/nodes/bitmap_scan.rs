@@ -77,7 +77,7 @@ impl BitmapScanState {
                     heap.read_ahead(following.chain([block]), Access::Normal);
                 }
                 let snapshot = x.ctx.storage.snapshot.clone();
-                self.whole = Some(HeapScan::over(heap, snapshot, block, block + 1).keeping_references());
+                self.whole = Some(HeapScan::over(heap, snapshot, block, block + 1));
             }
         }
         x.note(self.id, |stats| {
@@ -100,14 +100,14 @@ impl BitmapScanState {
         let NodeKind::BitmapHeapScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         let table = self.table.as_ref().expect("open");
         if let Some(scan) = &mut self.whole {
-            if let Some((tid, tuple)) = scan.next(Direction::Forward)? {
-                table.deliver(&node.scan, tid, tuple, &mut x.frame)?;
+            if let Some((tid, tuple)) = scan.next_partial(Direction::Forward)? {
+                table.deliver(&node.scan, tid, tuple, x)?;
                 return Ok(true);
             }
             self.whole = None;
         }
         let Some((tid, tuple)) = self.rows.pop() else { return Ok(false) };
-        table.deliver(&node.scan, tid, tuple, &mut x.frame).map(|()| true)
+        table.deliver(&node.scan, tid, tuple, x).map(|()| true)
     }
 }
 

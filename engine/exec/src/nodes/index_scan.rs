@@ -19,7 +19,9 @@ use crate::node::Node;
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use only::IndexOnly;
-use redoubt_access::{BTreeScan, ColumnFilter, Direction, FetchBuf, KeyRange, Lookups, NearestSearch, Skip};
+use redoubt_access::{
+    BTreeScan, ColumnFilter, Direction, FetchBuf, KeyRange, Lookups, NearestSearch, Partial, Skip,
+};
 use redoubt_buffer::ReadAhead;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env, Oid, neighbours, types};
@@ -42,7 +44,7 @@ pub(crate) struct IndexScanState {
     ahead: ReadAhead,
     filter: Vec<ColumnFilter>,
     started: bool,
-    buf: FetchBuf,
+    buf: FetchBuf<Partial>,
     only: Option<IndexOnly>,
 }
 
@@ -59,7 +61,7 @@ impl IndexScanState {
             ahead: ReadAhead::default(),
             filter: Vec::new(),
             started: false,
-            buf: FetchBuf::keeping_references(),
+            buf: FetchBuf::partial(),
             only: None,
         }
     }
@@ -174,7 +176,8 @@ impl Node for IndexScanState {
                 None => false,
             };
             if !delivered {
-                let found = heap.fetch_from_index(entry.tid, &x.ctx.storage.snapshot, &mut self.buf)?;
+                let found =
+                    heap.fetch_partial_from_index(entry.tid, &x.ctx.storage.snapshot, &mut self.buf)?;
                 let is_needed =
                     |block: &u32| self.only.is_none() || matches!(heap.is_all_visible(*block), Ok(false));
                 heap.fetch_after_miss(&mut self.buf, scan.next_blocks(&self.filter).filter(is_needed));
@@ -183,7 +186,7 @@ impl Node for IndexScanState {
                     continue;
                 };
                 self.tally.fetched += 1;
-                table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
+                table.deliver(&node.scan, tid, self.buf.tuple(), x)?;
             }
             // The entry may be another version's, and not every condition bounds the range.
             if x.run(&node.recheck.program)? {

@@ -22,7 +22,7 @@ use crate::look_ahead::{LookAhead, runs_no_other_statement};
 use crate::node::{Node, PlanState};
 use crate::table::{TableReader, system_column};
 use gin_batch::GinBatch;
-use redoubt_access::{FetchBuf, InsertOptions, Tid, TupleRef};
+use redoubt_access::{FetchBuf, InsertOptions, Partial, PartialTuple, Tid, TupleRef};
 use redoubt_analyze::query::{CommandType, MatchKind};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
@@ -62,7 +62,9 @@ pub(crate) struct Target {
     /// Where new rows are made.
     tuple: Vec<u8>,
     /// Where old rows are fetched.
-    old: FetchBuf,
+    old: FetchBuf<Partial>,
+    /// Where they are fetched when they are locked.
+    locked: FetchBuf,
     /// Where index keys are made.
     key: Vec<u8>,
     /// Where what is stored along with them is.
@@ -85,7 +87,8 @@ impl Target {
             table,
             indexes,
             tuple: Vec::new(),
-            old: FetchBuf::default(),
+            old: FetchBuf::partial(),
+            locked: FetchBuf::default(),
             key: Vec::new(),
             payload: Vec::new(),
             gin_batch: None,
@@ -187,10 +190,14 @@ fn deliver_system(x: &mut Exec<'_>, node: &ModifyTable, tid: Tid, tuple: &[u8]) 
         return Ok(());
     }
     let tuple = TupleRef::new(tuple).ok_or_else(|| PgError::internal("a row version without a header"))?;
+    deliver_system_of(x, node, tid, tuple.into());
+    Ok(())
+}
+
+fn deliver_system_of(x: &mut Exec<'_>, node: &ModifyTable, tid: Tid, tuple: PartialTuple<'_>) {
     for &(attno, slot) in &node.returning_system {
         x.set(slot, system_column(attno, node.relid, tid, tuple));
     }
-    Ok(())
 }
 
 /// The child's ctid column.

@@ -50,10 +50,10 @@ impl RowsSample {
         }
         loop {
             if let Some(scan) = &mut self.block
-                && let Some((tid, tuple)) = scan.next(Direction::Forward)?
+                && let Some((tid, tuple)) = scan.next_partial(Direction::Forward)?
             {
                 self.rows_left = Some(left - 1);
-                table.deliver(columns, tid, tuple, &mut x.frame)?;
+                table.deliver(columns, tid, tuple, x)?;
                 return Ok(true);
             }
             if self.blocks_read == self.blocks {

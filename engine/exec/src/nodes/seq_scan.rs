@@ -77,12 +77,10 @@ impl Node for SeqScanState {
             {
                 return self.foreign.next(x, self.id, &node.scan, desc);
             }
-            let mut reader = TableReader::open(x, node.scan.range)?;
-            let mut scan =
-                HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone()).keeping_references();
+            let reader = TableReader::open(x, node.scan.range)?;
+            let mut scan = HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone());
             self.pushdown = pushdown_of(x.ctx, x.plan, self.id, &x.frame, &reader.table.heap);
             self.pushdown.iter().for_each(|pushdown| scan.push_down(pushdown));
-            reader.has_folded_rows = self.pushdown.as_ref().is_some_and(Pushdown::folds);
             self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
             self.tally.scans += 1;
             self.open = Some((reader, scan));
@@ -102,10 +100,10 @@ impl Node for SeqScanState {
             }
             self.sampling = Some(Sampling::start(x, sample, &mut self.sample_seed)?);
         }
-        while let Some((tid, tuple)) = scan.next(Direction::Forward)? {
+        while let Some((tid, tuple)) = scan.next_partial(Direction::Forward)? {
             if self.sampling.as_ref().is_none_or(|sampling| sampling.chooses(tid)) {
                 self.tally.returned += 1;
-                reader.deliver(&node.scan, tid, tuple, &mut x.frame)?;
+                reader.deliver(&node.scan, tid, tuple, x)?;
                 self.note_pushdown(x);
                 return Ok(true);
             }

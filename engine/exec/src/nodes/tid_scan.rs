@@ -82,12 +82,12 @@ impl TidScanState {
             let blocks = heap.blocks_to_scan(&snapshot);
             let [first, end] = [range.start >> u16::BITS, range.end.div_ceil(1 << u16::BITS)]
                 .map(|block| block.min(blocks.into()) as u32);
-            self.between = Some((range, HeapScan::over(heap, snapshot, first, end).keeping_references()));
+            self.between = Some((range, HeapScan::over(heap, snapshot, first, end)));
         }
         let (range, scan) = self.between.as_mut().expect("just started");
-        while let Some((tid, tuple)) = scan.next(Direction::Forward)? {
+        while let Some((tid, tuple)) = scan.next_partial(Direction::Forward)? {
             if range.contains(&ordinal(tid)) {
-                return table.deliver(&node.scan, tid, tuple, &mut x.frame).map(|()| true);
+                return table.deliver(&node.scan, tid, tuple, x).map(|()| true);
             }
         }
         Ok(false)
@@ -111,7 +111,7 @@ impl Node for TidScanState {
         while let Some(&tid) = places.get(self.next) {
             self.next += 1;
             if tid.is_valid() && table.table.heap.fetch(tid, &x.ctx.storage.snapshot, &mut self.buf)? {
-                table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
+                table.deliver(&node.scan, tid, self.buf.tuple().into(), x)?;
                 return Ok(true);
             }
         }

@@ -37,19 +37,23 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) 
         }
     };
     if node.has_triggers() {
-        x.keep_for_transitions(node, event);
+        x.keep_for_transitions(node, event)?;
     }
     let storage = x.ctx.storage;
     if storage.txn.logs_changes() || node.rules.relation.is_built_in() {
-        let (old, new) = x.rows_of(node, event);
-        storage.relations.log_change(node.rules.relid, old, new)?;
+        let (old, new) = x.rows_of(node, event)?;
+        storage.relations.log_change(node.rules.relid, old.as_deref(), new.as_deref())?;
     }
     for trigger in &node.rules.relation.triggers {
         if !trigger.is_for(event) || !storage.relations.is_enabled(trigger) {
             continue;
         }
-        let (old, new) = x.rows_of(node, event);
-        let values = match (key_of(&node.rules, trigger), change) {
+        let key = key_of(&node.rules, trigger);
+        let columns =
+            key.map(|key| if trigger.checks_foreign_key() { &key.columns } else { &key.referenced_columns });
+        let (old, new) = x.rows_with(node, event, &|attno| columns.is_none_or(|all| all.contains(&attno)))?;
+        let (old, new) = (old.as_deref(), new.as_deref());
+        let values = match (key, change) {
             (None, _) => x
                 .wants_after_row(node, trigger, event, places)?
                 .then(|| (old.map(<[_]>::to_vec), new.map(<[_]>::to_vec))),
@@ -81,11 +85,12 @@ pub(crate) fn row_moved(
     refuse_referenced_between(x, &root.rules, &from.rules)?;
     let event = if arrived { TriggerEvent::Update } else { TriggerEvent::Delete };
     let old =
-        x.rows_of(from, TriggerEvent::Delete).0.map(|old| row_as(old, &from.rules.desc, &root.rules.desc));
+        x.rows_of(from, TriggerEvent::Delete)?.0.map(|old| row_as(&old, &from.rules.desc, &root.rules.desc));
     for trigger in root.rules.relation.triggers.iter().filter(|trigger| trigger.acts_for_foreign_key()) {
         if trigger.is_for(event) && x.ctx.storage.relations.is_enabled(trigger) {
-            let new = x.rows_of(root, TriggerEvent::Insert).1.filter(|_| arrived);
-            let values = key_of(&root.rules, trigger).and_then(|key| referenced(key, old.as_deref(), new));
+            let new = x.rows_of(root, TriggerEvent::Insert)?.1.filter(|_| arrived);
+            let values =
+                key_of(&root.rules, trigger).and_then(|key| referenced(key, old.as_deref(), new.as_deref()));
             note(x, &root.rules, trigger, RowPlaces::NONE, values)?;
         }
     }

@@ -14,12 +14,13 @@
 
 use redoubt_access::value::{self, Values};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{ArrayValue, Attribute, Datum, Dimension, RecordValue, TupleDesc};
+use redoubt_functions::{ArrayValue, Attribute, Datum, Dimension, RecordValue, TupleDesc, UnreadValue};
 use std::sync::Arc;
 
 const VOID: u8 = 0x70;
 const RECORD: u8 = 0x71;
 const ARRAY: u8 = 0x72;
+const UNREAD: u8 = 0x73;
 
 /// Writes and reads the rows of one holder.
 #[derive(Debug, Default)]
@@ -44,6 +45,11 @@ impl RowFormat {
     fn write_value(&mut self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         match value {
             Datum::Void => out.push(VOID),
+            Datum::Unread(UnreadValue { storage, stored_bytes, block, slot }) => {
+                out.push(UNREAD);
+                out.extend([storage, stored_bytes, block].into_iter().flat_map(|field| field.to_le_bytes()));
+                out.extend(slot.to_le_bytes());
+            }
             Datum::Record(record) => {
                 let desc = self.number_of(&record.desc);
                 out.push(RECORD);
@@ -96,6 +102,17 @@ impl RowFormat {
             Some(&VOID) => {
                 *bytes = &bytes[1..];
                 Ok(Datum::Void)
+            }
+            Some(&UNREAD) => {
+                *bytes = &bytes[1..];
+                let [storage, stored_bytes, block] =
+                    [take(bytes)?, take(bytes)?, take(bytes)?].map(u32::from_le_bytes);
+                Ok(Datum::Unread(UnreadValue {
+                    storage,
+                    stored_bytes,
+                    block,
+                    slot: u16::from_le_bytes(take(bytes)?),
+                }))
             }
             Some(&RECORD) => {
                 *bytes = &bytes[1..];

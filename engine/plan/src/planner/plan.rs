@@ -10,4 +10,3 @@ pub(crate) mod returned;
 pub(crate) mod routing;
 pub(crate) mod row_marks;
 pub(crate) mod sublink;
-pub(crate) mod unread_columns;

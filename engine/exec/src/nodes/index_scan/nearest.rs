@@ -44,10 +44,10 @@ impl IndexScanState {
             self.tally.returned += 1;
             x.ctx.check_for_interrupts()?;
             if let Some(tid) =
-                table.table.heap.fetch_from_index(root, &x.ctx.storage.snapshot, &mut self.buf)?
+                table.table.heap.fetch_partial_from_index(root, &x.ctx.storage.snapshot, &mut self.buf)?
             {
                 self.tally.fetched += 1;
-                table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
+                table.deliver(&node.scan, tid, self.buf.tuple(), x)?;
                 return Ok(true);
             }
         }

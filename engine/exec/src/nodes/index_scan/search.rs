@@ -170,11 +170,11 @@ impl IndexScanState {
         {
             table.last.set(Some((node.scan.relid, entry.tid)));
         } else {
-            let Some(tid) = heap.fetch_from_index(entry.tid, snapshot, &mut self.buf)? else {
+            let Some(tid) = heap.fetch_partial_from_index(entry.tid, snapshot, &mut self.buf)? else {
                 return Ok(false);
             };
             self.tally.fetched += 1;
-            table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
+            table.deliver(&node.scan, tid, self.buf.tuple(), x)?;
         }
         let holds = x.run(&node.recheck.program)?;
         x.note(self.id, |stats| stats.recheck_filtered += u64::from(!holds));

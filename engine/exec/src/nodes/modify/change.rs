@@ -1,19 +1,22 @@
 //! Updating and deleting rows, with what READ COMMITTED does about rows that changed meanwhile.
 
 use super::merge::Missed;
-use super::{ModifyTableState, Target, deliver_system, index_entries, modify_table, row_place};
+use super::{
+    ModifyTableState, Target, deliver_system, deliver_system_of, index_entries, modify_table, row_place,
+};
 use crate::exec::Exec;
 use crate::recheck::Candidate;
 use crate::referential::{Change, row_changed};
-use crate::table::deform_into;
+use crate::table::TableReader;
 use crate::tally::Changes;
-use redoubt_access::{FetchBuf, Heap, RowQueue, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
+use redoubt_access::{FetchBuf, Heap, PartialTuple, RowQueue, Tid, TmResult, UpdateOptions};
 use redoubt_analyze::query::{CheckedRow, CommandType};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::Slot;
 use redoubt_plan::facts::TriggerEvent;
 use redoubt_plan::modify::ModifyTable;
+use redoubt_plan::slot::RowSlots;
 use redoubt_txn::{CommandId, Isolation, LockWait, RowLockMode};
 
 /// What to do about a row that could not be changed.
@@ -42,7 +45,7 @@ impl ModifyTableState {
                     continue;
                 }
             }
-            let passed = self.fetch_to_update(x, node, target, tid)?;
+            self.fetch_old(x, node, target, tid)?;
             if !self.assign(x, node, target, tid)? {
                 return Ok(false);
             }
@@ -74,17 +77,7 @@ impl ModifyTableState {
                 }
                 continue;
             }
-            self.make_new(x, node, target, tid, &passed)?;
-            let old = target.old.tuple();
-            let new = redoubt_access::TupleRef::new(&target.tuple).expect("a formed row has a header");
-            let differs = |columns: &[bool]| -> PgResult<bool> {
-                Ok(columns.contains(&true) && !same_columns(old, new, &node.rules.desc, columns)?)
-            };
-            let options = UpdateOptions {
-                key_changed: differs(&node.referable)?,
-                indexed_changed: differs(&node.indexed)?,
-                insert: target.table.table.insert_options(),
-            };
+            let options = form_successor(x, node, &target.table, target.old.tuple(), &mut target.tuple)?;
             let heap = target.table.table.heap.clone();
             let mut queue = RowQueue::for_row(&heap, x.ctx.storage.txn, tid, options.lock_mode());
             let updated = heap.update_in_queue(&mut queue, &mut target.tuple, options, LockWait::Block)?;
@@ -94,7 +87,7 @@ impl ModifyTableState {
                 if !updated.hot {
                     index_entries::insert_all(x, node, target, updated.tid, None)?;
                 }
-                let old_xmin = target.old.tuple().xmin();
+                let old_xmin = target.old.tuple().stamps().xmin;
                 row_changed(x, node, Change::Updated { tid: updated.tid, old_tid: tid, old_xmin })?;
                 deliver_system(x, node, updated.tid, &target.tuple)?;
                 return Ok(true);
@@ -124,7 +117,7 @@ impl ModifyTableState {
                 }
             }
             if x.has_before_row(node, TriggerEvent::Delete) {
-                self.fetch_old(x, node, target, tid, &[])?;
+                self.fetch_old(x, node, target, tid)?;
                 if !x.before_row(node, TriggerEvent::Delete, tid)? {
                     return Ok(false);
                 }
@@ -141,16 +134,16 @@ impl ModifyTableState {
                     || x.ctx.storage.txn.logs_changes()
                     || node.rules.relation.is_built_in()
                 {
-                    self.fetch_old(x, node, target, tid, &[])?;
+                    self.fetch_old(x, node, target, tid)?;
                 }
                 row_changed(x, node, Change::Deleted(tid))?;
                 // MERGE has slots for both rows, and returns this one.
                 if let Some(old) = node.old_row.filter(|old| node.returning && *old != node.new_row) {
                     copy_row(x, old, node.new_row, target.table.desc.len());
                 }
-                let bytes =
-                    if node.returning_system.is_empty() { Vec::new() } else { target.old.bytes().to_vec() };
-                deliver_system(x, node, tid, &bytes)?;
+                if node.returning {
+                    deliver_system_of(x, node, tid, target.old.tuple());
+                }
                 return Ok(true);
             }
             match self.after_failure(x, node, target, queue, result)? {
@@ -180,49 +173,23 @@ impl ModifyTableState {
         };
         let heap = target.table.table.heap.clone();
         let mut queue = RowQueue::for_row(&heap, x.ctx.storage.txn, tid, mode);
-        match heap.lock_in_queue(&mut queue, LockWait::Block, &mut target.old)? {
+        match heap.lock_in_queue(&mut queue, LockWait::Block, &mut target.locked)? {
             TmResult::Ok => Ok(None),
             other => self.after_failure(x, node, target, queue, other).map(Some),
         }
     }
 
-    /// The old version without the long values that nothing reads.
-    fn fetch_to_update(
-        &self,
-        x: &mut Exec<'_>,
-        node: &ModifyTable,
-        target: &mut Target,
-        tid: Tid,
-    ) -> PgResult<Vec<usize>> {
-        let passed = self.fetch_old(x, node, target, tid, &node.unread)?;
-        if !passed.is_empty() && needs_whole_rows(x)? {
-            return self.fetch_old(x, node, target, tid, &[]);
-        }
-        Ok(passed)
-    }
-
-    /// Fetches the version to be changed and takes it apart. Lists those of the `unread` columns that have long values:
-    /// these stay where they are, and their slots only say that they are not NULL.
-    fn fetch_old(
-        &self,
-        x: &mut Exec<'_>,
-        node: &ModifyTable,
-        target: &mut Target,
-        tid: Tid,
-        unread: &[bool],
-    ) -> PgResult<Vec<usize>> {
-        let is_read = |column| unread.get(column) != Some(&true);
-        let Some(passed) = target.table.table.heap.fetch_to_update(tid, is_read, &mut target.old)? else {
+    /// Fetches the version to be changed and takes it apart. Long values of [`ModifyTable::unread`] stay where they are.
+    fn fetch_old(&self, x: &mut Exec<'_>, node: &ModifyTable, target: &mut Target, tid: Tid) -> PgResult<()> {
+        let (heap, desc) = (&target.table.table.heap, &target.table.desc);
+        if !heap.fetch_partial(tid, |column| node.unread.get(column) != Some(&true), &mut target.old)? {
             return Err(PgError::new(code::DATA_CORRUPTED, format!("there is no row at {tid}")));
-        };
-        let first = node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
-        let desc = &target.table.desc;
-        let mut columns: Vec<(i16, Slot)> =
-            (0..desc.len()).map(|at| (at as i16 + 1, first.plus(at))).collect();
-        passed.iter().rev().for_each(|at| x.set(columns.remove(*at).1, Datum::Bool(true)));
-        deform_into(target.old.tuple(), desc, &columns, &mut x.frame)?;
+        }
+        let old = node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
+        let columns = Vec::from_iter((0..desc.len()).map(|at| (at as i16 + 1, old.plus(at))));
+        x.deform_partial((heap, desc), target.old.tuple(), &columns, &|_| true)?;
         super::returned::deliver_old(x, node, Some((tid, target.old.tuple())));
-        Ok(passed)
+        Ok(())
     }
 
     /// Makes the new row: the old one with the assigned columns. False if a trigger will not have it.
@@ -248,33 +215,6 @@ impl ModifyTableState {
         }
         x.run(&node.generated)?;
         Ok(true)
-    }
-
-    /// Checks the new row and gives it its form.
-    fn make_new<'a>(
-        &self,
-        x: &mut Exec<'a>,
-        node: &'a ModifyTable,
-        target: &mut Target,
-        old: Tid,
-        passed: &[usize],
-    ) -> PgResult<()> {
-        let count = target.table.desc.len();
-        x.check_policies(node, CheckedRow::Updated)?;
-        if let Err(error) = x.check_row(node, &target.table.table) {
-            if !passed.is_empty() && [code::NOT_NULL_VIOLATION, code::CHECK_VIOLATION].contains(&error.code())
-            {
-                // The message shows the whole row.
-                self.fetch_old(x, node, target, old, &[])?;
-                self.assign(x, node, target, old)?;
-                x.check_row(node, &target.table.table)?;
-            }
-            return Err(error);
-        }
-        passed.iter().for_each(|at| x.set(node.new_row.plus(*at), Datum::Null));
-        let first = node.new_row.index();
-        form_tuple(&target.table.desc, &x.frame[first..first + count], &mut target.tuple)?;
-        if passed.is_empty() { Ok(()) } else { Heap::pass_references(&target.old, &mut target.tuple) }
     }
 
     /// Somebody else has been at the row: decides what becomes of it. MERGE is told, and decides anew.
@@ -359,13 +299,27 @@ impl ModifyTableState {
     }
 }
 
-/// Whether something that the plan does not know of reads changed rows: logical replication, or a bound that has narrowed.
-fn needs_whole_rows(x: &Exec<'_>) -> PgResult<bool> {
-    let (txn, relations) = (x.ctx.storage.txn, x.ctx.storage.relations);
-    // Whether changes are logged is settled when the transaction gets its number.
-    txn.xid_for_temporary_work()?;
-    Ok(txn.logs_changes()
-        || relations.writing_plans().borrow().last().is_some_and(|own| !own.narrowed.is_empty()))
+/// Checks the new row, gives it its form in `out`, and says how it differs from the old one.
+pub(super) fn form_successor<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    table: &TableReader,
+    old: PartialTuple<'_>,
+    out: &mut Vec<u8>,
+) -> PgResult<UpdateOptions> {
+    x.check_policies(node, CheckedRow::Updated)?;
+    x.check_row(node, &table.table)?;
+    let values = (0..table.desc.len()).map(|at| x.get(node.new_row.plus(at)));
+    table.table.heap.form_successor(&table.desc, values, out)?;
+    let new = super::feed::version(out)?.into();
+    let differs = |columns: &[bool]| -> PgResult<bool> {
+        Ok(columns.contains(&true) && !old.same_columns(new, &node.rules.desc, columns)?)
+    };
+    Ok(UpdateOptions {
+        key_changed: differs(&node.referable)?,
+        indexed_changed: differs(&node.indexed)?,
+        insert: table.table.insert_options(),
+    })
 }
 
 /// Whether the values of a changed row can decide nothing else: neither a result, nor a trigger, nor a conflict in an index.
@@ -426,7 +380,7 @@ pub(super) fn concurrent(what: &str) -> PgError {
 }
 
 /// Copies the columns of a row from one range of slots to another.
-pub(super) fn copy_row(x: &mut Exec<'_>, from: Slot, to: Slot, count: usize) {
+pub(super) fn copy_row(x: &mut Exec<'_>, from: RowSlots, to: RowSlots, count: usize) {
     for at in 0..count {
         let value: Datum = x.get(from.plus(at)).clone();
         x.set(to.plus(at), value);

@@ -4,14 +4,14 @@
 //! have got the key meanwhile, the row is taken back and everything starts over (PostgreSQL's
 //! speculative insertion).
 
-use super::change::{concurrent, copy_row, update_lock_mode};
+use super::change::{concurrent, copy_row, form_successor, update_lock_mode};
 use super::{Target, deliver_system, exclusion, index_entries, insert};
 use crate::context::OpenIndex;
 use crate::exec::Exec;
 use crate::referential::{Change, row_changed};
 use crate::table::{deform_into, system_column};
 use crate::tally::Changes;
-use redoubt_access::{FetchBuf, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
+use redoubt_access::{FetchBuf, Tid, TmResult, UpdateOptions};
 use redoubt_analyze::query::CheckedRow;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::Slot;
@@ -148,7 +148,7 @@ fn update_existing<'a>(
     let txn = x.ctx.storage.txn;
     let heap = target.table.table.heap.clone();
     let mode = update_lock_mode(node, &update.assigned);
-    match heap.lock_tuple(txn, tid, mode, LockWait::Block, &mut target.old)? {
+    match heap.lock_tuple(txn, tid, mode, LockWait::Block, &mut target.locked)? {
         TmResult::Ok => {}
         TmResult::Invisible | TmResult::SelfModified { .. } => return Err(twice()),
         TmResult::Updated { .. } | TmResult::Deleted { .. }
@@ -164,10 +164,10 @@ fn update_existing<'a>(
     copy_row(x, node.new_row, update.excluded, count);
     let old = node.old_row.ok_or_else(|| PgError::internal("ON CONFLICT DO UPDATE keeps the old row"))?;
     let columns: Vec<(i16, Slot)> = (0..count).map(|at| (at as i16 + 1, old.plus(at))).collect();
-    deform_into(target.old.tuple(), &target.table.desc, &columns, &mut x.frame)?;
-    super::returned::deliver_old(x, node, Some((tid, target.old.tuple())));
+    deform_into(target.locked.tuple(), &target.table.desc, &columns, &mut x.frame)?;
+    super::returned::deliver_old(x, node, Some((tid, target.locked.tuple().into())));
     for &(attno, slot) in &update.system {
-        let value = system_column(attno, node.relid, tid, target.old.tuple());
+        let value = system_column(attno, node.relid, tid, target.locked.tuple().into());
         x.set(slot, value);
     }
     if let Some(condition) = &update.condition
@@ -196,21 +196,7 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "invalid ON UPDATE specification")
             .detail("The result tuple would appear in a different partition than the original tuple."));
     }
-    x.check_policies(node, CheckedRow::Updated)?;
-    x.check_row(node, &target.table.table)?;
-    let first = node.new_row.index();
-    let count = target.table.desc.len();
-    form_tuple(&target.table.desc, &x.frame[first..first + count], &mut target.tuple)?;
-    let old = target.old.tuple();
-    let new = redoubt_access::TupleRef::new(&target.tuple).expect("a formed row has a header");
-    let differs = |columns: &[bool]| -> PgResult<bool> {
-        Ok(columns.contains(&true) && !same_columns(old, new, &node.rules.desc, columns)?)
-    };
-    let options = UpdateOptions {
-        key_changed: differs(&node.referable)?,
-        indexed_changed: differs(&node.indexed)?,
-        insert: target.table.table.insert_options(),
-    };
+    let options = form_successor(x, node, &target.table, target.locked.tuple().into(), &mut target.tuple)?;
     let heap = target.table.table.heap.clone();
     let updated = heap.update(x.ctx.storage.txn, tid, &mut target.tuple, options, LockWait::Block)?;
     match updated.result {
@@ -225,7 +211,7 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
     row_changed(
         x,
         node,
-        Change::Updated { tid: updated.tid, old_tid: tid, old_xmin: target.old.tuple().xmin() },
+        Change::Updated { tid: updated.tid, old_tid: tid, old_xmin: target.locked.tuple().xmin() },
     )?;
     deliver_system(x, node, updated.tid, &target.tuple)?;
     Ok(true)

@@ -133,7 +133,7 @@ impl Feed {
                 }
                 x.run(&node.generated)?;
                 x.check_row(node, &target.table.table)?;
-                form_tuple(desc, &x.frame[node.new_row.index()..][..desc.len()], batch.next_tuple())?;
+                form_tuple(desc, &x.whole_row(node, node.new_row)?, batch.next_tuple())?;
             }
             batch.push(&mut x, node, &mut target, line)?;
             ctx.storage.txn.backend().progress.add(Param::COPY_TUPLES_PROCESSED, 1);

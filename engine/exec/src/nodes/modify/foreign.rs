@@ -51,14 +51,13 @@ pub(super) fn change_row<'a>(
         x.check_partition(node, &node.rules.relation.name)?;
         node.assigned.iter().for_each(|(attno, _)| written[*attno as usize - 1] = true);
     }
-    let slots = node.new_row.index()..node.new_row.index() + written.len();
     let returns = node.shows_rows() || node.has_triggers();
     let stored = x.ctx.storage.relations.change_foreign(&ForeignChange {
         relid: node.relid,
         user: permission_for(x.plan, node.range).map_or(0, |permission| permission.check_as_user),
         operation,
         place: if place.is_null() { "" } else { place.as_str()? },
-        row: &x.frame[slots.clone()],
+        row: &x.whole_row(node, node.new_row)?,
         written,
         ignores_conflicts: node.conflict.is_some(),
         is_moving: x.is_moving,
@@ -66,7 +65,7 @@ pub(super) fn change_row<'a>(
     })?;
     let Some(stored) = stored else { return Ok(false) };
     if returns {
-        x.frame[slots].clone_from_slice(&stored);
+        x.set_row(node.new_row, &stored);
     }
     returned::deliver_unstored(x, node);
     row_changed(x, node, change).map(|()| true)

@@ -31,8 +31,7 @@ pub(super) fn insert<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut T
 /// Puts the new row into the heap.
 pub(super) fn store(x: &mut Exec<'_>, node: &ModifyTable, target: &mut Target) -> PgResult<Tid> {
     let desc = &target.table.desc;
-    let first = node.new_row.index();
-    form_tuple(desc, &x.frame[first..first + desc.len()], &mut target.tuple)?;
+    form_tuple(desc, &x.whole_row(node, node.new_row)?, &mut target.tuple)?;
     x.count_changes(&target.table.table.heap, Changes::inserted(1));
     let options = target.table.table.insert_options();
     target.table.table.heap.insert(x.ctx.storage.txn, &mut target.tuple, options)

@@ -57,10 +57,10 @@ pub(super) fn add_for_key(index: &OpenIndex, key: &[u8], rivals: Option<&Arc<Hea
     }
 }
 
-fn assign_indexed_columns(x: &mut Exec<'_>, node: &ModifyTable, heap: &Heap) -> PgResult<()> {
-    let (mut old, is_indexed) = (FetchBuf::default(), |at| node.indexed.get(at) == Some(&true));
-    if heap.fetch_to_update(row_place(x, node)?, is_indexed, &mut old)?.is_some() {
-        deform_into(old.tuple(), &node.rules.desc, &slots_of(node, is_indexed), &mut x.frame)?;
+fn assign_indexed_columns(x: &mut Exec<'_>, node: &ModifyTable, heap: &Arc<Heap>) -> PgResult<()> {
+    let (mut old, is_indexed) = (FetchBuf::partial(), |at| node.indexed.get(at) == Some(&true));
+    if heap.fetch_partial(row_place(x, node)?, is_indexed, &mut old)? {
+        x.deform_partial((heap, &node.rules.desc), old.tuple(), &slots_of(node, is_indexed), &|_| false)?;
     }
     for &(attno, slot) in &node.assigned {
         x.set(node.new_row.plus(attno as usize - 1), x.get(slot).clone());

@@ -2,7 +2,7 @@
 
 use crate::exec::Exec;
 use crate::table::system_column;
-use redoubt_access::{Tid, TupleRef};
+use redoubt_access::{PartialTuple, Tid};
 use redoubt_analyze::query::CommandType;
 use redoubt_functions::Datum;
 use redoubt_plan::modify::ModifyTable;
@@ -15,7 +15,7 @@ pub(super) fn clear_old(x: &mut Exec<'_>, node: &ModifyTable) {
 }
 
 /// The existing row is in the node's slots. Those of views and foreign tables have no `version`.
-pub(super) fn deliver_old(x: &mut Exec<'_>, node: &ModifyTable, version: Option<(Tid, TupleRef<'_>)>) {
+pub(super) fn deliver_old(x: &mut Exec<'_>, node: &ModifyTable, version: Option<(Tid, PartialTuple<'_>)>) {
     let Some(first) = node.old_row else { return };
     for &(attno, slot) in &node.returned.old {
         let value = match (usize::try_from(attno - 1), version) {

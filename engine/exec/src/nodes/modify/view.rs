@@ -29,12 +29,11 @@ pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable, action: Comma
         CommandType::Update => TriggerEvent::Update,
         _ => TriggerEvent::Delete,
     };
-    let slots = node.new_row.index()..node.new_row.index() + node.rules.desc.len();
     let old = match node.ctid.map(|slot| x.get(slot)) {
         Some(Datum::Record(row)) => Some(&row.fields[..]),
         _ => None,
     };
-    let mut row = old.unwrap_or(&x.frame[slots.clone()]).to_vec();
+    let mut row = old.unwrap_or(&x.whole_row(node, node.new_row)?).to_vec();
     for &(attno, slot) in node.assigned.iter().filter(|_| action == CommandType::Update) {
         row[attno as usize - 1] = x.get(slot).clone();
     }
@@ -55,12 +54,12 @@ pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable, action: Comma
     }
     match old.map(<[_]>::to_vec).zip(node.old_row) {
         Some((old, first)) => {
-            x.frame[first.index()..][..old.len()].clone_from_slice(&old);
+            x.set_row(first, &old);
             returned::deliver_old(x, node, None);
         }
         None => returned::clear_old(x, node),
     }
     returned::deliver_unstored(x, node);
-    x.frame[slots].clone_from_slice(&row);
+    x.set_row(node.new_row, &row);
     Ok(true)
 }

@@ -10,7 +10,7 @@ use crate::planner::plan::modify::Target;
 use crate::planner::plan::modify_tree::TABLEOID;
 use crate::planner::prep::common_conjuncts::canonical_conjuncts;
 use crate::planner::relset::RelSet;
-use crate::slot::Slot;
+use crate::slot::RowSlots;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{CheckedRow, CommandType, Expr, PolicyCheck};
 use redoubt_analyze::visit;
@@ -120,7 +120,7 @@ impl Builder<'_> {
         condition: &mut Expr,
         node: &ModifyTable,
         target: &Target,
-        first: Slot,
+        first: RowSlots,
     ) -> PgResult<()> {
         let range = self.row_range(target.range, target.new_row, target.desc.len());
         for (attno, column) in (1..).zip(target.desc.attrs.iter()).filter(|(_, column)| !column.dropped) {

@@ -6,11 +6,11 @@
 
 mod dependents;
 mod late_values;
+mod modify;
 mod verify;
 
 use crate::aggregate::{AggCall, Aggregation};
 use crate::join::{HashJoin, MergeJoin};
-use crate::modify::{ModifyTable, Router, RouterPlace};
 use crate::node::*;
 use crate::program::{Program, Step, StoredPart, Value};
 use crate::scan::{IndexCondition, IndexTest, ScanCall, ScanColumns, ValuesRow};
@@ -302,6 +302,9 @@ impl Pass<'_> {
             join.keys.iter().for_each(|key| self.value(&key.inner, &mut effect));
             join.inner_key_reads = effect.reads.clone();
         }
+        if let NodeKind::ModifyTable(node) = &mut kind {
+            self.find_unread_columns(node, &project);
+        }
         self.kind_effect(&kind, &mut effect);
         self.filter(&filter, &mut effect);
         effect.tested = filter.as_ref().map(|_| effect.reads.clone());
@@ -496,66 +499,6 @@ impl Pass<'_> {
             }
             effect.writes.insert(call.out);
         }
-    }
-
-    fn router(&mut self, router: &Router, effect: &mut Effect) {
-        self.program(&router.program, effect);
-        effect.reads.extend(router.keys.iter().map(|key| key.slot));
-        for place in &router.places {
-            if let RouterPlace::Further(further) = place {
-                self.router(further, effect);
-            }
-        }
-    }
-
-    fn modify(&mut self, node: &ModifyTable, effect: &mut Effect) {
-        if let Some(routing) = &node.routing {
-            self.router(&routing.router, effect);
-            for leaf in &routing.leaves {
-                self.modify(&leaf.node, effect);
-                effect.reads.extend(leaf.given.iter().map(|(from, _)| *from));
-                effect.reads.extend(leaf.returned.iter().map(|(from, _)| *from));
-            }
-        }
-        if let Some(tree) = &node.tree {
-            effect.reads.insert(tree.tableoid);
-            for table in &tree.tables {
-                self.modify(&table.node, effect);
-                effect.reads.extend(table.returned.iter().map(|(from, _)| *from));
-            }
-        }
-        let attributes = node.rules.desc.len();
-        effect.reads.extend(node.ctid);
-        let required = node.required.iter().map(|(_, value)| value);
-        required.chain(&node.has_source).for_each(|value| self.value(value, effect));
-        for when in &node.merge {
-            when.condition.iter().for_each(|condition| self.value(condition, effect));
-            self.program(&when.set, effect);
-        }
-        effect.reads.extend((0..attributes).map(|at| node.new_row.plus(at)));
-        effect.reads.extend(node.assigned.iter().map(|(_, slot)| *slot));
-        effect.writes.extend((0..attributes).map(|at| node.new_row.plus(at)));
-        if let Some(old) = node.old_row {
-            effect.writes.extend((0..attributes).map(|at| old.plus(at)));
-        }
-        effect
-            .writes
-            .extend(node.returning_system.iter().map(|(_, slot)| *slot).chain(node.returned.written()));
-        self.program(&node.generated, effect);
-        node.condition.iter().chain(&node.partition).for_each(|value| self.value(value, effect));
-        node.policy_checks.iter().for_each(|check| self.value(&check.condition, effect));
-        node.checks.iter().chain(&node.view_checks).for_each(|(_, value)| self.value(value, effect));
-        for index in &node.indexes {
-            self.program(&index.program, effect);
-            index.predicate.iter().for_each(|value| self.value(value, effect));
-        }
-        if let Some(update) = node.conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
-            effect.writes.extend((0..attributes).map(|at| update.excluded.plus(at)));
-            effect.writes.extend(update.system.iter().map(|(_, slot)| *slot));
-            self.filter(&update.condition, effect);
-            self.program(&update.set, effect);
-        }
-        effect.reads.extend(node.recheck.slots());
     }
 }
 

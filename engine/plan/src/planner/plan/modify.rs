@@ -10,7 +10,7 @@ use crate::planner::level::Level;
 use crate::planner::path;
 use crate::program::{Program, Value};
 use crate::range::{PlanRange, RangeKind};
-use crate::slot::{Slot, SlotSet};
+use crate::slot::{RowSlots, Slot, SlotSet};
 use crate::subplan::CtePlan;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
@@ -89,7 +89,6 @@ impl Builder<'_> {
             }
         }
         self.add_policy_checks(&mut node, &target, &policy_checks)?;
-        self.find_unread_columns(&mut node);
         self.returning(node, planned.level.returning.clone(), &returned, &target, estimate)
     }
 
@@ -201,11 +200,11 @@ impl Builder<'_> {
         let view_row = level.targets.iter().rfind(|entry| entry.junk && target.rules.relation.kind == 'v');
         node.ctid = Some(if view_row.is_some() { self.new_slot() } else { self.column(target.range, -1) });
         // DELETE returns the row as it was.
-        node.old_row = Some(if node.operation == CommandType::Delete {
+        node.old_row = Some(RowSlots(if node.operation == CommandType::Delete {
             target.new_row
         } else {
             self.new_slots(target.desc.len())
-        });
+        }));
         let mut outputs = Vec::new();
         for entry in level.targets.iter().filter(|entry| entry.target_attno > 0) {
             let slot = self.new_slot();
@@ -357,7 +356,7 @@ impl Builder<'_> {
         let count = target.desc.len();
         let excluded = self.new_slots(count);
         let old_row = self.new_slots(count);
-        node.old_row = Some(old_row);
+        node.old_row = Some(RowSlots(old_row));
         let excluded_range = self.row_range(target.range, excluded, count);
         self.ranges[excluded_range].alias = "excluded".into();
         let old_range = self.row_range(target.range, old_row, count);
@@ -383,7 +382,10 @@ impl Builder<'_> {
         }
         let set = self.compile_all_into(values.iter().zip(assigned.iter().map(|(_, slot)| *slot)))?;
         let system = self.system_columns(old_range);
-        Ok(Conflict { arbiters, update: Some(ConflictUpdate { excluded, system, condition, set, assigned }) })
+        Ok(Conflict {
+            arbiters,
+            update: Some(ConflictUpdate { excluded: RowSlots(excluded), system, condition, set, assigned }),
+        })
     }
 
     /// The system columns of a row range that compiled expressions read.

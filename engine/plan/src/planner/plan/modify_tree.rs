@@ -6,6 +6,7 @@ use crate::builder::Builder;
 use crate::facts::TriggerEvent;
 use crate::modify::{ModifyTable, TargetTree, TreeMembers, TreeTarget};
 use crate::range::RangeKind;
+use crate::slot::RowSlots;
 use redoubt_analyze::query::{CommandType, MergeCommand};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
@@ -113,7 +114,7 @@ impl Builder<'_> {
             false => Vec::new(),
         };
         if root.operation != CommandType::Delete {
-            node.old_row = Some(self.new_slots(own.desc.len()));
+            node.old_row = Some(RowSlots(self.new_slots(own.desc.len())));
             self.compile_rules(&mut node, &own)?;
             if !moves {
                 node.partition = None;

@@ -8,7 +8,7 @@ use crate::facts::TriggerEvent;
 use crate::modify::{ModifyTable, RoutedTable, Router, RouterKey, RouterPlace, Routing};
 use crate::program::{CallSite, Program};
 use crate::range::{PlanRange, RangeKind};
-use crate::slot::Slot;
+use crate::slot::{RowSlots, Slot};
 use redoubt_analyze::properties;
 use redoubt_analyze::query::TargetEntry;
 use redoubt_analyze::query::{CommandType, Expr, OnConflict, Var};
@@ -135,8 +135,8 @@ impl Builder<'_> {
                 range: node.range,
                 relid: node.relid,
                 desc: rules.desc.clone(),
-                new_range: self.row_range(node.range, node.new_row, rules.desc.len()),
-                new_row: node.new_row,
+                new_range: self.row_range(node.range, node.new_row.0, rules.desc.len()),
+                new_row: node.new_row.0,
                 rules,
             };
             if conflict.do_update {
@@ -286,7 +286,7 @@ impl ModifyTable {
     pub(crate) fn for_table(own: &Target, root: &ModifyTable) -> ModifyTable {
         ModifyTable {
             ctid: root.ctid,
-            old_row: Some(own.new_row),
+            old_row: Some(RowSlots(own.new_row)),
             named: Some(root.rules.clone()),
             returning: root.returning,
             sets_tag: root.sets_tag,
@@ -302,7 +302,7 @@ impl ModifyTable {
             relid: own.relid,
             range: own.range,
             ctid: None,
-            new_row: own.new_row,
+            new_row: RowSlots(own.new_row),
             old_row: None,
             assigned: Vec::new(),
             rules: own.rules.clone(),
