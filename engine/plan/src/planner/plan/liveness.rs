@@ -37,6 +37,8 @@ pub(crate) fn annotate(plan: &mut Plan, fixed: &SlotSet, verifies: bool) -> PgRe
         effects: vec![None; plan.nodes.len()],
         subtree: vec![None; plan.nodes.len()],
         subplan_reads: vec![None; plan.subplans.len()],
+        null_tested: SlotSet::new(),
+        skips_null_tests: false,
         plan,
     };
     pass.run();
@@ -52,6 +54,10 @@ struct Pass<'p> {
     subtree: Vec<Option<Effect>>,
     /// Per subplan: what it reads from outside.
     subplan_reads: Vec<Option<SlotSet>>,
+    /// The slots that IS NULL is asked of.
+    null_tested: SlotSet,
+    /// That does not count as reading them.
+    skips_null_tests: bool,
 }
 
 impl Pass<'_> {
@@ -191,6 +197,12 @@ impl Pass<'_> {
 
     fn program(&mut self, program: &Program, effect: &mut Effect) {
         for step in &program.steps {
+            if let Step::IsNull { arg, .. } = step {
+                self.null_tested.insert(*arg);
+                if self.skips_null_tests {
+                    continue;
+                }
+            }
             self.step(step, effect);
         }
     }

@@ -1,9 +1,11 @@
 //! Long values are read only for the rows that a scan's filter and a LIMIT leave. Until then a slot says where its value is.
+//! Those that are only tested for NULL are never read.
 
 use super::Pass;
 use crate::facts::Rewrite;
 use crate::node::{NodeId, NodeKind, Plan, children};
 use crate::slot::{Slot, SlotSet};
+use redoubt_functions::builtin_type;
 
 impl Pass<'_> {
     /// Fills in `late` of scans and `completes` of nodes.
@@ -12,6 +14,7 @@ impl Pass<'_> {
         if !self.plan.read_only || !self.plan.settings.rewrites.contains(Rewrite::LateValues) {
             return;
         }
+        self.leave_null_tested();
         for at in 0..self.plan.nodes.len() {
             if let NodeKind::Limit(limit) = &self.plan.nodes[at].kind
                 && let (child, None) = (limit.child, &limit.ties)
@@ -26,6 +29,41 @@ impl Pass<'_> {
             {
                 self.plan.nodes[at].completes = postpone(self.plan, NodeId(at as u32), tested, false);
             }
+        }
+    }
+
+    /// Makes the columns late for good of which nothing is asked but whether they are NULL.
+    fn leave_null_tested(&mut self) {
+        let mut unread = SlotSet::new();
+        for scan in self.plan.nodes.iter_mut().filter_map(|node| node.kind.table_scan_mut()) {
+            let types = &self.plan.ranges[scan.range].columns;
+            let may_be_long =
+                |attno: i16| builtin_type(types[attno as usize - 1].type_oid).is_none_or(|info| info.len < 0);
+            let tested = scan
+                .columns
+                .iter()
+                .filter(|(attno, slot)| self.null_tested.contains(*slot) && may_be_long(*attno));
+            unread.extend(tested.map(|(_, slot)| *slot));
+        }
+        if unread.is_empty() {
+            return;
+        }
+        self.skips_null_tests = true;
+        for at in 0..self.plan.nodes.len() {
+            let phases = self.phases(at);
+            unread.subtract(&phases.making.reads);
+            unread.subtract(&phases.delivering.reads);
+        }
+        self.skips_null_tests = false;
+        // What the top node of a query or subquery delivers is read outside of all nodes.
+        let plan = &mut *self.plan;
+        let subqueries = plan.subplans.iter().map(|subplan| subplan.root);
+        for root in subqueries.chain(plan.ctes.iter().flatten().map(|cte| cte.root)).chain([plan.root]) {
+            unread.subtract(&plan.nodes[root.index()].live.iter().copied().collect());
+        }
+        for scan in plan.nodes.iter_mut().filter_map(|node| node.kind.table_scan_mut()) {
+            scan.late
+                .extend(scan.columns.iter().map(|(_, slot)| *slot).filter(|slot| unread.contains(*slot)));
         }
     }
 }

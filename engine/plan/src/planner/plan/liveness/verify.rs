@@ -15,11 +15,11 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 
 /// A node's effect in its two phases.
-struct Phases {
+pub(super) struct Phases {
     /// While it makes a row of its inputs' rows.
-    making: Effect,
+    pub making: Effect,
     /// Its filter and projection.
-    delivering: Effect,
+    pub delivering: Effect,
 }
 
 struct Verifier<'p> {
@@ -56,7 +56,7 @@ impl Pass<'_> {
         order::verify(plan)
     }
 
-    fn phases(&mut self, at: usize) -> Phases {
+    pub(super) fn phases(&mut self, at: usize) -> Phases {
         let (mut making, mut delivering) = Default::default();
         let node = &mut self.plan.nodes[at];
         let (filter, project) = (node.filter.clone(), node.project.clone());
