@@ -23,6 +23,9 @@ SELECT * FROM run('SELECT md5(body), parts[1] FROM docs WHERE id % 400 = 3', 300
 SELECT * FROM run('SELECT a.body, b.parts FROM docs a LEFT JOIN docs b ON b.id = 2 * a.id ORDER BY a.title LIMIT 5', 500);
 SELECT answer FROM run('SELECT parts, body FROM docs WHERE body > ''8'' ORDER BY parts DESC LIMIT 2', 0);
 SELECT answer FROM run('SELECT d.body, s.n FROM docs d, LATERAL (SELECT length(d.body) AS n OFFSET 0) s ORDER BY title LIMIT 4', 0);
+SELECT * FROM run('SELECT count(*) FROM docs WHERE parts IS NOT NULL', 300);
+SELECT * FROM run('SELECT id % 2, count(*) FILTER (WHERE parts IS NULL) FROM docs GROUP BY 1 ORDER BY 1', 300);
+SELECT answer FROM run('SELECT parts, (SELECT body) FROM docs WHERE parts IS NOT NULL AND body IS NOT NULL AND id < 5', 0);
 SET work_mem = 64;
 SELECT * FROM run('SELECT * FROM docs ORDER BY title OFFSET 996', 300);
 RESET work_mem;

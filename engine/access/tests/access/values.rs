@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use redoubt_access::value::{Values, encode};
-use redoubt_access::{TupleRef, deform, deform_needed, form_tuple, same_columns};
+use redoubt_access::{PartialTuple, TupleRef, deform, deform_needed, form_tuple};
 use redoubt_functions::{
     ArrayValue, Attribute, BitString, Datum, Dimension, EnumValue, Interval, PlainEnv, RecordValue, TidValue,
     TimeTz, TupleDesc, io, types,
@@ -214,7 +214,9 @@ fn rows_by_descriptor() {
 
     let mut other = Vec::new();
     form_tuple(&new, &[1, 2, 3, 42, 5].map(Datum::Int4), &mut other).unwrap();
-    let same = |columns: &[bool]| same_columns(tuple, TupleRef::new(&other).unwrap(), &new, columns).unwrap();
+    let same = |columns: &[bool]| {
+        PartialTuple::from(tuple).same_columns(TupleRef::new(&other).unwrap().into(), &new, columns).unwrap()
+    };
     assert!(same(&[false, false, true]));
     assert!(!same(&[false, true]));
     assert!(same(&[false, false, false, true]), "the added column still has its default");
