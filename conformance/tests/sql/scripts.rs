@@ -82,6 +82,14 @@ fn rechecking_every_row_and_looking_ahead_change_no_answer() {
     assert_eq!(server.psql("UPDATE t SET n = nextval('s') RETURNING n"), "2");
 }
 
+/// PostgreSQL 18 prints the same for these.
+#[test]
+fn tables_with_a_past_answer_alike_on_18() {
+    const TOPICS: [&str; 2] = ["moved_expressions.sql", "unread_values.sql"];
+    let is_chosen = |script: &PathBuf| TOPICS.iter().any(|topic| script.ends_with(topic));
+    check(scripts().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
+}
+
 fn check(scripts: Vec<PathBuf>, settings: &[&str]) {
     let mut failed = Vec::new();
     for script in scripts {

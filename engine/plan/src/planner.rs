@@ -8,6 +8,8 @@
 pub(crate) mod collation;
 pub(crate) mod conditions;
 pub(crate) mod estimate;
+#[cfg(test)]
+mod fixture;
 pub(crate) mod inspect;
 pub(crate) mod level;
 pub(crate) mod path;

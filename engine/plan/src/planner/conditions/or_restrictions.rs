@@ -1,4 +1,6 @@
 //! `(a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)` implies `a.x = 1 OR a.x = 3`, which a scan of `a` can test.
+//!
+//! Its parts must be leakproof and not volatile.
 
 use super::clause::Clause;
 use crate::facts::Rewrite;

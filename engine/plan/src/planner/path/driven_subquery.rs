@@ -1,5 +1,7 @@
 //! Parameterized paths of subqueries that are not pulled up, UNION ALL above all. For each set of relations that may drive
 //! it, the subquery is planned once more with the join's conditions inside, so that outer rows find theirs by index.
+//!
+//! The subquery must not be volatile; `prep/join_pushdown.rs` says what the conditions need.
 
 use crate::facts::Rewrite;
 use crate::flatten::any_level;

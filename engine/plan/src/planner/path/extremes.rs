@@ -1,5 +1,7 @@
 //! `min` and `max` need only the first row in the order of their argument. If all aggregates of a level are such, it
 //! is enough to aggregate the first row of each.
+//!
+//! The arguments must not be volatile, nor a condition that several scans would test.
 
 use super::finish::{first_row_cost, first_row_of};
 use super::index_paths::matches_column;

@@ -1,4 +1,6 @@
 //! `a LEFT JOIN b ON a.x = b.y WHERE b.y IS NULL` is an anti join, which stops at a row's first match.
+//!
+//! It moves no expression; the join's condition must reject NULL in that column.
 
 use super::pullup::each_qual;
 use crate::join::JoinType;

@@ -1,5 +1,7 @@
 //! `(a AND b) OR (a AND c)` is `a AND (b OR c)`: what all arms of an OR ask for can be asked first, and join tables or
 //! search an index (`canonicalize_qual` in PostgreSQL's prepqual.c).
+//!
+//! As in PostgreSQL, such a condition may be volatile or able to fail.
 
 use crate::equal::same;
 use crate::planner::conditions::clause::conjuncts;

@@ -4,6 +4,8 @@
 //! (src/backend/optimizer/util/clauses.c). One with FROM becomes a scalar subquery, where
 //! PostgreSQL would call its executor for each row: the result is the same, and the planner sees
 //! through it.
+//!
+//! A volatile argument must still be computed exactly once.
 
 use crate::builder::Builder;
 use crate::facts::{PlannerContext, SqlBody};

@@ -1,4 +1,6 @@
 //! Less work on the nullable side of left joins: constants reach it, and it goes if nothing depends on it.
+//!
+//! Neither the conditions nor a subquery that goes may be volatile.
 
 use crate::facts::Rewrite;
 use crate::join::JoinType;

@@ -4,6 +4,8 @@
 //! src/backend/optimizer/prep/prepjointree.c). Since range-table numbers are statement-wide,
 //! moving an expression up changes nothing in it; only references to the dissolved subquery's
 //! columns are replaced.
+//!
+//! Their columns must not be volatile. As in PostgreSQL, columns and conditions may be able to fail.
 
 use super::common_conjuncts::canonical_conjuncts;
 use super::placeholder::{self, PRESENCE};

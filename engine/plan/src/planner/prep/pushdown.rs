@@ -15,7 +15,7 @@ use redoubt_functions::{Oid, builtin_type, collation};
 use redoubt_version::Behavior;
 
 /// How much of a subquery tests a condition.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
     Nowhere,
     /// Some branches of a UNION ALL do.
@@ -272,3 +272,6 @@ fn add(conditions: &mut Option<Expr>, condition: Expr) {
         None => condition,
     });
 }
+
+#[cfg(test)]
+mod tests;

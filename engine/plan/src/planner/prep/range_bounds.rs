@@ -1,4 +1,6 @@
 //! `x <@ '[1,5)'` is `x >= 1 AND x < 5`, which B-trees, partitions and estimates understand.
+//!
+//! If `x` is repeated, it must not be volatile.
 
 use super::fold::bool_const;
 use crate::builder::Builder;

@@ -1,5 +1,7 @@
 //! A long `(a, b) IN ((1, 2), ...)` in WHERE is an OR with an arm for each row. It is planned as `(a, b) IN (VALUES ...)`,
 //! which becomes a join: by hashing, or by an index.
+//!
+//! The equalities and the casts of the values must be immutable.
 
 use super::pullup::own_entry;
 use crate::builder::column_var;

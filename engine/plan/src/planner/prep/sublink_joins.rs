@@ -1,4 +1,6 @@
 //! EXISTS and IN subqueries become semi and anti joins (PostgreSQL's `pull_up_sublinks`).
+//!
+//! What becomes the join's condition must not be volatile. As in PostgreSQL, it may be able to fail.
 
 use super::common_conjuncts::canonical_conjuncts;
 use super::prepare::join_tree;

@@ -1,4 +1,6 @@
 //! A cache over the inner side of a nested loop, where the outer rows repeat the values that it depends on.
+//!
+//! Nothing on that side may be volatile. Keys are compared by their bytes, so equal values need not give equal rows.
 
 use super::*;
 use crate::planner::inspect;

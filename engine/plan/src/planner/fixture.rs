@@ -1,0 +1,78 @@
+//! For the tests of rewrites: a statement's tree, over the catalogs of a new database.
+
+use crate::builder::Builder;
+use crate::{CatalogFacts, FactsCache, FactsHost, PlannerContext, PlannerSettings, SampledTable};
+use redoubt_analyze::query::Query;
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
+use redoubt_catalog::{Index, MemoryCatalog, Relation};
+use redoubt_error::PgResult;
+use redoubt_functions::{Oid, PlainEnv, ScalarFn, Settings};
+use std::cell::{Ref, RefCell};
+use std::sync::Arc;
+
+/// Calls `rewrite` with the statement analyzed and numbered.
+pub(super) fn with_query<T>(sql: &str, rewrite: impl FnOnce(&Builder<'_>, Query) -> PgResult<T>) -> T {
+    thread_local! {
+        static CATALOG: MemoryCatalog = MemoryCatalog::new();
+    }
+    let run = |catalog: &MemoryCatalog| {
+        let (env, path) = (&PlainEnv::new(Settings::default(), 0), &[redoubt_catalog::ddl::PG_CATALOG]);
+        let statements = redoubt_sql::parse(sql)?;
+        let statement = statements[0].kind.as_dml().expect("a statement that is planned");
+        let context = AnalyzeContext { catalog: catalog.view(), env, path, params: Params::default() };
+        let (mut query, _) = analyze_statement(&statement, context)?;
+        let catalog = &CatalogFacts { view: catalog.view(), env, path, host: &NoStorage::default() };
+        let context = PlannerContext {
+            catalog,
+            env,
+            settings: &PlannerSettings::default(),
+            params: None,
+            tuple_fraction: 0.0,
+        };
+        let mut builder = Builder::new(&context);
+        builder.flatten_statement(&mut query)?;
+        rewrite(&builder, query)
+    };
+    CATALOG.with(run).expect(sql)
+}
+
+#[derive(Default)]
+struct NoStorage(RefCell<FactsCache>);
+
+impl FactsHost for NoStorage {
+    fn still_has_partition(&self, _: Oid) -> PgResult<bool> {
+        Ok(true)
+    }
+
+    fn partitions_as_format_4(&self) -> bool {
+        false
+    }
+
+    fn cache(&self) -> Ref<'_, FactsCache> {
+        self.0.borrow()
+    }
+
+    fn sampled(&self, _: &Relation) -> PgResult<Option<Arc<SampledTable>>> {
+        Ok(None)
+    }
+
+    fn open_ahead(&self, _: &[Oid]) -> PgResult<()> {
+        Ok(())
+    }
+
+    fn relation_pages(&self, _: &Relation) -> PgResult<u32> {
+        Ok(0)
+    }
+
+    fn index_size(&self, _: &Index) -> PgResult<(u32, u32)> {
+        Ok((0, 0))
+    }
+
+    fn index_serves_snapshot(&self, _: &Index) -> PgResult<bool> {
+        Ok(true)
+    }
+
+    fn function(&self, source: &str) -> Option<ScalarFn> {
+        redoubt_functions::builtin(source)
+    }
+}

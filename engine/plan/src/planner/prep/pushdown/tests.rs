@@ -1,0 +1,60 @@
+//! Which conditions enter which subqueries.
+
+use super::{Pushed, Source, push_down};
+use crate::planner::fixture::with_query;
+use redoubt_analyze::query::{FromItem, RteKind};
+
+/// The subquery `s` reads `t`. The condition may also name `o`, which has the same columns.
+#[track_caller]
+fn check(subquery: &str, condition: &str, source: Source, expect: Pushed) {
+    const ROWS: &str = "(VALUES (1, 1.0, 'a'::text, interval '1 day'))";
+    let subquery = subquery.replace("FROM t", &format!("FROM {ROWS} t(i, n, x, d)"));
+    let sql = format!("SELECT FROM ({subquery}) s, {ROWS} o(i, n, x, d) WHERE {condition}");
+    let pushed = with_query(&sql, |builder, mut query| {
+        let (&FromItem::Rte(range), RteKind::Subquery(inner), Some(condition)) =
+            (&query.jointree.items[0], &mut query.rtable[0].kind, &query.jointree.quals)
+        else {
+            unreachable!("the statement is written so")
+        };
+        push_down(builder, inner, range, condition, source)
+    });
+    assert_eq!(pushed, expect);
+}
+
+#[test]
+fn a_restriction_moves_if_it_is_over_the_keys_and_not_volatile() {
+    let latest = "SELECT DISTINCT ON (i) * FROM t";
+    check(latest, "s.i + 1 = 2", Source::Restriction, Pushed::Wholly);
+    check(latest, "s.n = 2", Source::Restriction, Pushed::Nowhere);
+    check(latest, "s.i < random()", Source::Restriction, Pushed::Nowhere);
+    check("SELECT * FROM t LIMIT 1", "s.i = 1", Source::Restriction, Pushed::Nowhere);
+}
+
+#[test]
+fn a_joins_condition_must_not_be_able_to_fail() {
+    let distinct = "SELECT DISTINCT i, x, x::int AS parsed FROM t";
+    check(distinct, "s.i = o.i + 1", Source::Join, Pushed::Wholly);
+    check(distinct, "lower(s.x) = o.x", Source::Join, Pushed::Wholly);
+    check(distinct, "s.x LIKE 'a%' OR s.i::numeric * 2.0 = o.n", Source::Join, Pushed::Wholly);
+    check(distinct, "s.x::int = o.i", Source::Join, Pushed::Nowhere);
+    check(distinct, "s.parsed = o.i", Source::Join, Pushed::Nowhere);
+    check(distinct, "s.i + 1 = o.i", Source::Join, Pushed::Nowhere);
+    check(distinct, "o.x LIKE s.x", Source::Join, Pushed::Nowhere);
+    check("SELECT i FROM t UNION ALL SELECT x::int FROM t", "s.i = o.i", Source::Join, Pushed::Partly);
+}
+
+#[test]
+fn a_joins_condition_must_not_split_groups() {
+    for subquery in [
+        "SELECT DISTINCT ON (i, n, d) * FROM t",
+        "SELECT *, rank() OVER (PARTITION BY i, n, d) FROM t",
+        "SELECT i, n, d FROM t GROUP BY 1, 2, 3",
+        "SELECT * FROM t INTERSECT SELECT * FROM t",
+    ] {
+        check(subquery, "s.n = o.n OR s.d < o.d OR s.n IS NULL", Source::Join, Pushed::Wholly);
+        check(subquery, "s.i::text = o.x", Source::Join, Pushed::Wholly);
+        check(subquery, "s.n::text = o.x", Source::Join, Pushed::Nowhere);
+        check(subquery, "s.d::text = o.x", Source::Join, Pushed::Nowhere);
+    }
+    check("SELECT n::text FROM t GROUP BY t.n", "s.n = o.x", Source::Join, Pushed::Nowhere);
+}
