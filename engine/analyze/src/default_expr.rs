@@ -11,7 +11,6 @@ use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Oid, TupleDesc, types};
 use redoubt_sql::tree as ast;
-use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 /// The table that an expression is about; it need not be in the catalogs yet.

@@ -4,7 +4,6 @@ use crate::analyzer::Analyzer;
 use crate::assign::column_type;
 use crate::properties::is_volatile;
 use crate::query::Expr;
-use crate::visit;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types};
 

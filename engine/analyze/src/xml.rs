@@ -7,7 +7,6 @@ use crate::properties::is_volatile;
 use crate::properties::{Properties, Volatility};
 use crate::query::{Call, CallForm, ColumnType, Expr, RangeFunction, RteKind};
 use crate::scope::NsItem;
-use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, XML};
 use redoubt_functions::xml::{TABLE_COLUMN_ARGS, name_of};

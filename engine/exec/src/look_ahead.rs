@@ -12,7 +12,7 @@ use crate::node::PlanState;
 use crate::spill::row_bytes;
 use redoubt_access::Lookups;
 use redoubt_buffer::{ColdReads, ReadAhead};
-use redoubt_error::{PgError, PgResult, Severity, unless_transient};
+use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::Datum;
 use redoubt_plan::{NodeId, SlotSet};
 use std::collections::VecDeque;

@@ -8,7 +8,6 @@ use redoubt_access::{FetchBuf, Tid};
 use redoubt_analyze::query::{CommandType, MergeCommand};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc};
-use redoubt_plan::Slot;
 use redoubt_plan::facts::{PgTrigger, TableRules, TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::{ConflictUpdate, ModifyTable};
 use redoubt_version::Behavior;
@@ -54,7 +53,7 @@ pub fn system_columns_at(relations: &dyn Relations, relid: Oid, tid: Tid) -> PgR
     let mut row = FetchBuf::default();
     let is_stored = tid != Tid::INVALID && relations.open(relid)?.heap.fetch_any(tid, &mut row)?;
     Ok(redoubt_analyze::SYSTEM_COLUMNS.map(|(name, attno, _)| match name {
-        _ if is_stored => crate::table::system_column(attno, relid, tid, row.tuple()),
+        _ if is_stored => crate::table::system_column(attno, relid, tid, row.tuple().into()),
         "ctid" => Datum::Tid(redoubt_functions::TidValue { block: u32::MAX, slot: 0 }),
         _ => Datum::Oid(0),
     }))

@@ -331,7 +331,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
         self.value_into(value, out)?;
         let end = self.emit_jump(Step::Jump(0));
         self.land(&[absent]);
-        self.value_into(&Expr::Const { value: Datum::Null, ty: value.ty() }, out)?;
+        self.value_into(&Expr::Const { value: redoubt_functions::Datum::Null, ty: value.ty() }, out)?;
         self.land(&[end]);
         Ok(self.deliver(out, target))
     }

@@ -10,7 +10,6 @@
 
 use crate::builder::{Builder, CteState};
 use crate::node::Permission;
-use crate::planner::inspect;
 use crate::planner::plan::sublink::outer_columns;
 use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::properties;

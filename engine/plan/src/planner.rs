@@ -23,9 +23,7 @@ use crate::node::{NodeKind, OutputColumn, Plan};
 use level::{LevelPlanner, PlannedLevel};
 use redoubt_analyze::properties::may_read_changes;
 use redoubt_analyze::query::*;
-use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
-use redoubt_version::is_built_in;
 
 /// Plans one SELECT, INSERT, UPDATE or DELETE.
 ///

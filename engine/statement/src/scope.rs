@@ -19,7 +19,6 @@ use redoubt_page::Lsn;
 use redoubt_plan::facts::ForeignKey;
 use redoubt_plan::facts::{PgTrigger, TableRules};
 use redoubt_txn::{Isolation, LockMode, Snapshot};
-use redoubt_version::is_built_in;
 use std::cell::RefCell;
 use std::sync::Arc;
 

@@ -208,7 +208,9 @@ fn compile_folded(
     };
     let mut calls = Vec::new();
     visit::visit_query(query, 0, &mut |expr, _| {
-        let Expr::Call(call) = expr else { return true };
+        if !matches!(expr, Expr::Call(_)) {
+            return true;
+        }
         if !properties::can_fail(expr) || visit::any(expr, &mut is_variable) {
             return true;
         }

@@ -73,6 +73,7 @@ impl Printer<'_> {
             | Expr::Aggregate(_)
             | Expr::Grouping { .. }
             | Expr::WindowFunc(_)
+            | Expr::Placeholder { .. }
             | Expr::Case { .. } => true,
             Expr::Call(call) => match call.form {
                 CallForm::Operator { .. } => operator_is_simple(expr, parent),

@@ -7,7 +7,6 @@ use crate::group::contains;
 use crate::properties::is_volatile;
 use crate::query::{ColumnType, Expr};
 use crate::scope::NsItem;
-use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::sql_json::{self, Arguments, Clause, kind};
 use redoubt_functions::types::{BOOL, BYTEA, INT4, JSON, JSONB, JSONPATH, RECORD, TEXT};

@@ -112,7 +112,7 @@ fn with_bound_texts(
     let first = ddl.allocate_oid()?;
     create(ddl)?;
     let has_wrapped = ddl.allocate_oid()? < first;
-    crate::ddl::upgrades::bind_texts(scope.tx, if has_wrapped { FIRST_NORMAL_OID } else { first }).map(drop)
+    super::bind_texts(scope.tx, if has_wrapped { FIRST_NORMAL_OID } else { first }).map(drop)
 }
 
 /// An extension `x_fdw` brings a wrapper of its own name, made of its functions `x_fdw_handler` and `x_fdw_validator`.

@@ -8,7 +8,6 @@ use crate::spill::external_sort::TopItems;
 use crate::spill::sorted_row::SortedRow;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::explain::NodeDetail;

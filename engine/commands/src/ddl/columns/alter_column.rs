@@ -17,7 +17,7 @@ use crate::ddl::tables::row_check::check_no_nulls;
 use crate::ddl::tables::row_type::check_no_member_of_itself;
 use redoubt_analyze::properties::is_volatile;
 use redoubt_analyze::query::Expr as Analyzed;
-use redoubt_analyze::{analyze_column_default, analyze_default, analyze_type_default, visit};
+use redoubt_analyze::{analyze_column_default, analyze_default, analyze_type_default};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};

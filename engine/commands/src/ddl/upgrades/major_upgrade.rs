@@ -70,7 +70,7 @@ pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult
             break;
         }
         if is_bound {
-            super::bind_texts(tx, FIRST_NORMAL_OID)?;
+            crate::ddl::bind_texts(tx, FIRST_NORMAL_OID)?;
         }
         for holder in holders(&scope, |holder| {
             !is_built_in(holder.object.object) && before.contains_key(&holder.object)

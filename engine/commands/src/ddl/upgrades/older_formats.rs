@@ -26,7 +26,7 @@ const SCHEMA: &str = "redoubt_format_4";
 /// Those of reading and writing pages.
 pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<bool> {
     match migration {
-        Migration::BoundDefinitions => super::bind_texts(tx, FIRST_NORMAL_OID),
+        Migration::BoundDefinitions => crate::ddl::bind_texts(tx, FIRST_NORMAL_OID),
         Migration::JsonbPartitions => keep_partition_hashes(tx).map(|()| true),
         Migration::ViewOrigins => show_view_origins(tx).map(|()| true),
         Migration::JsonbHashes | Migration::OidvectorKeys => Ok(true),
@@ -165,7 +165,7 @@ fn format_4_class(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
     for statement in redoubt_sql::parse(&script)? {
         let StatementKind::Utility(utility) = statement.kind else { return Err(unknown()) };
         match &*utility {
-            UtilityStatement::CreateFunction(create) => crate::ddl::routines::create_function(tx, create)?,
+            UtilityStatement::CreateFunction(create) => crate::ddl::create_function(tx, create)?,
             UtilityStatement::Ordering(create) => crate::ddl::define_ordering(tx, create)?,
             _ => return Err(unknown()),
         }

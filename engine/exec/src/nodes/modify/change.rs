@@ -300,13 +300,13 @@ impl ModifyTableState {
 }
 
 /// Checks the new row, gives it its form in `out`, and says how it differs from the old one.
-pub(super) fn form_successor<'a>(
+pub(super) fn form_successor<'a, 't>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
-    table: &TableReader,
+    table: &'t TableReader,
     old: PartialTuple<'_>,
     out: &mut Vec<u8>,
-) -> PgResult<UpdateOptions> {
+) -> PgResult<UpdateOptions<'t>> {
     x.check_policies(node, CheckedRow::Updated)?;
     x.check_row(node, &table.table)?;
     let values = (0..table.desc.len()).map(|at| x.get(node.new_row.plus(at)));

@@ -11,7 +11,7 @@ use crate::exec::Exec;
 use crate::referential::{Change, row_changed};
 use crate::table::{deform_into, system_column};
 use crate::tally::Changes;
-use redoubt_access::{FetchBuf, Tid, TmResult, UpdateOptions};
+use redoubt_access::{FetchBuf, Tid, TmResult};
 use redoubt_analyze::query::CheckedRow;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::Slot;

@@ -8,7 +8,6 @@ use super::tree::{copy, table_of_row};
 use super::{modify_table, row_place};
 use crate::context::OpenIndex;
 use crate::exec::Exec;
-use crate::table::deform_into;
 use redoubt_access::{FetchBuf, Heap, Lookups, gin_entries};
 use redoubt_analyze::query::CommandType;
 use redoubt_error::PgResult;

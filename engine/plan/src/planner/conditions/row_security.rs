@@ -13,7 +13,6 @@ use crate::planner::relset::RelSet;
 use crate::slot::RowSlots;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{CheckedRow, CommandType, Expr, PolicyCheck};
-use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use std::rc::Rc;

@@ -5,9 +5,8 @@ use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use redoubt_analyze::query::{Call, Expr, SqlValueFunction, Var};
 use redoubt_analyze::visit;
-use redoubt_error::{PgError, PgResult, Severity, unless_transient};
+use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::{CallContext, Datum, ScalarFn};
-use redoubt_version::is_built_in;
 
 impl Builder<'_> {
     /// The value that an expression of constants and built-in stable functions has now. It is good for estimates only.

@@ -8,7 +8,6 @@ use crate::planner::conditions::clause::{Clause, operator_of};
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use crate::planner::path::{self, Path, PathKind};
-use crate::planner::prep::placeholder;
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;

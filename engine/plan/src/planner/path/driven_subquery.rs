@@ -6,15 +6,13 @@
 use crate::facts::Rewrite;
 use crate::flatten::any_level;
 use crate::planner::conditions::clause::Clause;
-use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
 use crate::planner::level::{BaseRel, LevelPlanner};
 use crate::planner::path::{self, Path};
-use crate::planner::prep::pullup::is_plain;
 use crate::planner::prep::pushdown::{Pushed, Source, push_down};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
-use redoubt_analyze::query::{Expr, Query, RangeTblEntry, RteKind};
+use redoubt_analyze::query::{Query, RangeTblEntry, RteKind};
 use redoubt_error::PgResult;
 use std::rc::Rc;
 

@@ -1,7 +1,6 @@
 //! What parameterized paths of all kinds share: whose rows may drive a relation's scan, and what the scan can test then.
 
 use crate::planner::conditions::clause::Clause;
-use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;

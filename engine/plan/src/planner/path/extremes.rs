@@ -6,7 +6,6 @@
 use super::finish::{first_row_cost, first_row_of};
 use super::index_paths::matches_column;
 use crate::facts::Rewrite;
-use crate::planner::inspect;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use crate::planner::path::{Path, PathKey, order_satisfies};
 use crate::planner::relset::RelSet;

@@ -5,7 +5,6 @@ use super::order::DISABLE_COST;
 use crate::facts::{IndexFacts, IndexForm};
 use crate::planner::conditions::clause::{Clause, operator_of};
 use crate::planner::estimate::index_cost::IndexCost;
-use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{ByDistance, Path, PathKind};
 use crate::planner::relset::RelSet;

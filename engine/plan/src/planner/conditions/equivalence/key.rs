@@ -9,7 +9,6 @@ use crate::program::{CallSite, SiteId};
 use redoubt_analyze::query::{Call, ColumnType, Expr};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, ScalarFn, collation, types};
-use redoubt_version::is_built_in;
 
 /// Strategy numbers of B-tree operator families.
 pub(crate) const LESS: u8 = 1;
