@@ -212,7 +212,7 @@ impl Analyzer<'_> {
     }
 
     fn btree_opclass(&self, name: &ast::ObjectName) -> PgResult<Oid> {
-        let path = match name.schema() {
+        let path = match self.schema_in(name)? {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
             None => self.path.to_vec(),
         };

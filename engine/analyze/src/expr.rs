@@ -272,7 +272,7 @@ impl Analyzer<'_> {
 
     /// The collation of this name.
     pub(crate) fn resolve_collation(&self, name: &ast::ObjectName, position: usize) -> PgResult<Oid> {
-        let path = match name.schema() {
+        let path = match self.schema_in(name)? {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
             None => self.path.to_vec(),
         };

@@ -233,7 +233,7 @@ impl Analyzer<'_> {
     /// A type's name used as a function of one argument is a cast, if the cast is trivial or goes
     /// through text.
     fn cast_by_name(&mut self, name: &ast::ObjectName, source: Oid) -> PgResult<Option<Oid>> {
-        let found = match name.schema() {
+        let found = match self.schema_in(name)? {
             Some(schema) => {
                 let Some(namespace) = self.namespace_named(&schema.name)? else { return Ok(None) };
                 self.catalog.type_by_name(namespace, &name.last().name)?
@@ -267,7 +267,7 @@ impl Analyzer<'_> {
         names: &[Option<Arc<str>>],
         variadic: bool,
     ) -> PgResult<Vec<Candidate<Match>>> {
-        let path = match name.schema() {
+        let path = match self.schema_in(name)? {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
             None => self.path.to_vec(),
         };

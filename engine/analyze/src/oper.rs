@@ -216,6 +216,8 @@ impl Analyzer<'_> {
         name: &OpName,
         is_wanted: impl Fn(&PgOperator) -> bool,
     ) -> PgResult<Vec<Arc<PgOperator>>> {
+        let parts = name.schema.iter().map(|part| part.as_str()).chain([&*name.symbol]);
+        self.catalog.check_database_of(parts, false)?;
         let named =
             name.schema.last().map(|schema| self.explicit_namespace(&schema.name, schema.pos)).transpose()?;
         let path = if named.is_some() { named.as_slice() } else { self.path };

@@ -63,12 +63,8 @@ impl Analyzer<'_> {
     /// The relation that a name means, if there is one (`RangeVarGetRelid`).
     pub(crate) fn find_relation(&self, name: &ast::ObjectName) -> PgResult<Option<Arc<Relation>>> {
         let last = &name.last().name;
-        if let Some(database) = name.catalog()
-            && !self.is_current_database(&database.name)?
-        {
-            let message = format!("cross-database references are not implemented: \"{}\"", name.dotted());
-            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(name.pos())));
-        }
+        let parts = name.parts.iter().map(ast::Ident::as_str);
+        self.catalog.check_database_of(parts, true).map_err(|error| error.at(Some(name.pos())))?;
         match name.schema() {
             Some(schema) => {
                 match self.namespace_named(&schema.name).map_err(|error| error.at(Some(name.pos())))? {

@@ -20,7 +20,7 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).at(Some(position)));
         }
         let name = &raw.method.last().name;
-        let in_catalog = raw.method.schema().is_none_or(|schema| &*schema.name == "pg_catalog");
+        let in_catalog = self.schema_in(&raw.method)?.is_none_or(|schema| &*schema.name == "pg_catalog");
         let method = match &**name {
             "bernoulli" if in_catalog => SampleMethod::Bernoulli,
             "system" if in_catalog => SampleMethod::System,
@@ -46,7 +46,7 @@ impl Analyzer<'_> {
 
     /// An extension's method has the name of its handler function.
     fn installed_sample_method(&self, name: &ast::ObjectName) -> PgResult<SampleMethod> {
-        let path = match name.schema() {
+        let path = match self.schema_in(name)? {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
             None => self.path.to_vec(),
         };

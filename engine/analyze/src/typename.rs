@@ -16,6 +16,13 @@ impl Analyzer<'_> {
         Ok(found.is_some_and(|row| row.nspname.starts_with("pg_temp_")))
     }
 
+    /// The schema in the name of an object that is no relation. Its database must be this one.
+    pub(crate) fn schema_in<'n>(&self, name: &'n ast::ObjectName) -> PgResult<Option<&'n ast::Ident>> {
+        let parts = name.parts.iter().map(ast::Ident::as_str);
+        self.catalog.check_database_of(parts, false).map_err(|error| error.at(Some(name.pos())))?;
+        Ok(name.schema())
+    }
+
     /// The schema that was named, which must exist.
     pub(crate) fn explicit_namespace(&self, name: &str, position: usize) -> PgResult<Oid> {
         match self.namespace_named(name)? {
@@ -33,7 +40,7 @@ impl Analyzer<'_> {
         if name.pct_type {
             return self.type_of_column(name);
         }
-        let found = match name.name.schema() {
+        let found = match self.schema_in(&name.name)? {
             Some(schema) => {
                 let namespace = self.explicit_namespace(&schema.name, name.pos)?;
                 self.catalog.type_by_name(namespace, &name.name.last().name)?

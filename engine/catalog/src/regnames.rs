@@ -104,7 +104,7 @@ impl CatalogView<'_> {
                 one_of(found.iter().map(|row| row.oid), || format!("more than one operator named {text}"))
             }
             RegKind::Proc => {
-                let (schema, name) = self.qualified(split_name(text)?)?;
+                let (schema, name) = self.qualified(split_name(text)?, kind)?;
                 let found = self.procs_named(schema, &name, path)?;
                 one_of(found.iter().map(|row| row.oid), || format!("more than one function named \"{text}\""))
             }
@@ -118,7 +118,7 @@ impl CatalogView<'_> {
                 })
             }
             RegKind::Class | RegKind::Config | RegKind::Dictionary | RegKind::Collation => {
-                let (schema, name) = self.qualified(split_name(text)?)?;
+                let (schema, name) = self.qualified(split_name(text)?, kind)?;
                 for schema in self.schemas_to_search(schema, path) {
                     if let Some(oid) = self.in_schema(kind, schema, &name)? {
                         return Ok(Some(oid));
@@ -152,27 +152,41 @@ impl CatalogView<'_> {
         }
     }
 
-    /// A name of up to three parts as schema and name; the database, if named, must be this one.
-    pub(crate) fn qualified(&self, mut parts: Vec<String>) -> PgResult<(Option<String>, String)> {
-        let name = parts.pop().expect("a name has a part");
-        match &parts[..] {
-            [] => Ok((None, name)),
-            [schema] => Ok((Some(schema.clone()), name)),
-            [database, schema] => {
-                let here = self.database_by_oid(self.database())?;
-                if here.is_some_and(|row| *row.datname == **database) {
-                    return Ok((Some(schema.clone()), name));
-                }
-                Err(PgError::new(
-                    code::FEATURE_NOT_SUPPORTED,
-                    format!("cross-database references are not implemented: \"{database}.{schema}.{name}\""),
-                ))
-            }
-            _ => Err(PgError::new(
-                code::SYNTAX_ERROR,
-                format!("improper relation name (too many dotted names): {}.{name}", parts.join(".")),
-            )),
+    /// Refuses a name in another database, and one of more than three parts.
+    ///
+    /// # Errors
+    /// `0A000`, `42601`.
+    pub fn check_database_of<'n>(
+        &self,
+        parts: impl Iterator<Item = &'n str> + Clone,
+        is_relation: bool,
+    ) -> PgResult<()> {
+        if parts.clone().count() < 3 {
+            return Ok(());
         }
+        let parts = Vec::from_iter(parts);
+        let (name, (what, quote)) =
+            (parts.join("."), if is_relation { ("relation", "\"") } else { ("qualified", "") });
+        if parts.len() > 3 {
+            let message = format!("improper {what} name (too many dotted names): {name}");
+            return Err(PgError::new(code::SYNTAX_ERROR, message));
+        }
+        if self.database_by_oid(self.database())?.is_some_and(|row| *row.datname == *parts[0]) {
+            return Ok(());
+        }
+        let message = format!("cross-database references are not implemented: {quote}{name}{quote}");
+        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+    }
+
+    /// A name of up to three parts as schema and name; the database, if named, must be this one.
+    pub(crate) fn qualified(
+        &self,
+        mut parts: Vec<String>,
+        kind: RegKind,
+    ) -> PgResult<(Option<String>, String)> {
+        self.check_database_of(parts.iter().map(String::as_str), kind == RegKind::Class)?;
+        let name = parts.pop().expect("a name has a part");
+        Ok((parts.pop(), name))
     }
 
     /// The schema named, if it exists, or those of the search path.
@@ -260,7 +274,10 @@ impl CatalogView<'_> {
             return Err(PgError::new(code::INVALID_NAME, "invalid name syntax"));
         }
         match symbols.trim_end().strip_suffix('.') {
-            Some(schema) => Ok((split_name(schema)?.pop(), name)),
+            Some(schema) => {
+                let parts = [split_name(schema)?, vec![name.to_owned()]].concat();
+                Ok((self.qualified(parts, RegKind::Oper)?.0, name))
+            }
             None if symbols.is_empty() => Ok((None, name)),
             None => Err(PgError::new(code::INVALID_NAME, "invalid name syntax")),
         }
@@ -268,7 +285,7 @@ impl CatalogView<'_> {
 
     fn procedure_named(&self, text: &str, path: &[Oid]) -> PgResult<Option<Oid>> {
         let (name, arguments) = split_signature(text)?;
-        let (schema, name) = self.qualified(split_name(name)?)?;
+        let (schema, name) = self.qualified(split_name(name)?, RegKind::Procedure)?;
         let mut types = Vec::with_capacity(arguments.len());
         for argument in arguments {
             let found = parse_type_name(self, argument, path)?;

@@ -96,6 +96,7 @@ pub(crate) fn place_for(
     persistence: Persistence,
 ) -> PgResult<Place> {
     let wrong = |message: &str| PgError::new(code::INVALID_TABLE_DEFINITION, message);
+    scope.catalog().check_database_of(name.parts.iter().map(|part| part.as_str()), false)?;
     let temporary = persistence == Persistence::Temporary;
     let schema = match name.schema() {
         None if temporary => None,
@@ -138,4 +139,14 @@ pub(crate) fn is_domain(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<b
 /// An error whose position shows only with [`Behavior::DefinitionErrorPositions`].
 fn revised_position(error: PgError) -> PgError {
     if Behavior::DefinitionErrorPositions.is_on() { error } else { redoubt_analyze::without_position(error) }
+}
+
+/// As [`place_for`], with the messages for a relation.
+pub(crate) fn place_for_relation(
+    scope: &StatementScope<'_>,
+    name: &ObjectName,
+    persistence: Persistence,
+) -> PgResult<Place> {
+    scope.check_database_of(name)?;
+    place_for(scope, name, persistence)
 }

@@ -4,7 +4,7 @@ use crate::scope::StatementScope;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_sql::tree::ObjectName;
+use redoubt_sql::tree::{Ident, ObjectName, OpName};
 use std::sync::Arc;
 
 impl StatementScope<'_> {
@@ -58,17 +58,24 @@ impl StatementScope<'_> {
         })
     }
 
-    fn check_database_of(&self, name: &ObjectName) -> PgResult<()> {
-        match name.catalog() {
-            Some(database) if database.as_str() != self.database_name() => {
-                let name = name.dotted();
-                Err(PgError::new(
-                    code::FEATURE_NOT_SUPPORTED,
-                    format!("cross-database references are not implemented: \"{name}\""),
-                ))
-            }
-            _ => Ok(()),
-        }
+    /// The schema in the name of an object that is no relation.
+    ///
+    /// # Errors
+    /// `3F000` when there is no such schema; `0A000` for a name in another database.
+    pub fn schema_of(&self, name: &ObjectName) -> PgResult<Option<Oid>> {
+        self.catalog().check_database_of(name.parts.iter().map(Ident::as_str), false)?;
+        name.schema().map(|schema| self.schema_named(schema.as_str())).transpose()
+    }
+
+    /// The same for an operator.
+    pub fn schema_of_operator(&self, name: &OpName) -> PgResult<Option<Oid>> {
+        let symbol = Ident { name: name.symbol.clone(), pos: 0 };
+        self.schema_of(&ObjectName { parts: name.schema.iter().cloned().chain([symbol]).collect() })
+    }
+
+    /// Refuses the name of a relation in another database.
+    pub fn check_database_of(&self, name: &ObjectName) -> PgResult<()> {
+        self.catalog().check_database_of(name.parts.iter().map(Ident::as_str), true)
     }
 }
 

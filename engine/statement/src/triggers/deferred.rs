@@ -93,8 +93,9 @@ impl Transaction<'_> {
 
 /// All constraints of a name in the first schema that has one.
 fn constraints_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Vec<PgConstraint>> {
-    let schemas = match name.schema() {
-        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+    scope.check_database_of(name)?;
+    let schemas = match scope.schema_of(name)? {
+        Some(schema) => vec![schema],
         None => scope.path.clone(),
     };
     for schema in schemas {

@@ -79,6 +79,7 @@ pub(crate) fn make_owned_sequence(
     new: &OwnedSequence<'_>,
 ) -> PgResult<String> {
     let column = &relation.attributes[new.at].attname;
+    new.name.map_or(Ok(()), |name| scope.check_database_of(name))?;
     let schema = new.name.and_then(|name| name.schema());
     let namespace = match schema {
         Some(schema) => scope.schema_named(schema.as_str())?,

@@ -220,9 +220,9 @@ pub(crate) fn function_with(
     name: &ObjectName,
     arguments: &[Oid],
 ) -> PgResult<Option<Arc<PgProc>>> {
-    let schemas = match name.schema() {
+    let schemas = match scope.schema_of(name)? {
         None => scope.catalog().routine_path(&scope.path),
-        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+        Some(schema) => vec![schema],
     };
     let procs = scope.catalog().procs_by_name(name.last().as_str())?;
     let found = schemas.iter().find_map(|schema| {

@@ -105,8 +105,7 @@ pub(crate) fn create_range(
         None => None,
         Some(name) => {
             // That the name is taken is said before that nothing may be made in its schema.
-            if let Some(schema) = name.schema() {
-                let schema = scope.schema_named(schema.as_str())?;
+            if let Some(schema) = scope.schema_of(name)? {
                 let found = catalog.type_by_name(schema, name.last().as_str())?;
                 if found.is_some_and(|found| found.row.typelem == 0) {
                     let message = format!("type \"{}\" already exists", name.last().as_str());
@@ -164,8 +163,8 @@ pub(crate) fn create_range(
 /// The function that tells how far apart two bounds are.
 fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: Oid) -> PgResult<Oid> {
     let catalog = scope.catalog();
-    let schemas = match name.schema() {
-        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+    let schemas = match scope.schema_of(name)? {
+        Some(schema) => vec![schema],
         None => scope.catalog().routine_path(&scope.path),
     };
     let arguments = [subtype, subtype];

@@ -42,7 +42,7 @@ pub fn create_type(tx: Transaction<'_>, create: &CreateType) -> PgResult<()> {
 }
 
 fn create_composite(scope: &StatementScope<'_>, name: &ObjectName, columns: &[ColumnDef]) -> PgResult<()> {
-    let place = place_for(scope, name, Persistence::Permanent)?;
+    let place = crate::ddl::place_for_relation(scope, name, Persistence::Permanent)?;
     let catalog = scope.catalog();
     if let Some(found) = catalog.type_by_name(place.namespace, &place.name)?
         && found.row.typelem == 0

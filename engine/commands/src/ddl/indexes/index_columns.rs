@@ -365,16 +365,7 @@ pub(crate) fn class_of(
         return Ok(class);
     };
     let wanted = name.last().as_str();
-    let schemas: Vec<Oid> = match name.schema() {
-        None => scope.path.clone(),
-        Some(schema) => match catalog.namespace_by_name(schema.as_str())? {
-            Some(namespace) => vec![namespace.oid],
-            None => {
-                let message = format!("schema \"{}\" does not exist", schema.name);
-                return Err(PgError::new(code::INVALID_SCHEMA_NAME, message));
-            }
-        },
-    };
+    let schemas = scope.schema_of(name)?.map_or_else(|| scope.path.clone(), |schema| vec![schema]);
     let classes = catalog.opclasses_of(method)?;
     let found = schemas.iter().find_map(|schema| {
         classes.iter().find(|class| class.opcnamespace == *schema && &*class.opcname == wanted)

@@ -102,8 +102,8 @@ fn in_schemas(
 }
 
 fn named(scope: &StatementScope<'_>, catalog: Oid, method: Method<'_>, name: &ObjectName) -> PgResult<Oid> {
-    let schemas = match name.schema() {
-        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+    let schemas = match scope.schema_of(name)? {
+        Some(schema) => vec![schema],
         None => scope.path.clone(),
     };
     in_schemas(scope, catalog, method, &schemas, name)?.ok_or_else(|| {
@@ -146,8 +146,8 @@ pub(crate) fn check_superuser(scope: &StatementScope<'_>, action: &str) -> PgRes
 
 fn to_alter<'a, 's>(scope: &'a StatementScope<'s>, target: &'a ObjectRef) -> PgResult<Family<'a, 's>> {
     let method = method_of(scope, target)?;
-    if let Some(schema) = target.name.schema() {
-        scope.check_schema_usage(scope.schema_named(schema.as_str())?)?;
+    if let Some(schema) = scope.schema_of(&target.name)? {
+        scope.check_schema_usage(schema)?;
     }
     let oid = named(scope, class::OPFAMILY, method, &target.name)?;
     check_superuser(scope, "alter an operator family")?;

@@ -200,7 +200,7 @@ pub(crate) fn commented_by_name(
     class: Oid,
     name: &ObjectName,
 ) -> PgResult<ObjectAddress> {
-    let schema = name.schema().map(|schema| scope.schema_named(schema.as_str())).transpose()?;
+    let schema = scope.schema_of(name)?;
     let found = scope.catalog().object_named(class, schema, &scope.path, name.last().as_str())?;
     let (oid, word) = found;
     let shown = relation_words(name);

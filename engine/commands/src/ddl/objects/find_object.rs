@@ -115,9 +115,9 @@ fn find_function_object(
         ObjectType::Aggregate => &['a'],
         _ => &['f', 'w', 'a', 'p'],
     };
-    let schemas = match target.name.schema() {
+    let schemas = match scope.schema_of(&target.name)? {
         None => scope.catalog().routine_path(&scope.path),
-        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+        Some(schema) => vec![schema],
     };
     let arguments = target.args.as_ref().map(|_| argument_types(scope, target)).transpose()?;
     // A procedure may be named with the types of its output parameters among the others.
@@ -187,12 +187,9 @@ fn argument_types(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<Ve
 /// # Errors
 /// `3F000` for a schema that does not exist; those of reading pages.
 pub(crate) fn type_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Option<Arc<Type>>> {
-    match name.schema() {
+    match scope.schema_of(name)? {
         None => scope.catalog().type_in_path(&scope.path, name.last().as_str()),
-        Some(schema) => {
-            let namespace = scope.schema_named(schema.as_str())?;
-            scope.catalog().type_by_name(namespace, name.last().as_str())
-        }
+        Some(namespace) => scope.catalog().type_by_name(namespace, name.last().as_str()),
     }
 }
 

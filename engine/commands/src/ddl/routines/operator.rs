@@ -257,8 +257,8 @@ fn operator_key(
     own: Oid,
 ) -> PgResult<OperatorKey> {
     let rows = scope.catalog().operators_by_name(&name.symbol)?;
-    let schemas = match name.schema.last() {
-        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+    let schemas = match scope.schema_of_operator(name)? {
+        Some(schema) => vec![schema],
         None => scope.catalog().routine_path(&scope.path),
     };
     let fits = |row: &&Arc<PgOperator>, schema| {
@@ -308,8 +308,8 @@ pub(crate) fn operator_between(
     right: Oid,
 ) -> PgResult<Arc<PgOperator>> {
     let rows = scope.catalog().operators_by_name(&name.symbol)?;
-    let schemas = match name.schema.last() {
-        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+    let schemas = match scope.schema_of_operator(name)? {
+        Some(schema) => vec![schema],
         None => scope.catalog().routine_path(&scope.path),
     };
     let found = schemas.iter().find_map(|schema| {

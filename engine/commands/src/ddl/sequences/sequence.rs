@@ -1,7 +1,7 @@
 //! CREATE and ALTER SEQUENCE.
 
 use super::sequence_options::{Definition, define};
-use crate::ddl::place_for;
+use crate::ddl::place_for_relation;
 use crate::ddl::roles::owner::check_object_owner;
 use crate::sequence::{ROW, SequenceRow};
 use redoubt_access::{FetchBuf, InsertOptions};
@@ -38,7 +38,7 @@ pub(crate) struct SequenceToMake<'a> {
 pub fn create_sequence(tx: Transaction<'_>, create: &CreateSequence) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let place = place_for(&scope, &create.name, create.persistence)?;
+    let place = place_for_relation(&scope, &create.name, create.persistence)?;
     if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
         crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
         tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));

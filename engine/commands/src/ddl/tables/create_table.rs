@@ -13,7 +13,7 @@ use crate::ddl::constraints::foreign_key::add_foreign_key;
 use crate::ddl::constraints::key_constraint::{add_key, settle_keys};
 use crate::ddl::partitions::partition::{NewPartition, columns_of_partition, join_parent, lock_partitioned};
 use crate::ddl::partitions::partition_key::set_partition_key;
-use crate::ddl::place_for;
+use crate::ddl::place_for_relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -37,7 +37,8 @@ pub(crate) fn make_table(
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let position = Some(create.name.pos());
-    let place = place_for(&scope, &create.name, create.persistence).map_err(|error| error.at(position))?;
+    let place =
+        place_for_relation(&scope, &create.name, create.persistence).map_err(|error| error.at(position))?;
     if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
         crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
         tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));

@@ -5,7 +5,7 @@
 //! the heap: a new table has no indexes, no constraints and nobody else who sees it.
 
 use super::storage_options::table_options;
-use crate::ddl::place_for;
+use crate::ddl::place_for_relation;
 use crate::ddl::views::materialized_view::create_materialized_view;
 use redoubt_access::form_tuple;
 use redoubt_analyze::query::ColumnType;
@@ -79,7 +79,7 @@ pub fn create_table_as(
 pub fn relation_is_there(tx: Transaction<'_>, create: &CreateTableAs) -> PgResult<bool> {
     let into = &create.into;
     let scope = StatementScope::current(tx)?;
-    let place = place_for(&scope, &into.name, into.persistence)?;
+    let place = place_for_relation(&scope, &into.name, into.persistence)?;
     if scope.catalog().relation_oid(place.namespace, &place.name)?.is_none() {
         return Ok(false);
     }
@@ -98,7 +98,7 @@ fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &Planned) -> 
     let found = planned.plan.columns.iter().map(|column| (column.name.clone(), column.ty));
     let columns = new_columns(&into.columns, found)?;
     let scope = StatementScope::current(tx)?;
-    let place = place_for(&scope, &into.name, into.persistence)?;
+    let place = place_for_relation(&scope, &into.name, into.persistence)?;
     if into.on_commit != OnCommit::None && place.persistence != 't' {
         let message = "ON COMMIT can only be used on temporary tables";
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));

@@ -157,9 +157,9 @@ pub(crate) fn trigger_function(
     name: &ObjectName,
     result: Oid,
 ) -> PgResult<Arc<PgProc>> {
-    let schemas = match name.schema() {
+    let schemas = match scope.schema_of(name)? {
         None => scope.catalog().routine_path(&scope.path),
-        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+        Some(schema) => vec![schema],
     };
     let rows = scope.catalog().procs_by_name(name.last().as_str())?;
     let fits = |schema: &Oid| {

@@ -4,7 +4,7 @@
 use super::view::{lock_referenced, uses_temporary};
 use crate::ddl::index_builds::index_build::{Fill, fill_index};
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
-use crate::ddl::place_for;
+use crate::ddl::place_for_relation;
 use crate::ddl::tables::alter_table::current;
 use crate::ddl::tables::create_table_as::{Explained, fill_from, new_columns, relation_is_there};
 use crate::ddl::tables::rewrite::rebuild_indexes;
@@ -61,7 +61,7 @@ pub(crate) fn create_materialized_view(
     let columns =
         new_columns(&into.columns, shown.iter().map(|entry| (entry.name.clone(), entry.expr.ty())))?;
     let names: Vec<Arc<str>> = columns.iter().map(|column| column.name.clone()).collect();
-    let place = place_for(&scope, &into.name, into.persistence)?;
+    let place = place_for_relation(&scope, &into.name, into.persistence)?;
     let mut relation = NewRelation::new('m', place.namespace, &*place.name, tx.facts.user_oid());
     relation.columns = columns;
     relation.method = crate::ddl::indexes::access_method::for_table(&scope, into.access_method.as_ref())?;

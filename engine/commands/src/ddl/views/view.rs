@@ -1,7 +1,7 @@
 //! CREATE VIEW (PostgreSQL's src/backend/commands/view.c). A view's query is kept as the canonical text of
 //! its analyzed tree, with every name qualified, and read back whenever the view is used.
 
-use crate::ddl::place_for;
+use crate::ddl::place_for_relation;
 use crate::ddl::roles::owner::check_object_owner;
 use redoubt_analyze::query::{Query, TargetEntry};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_for_names, references_of_query};
@@ -58,7 +58,7 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
         );
         persistence = Persistence::Temporary;
     }
-    let place = place_for(&scope, &create.name, persistence)?;
+    let place = place_for_relation(&scope, &create.name, persistence)?;
     let existing = match create.or_replace {
         true => {
             let find = || Ok(Vec::from_iter(scope.catalog().relation_oid(place.namespace, &place.name)?));
