@@ -116,6 +116,7 @@ impl Visitor {
             system_user,
             encryption: self.encryption.clone(),
             is_admitted: false,
+            keeps_user: false,
         }
     }
 }

@@ -83,28 +83,7 @@ pub fn with_settings_of<T>(
     row: &PgProc,
     run: impl FnOnce() -> PgResult<T>,
 ) -> PgResult<T> {
-    let mut before = Vec::new();
-    let mut result = Ok(());
-    for setting in row.proconfig.iter().flatten() {
-        let (name, value) = setting.split_once('=').unwrap_or((setting, ""));
-        match tx.may_set_restricted(name).and_then(|may| tx.settings.set_for_call(name, value, may)) {
-            Ok(saved) => before.push(saved),
-            Err(error) => {
-                result = Err(error);
-                break;
-            }
-        }
-    }
-    if !before.is_empty() {
-        tx.host.apply_timeouts();
-    }
-    let result = result.and_then(|()| run());
-    if before.is_empty() {
-        return result;
-    }
-    before.into_iter().rev().for_each(|saved| tx.settings.end_call(saved));
-    tx.host.apply_timeouts();
-    result
+    tx.with_set_clauses(row.proconfig.as_deref().unwrap_or_default(), run)
 }
 
 /// The types of a call's arguments; the declared ones where the caller does not know.

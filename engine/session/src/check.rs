@@ -160,8 +160,12 @@ impl Run<'_> {
         let lock_timeout = format!("{}s", self.request.lock_timeout_s);
         let own = [("user", &*user), ("database", &*row.datname), ("lock_timeout", &*lock_timeout)];
         let parameters = own.into_iter().chain(SETTINGS).map(|(name, value)| (name.into(), value.into()));
-        let start =
-            SessionStart { parameters: parameters.collect(), is_admitted: true, ..SessionStart::default() };
+        let start = SessionStart {
+            parameters: parameters.collect(),
+            is_admitted: true,
+            keeps_user: true,
+            ..SessionStart::default()
+        };
         let mut session = Session::start_as(self.instance, start, true, None)?;
         session.begin_work();
         *self.handle.session.lock() = Some(session.lifeline());

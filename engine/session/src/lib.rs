@@ -30,6 +30,7 @@ mod lifeline;
 mod log;
 mod logged_ahead;
 mod login;
+mod login_settings;
 mod moving;
 mod notices;
 mod notify;

@@ -1,6 +1,7 @@
 //! Who connects, and to what: looked up before there is a session.
 
 use crate::instance::{Instance, Registration};
+use crate::login_settings::LoginRoles;
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::rows::{PgDatabase, PgDbRoleSetting};
 use redoubt_catalog::{CatalogView, PageStore, index_oids as index};
@@ -30,13 +31,15 @@ pub(crate) struct Found {
 
 impl Found {
     /// Sets what is kept for the database and the role. What is no longer good is left out, with a warning.
-    pub(crate) fn apply_kept(&self, settings: &mut Settings) -> Vec<PgError> {
+    pub(crate) fn apply_kept(&self, settings: &mut Settings, roles: &mut LoginRoles) -> Vec<PgError> {
         settings.set_locale(&self.locale.0, &self.locale.1, self.locale.2);
         let mut warnings = Vec::new();
         for (source, assignments) in &self.kept {
             for assignment in assignments {
                 let Some((name, value)) = assignment.split_once('=') else { continue };
-                if let Err(error) = settings.set_base(name, value, *source) {
+                if !roles.take(name, value, *source)
+                    && let Err(error) = settings.set_base(name, value, *source)
+                {
                     warnings.push(PgError::report(
                         Severity::Warning,
                         error.code(),

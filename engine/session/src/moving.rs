@@ -197,6 +197,8 @@ impl Session {
             ..SessionStart::default()
         };
         let mut session = Session::start_as(instance, start, false, Some(moved.cancel_key))?;
+        // The client has heard what its login had to say.
+        session.notices = Default::default();
         for (name, value, was_set) in &moved.settings {
             if *was_set || session.settings.show(name)? != *value {
                 session.settings.set(name, Some(value), false, 0, true)?;

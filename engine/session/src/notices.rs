@@ -15,11 +15,13 @@ pub(crate) struct Notices {
     outlet: OnceCell<Outlet>,
     /// What the start of the session had to say before there was a client to hear it.
     early: RefCell<Vec<PgError>>,
+    /// Notices still join those.
+    pub is_starting: bool,
 }
 
 impl Notices {
     pub fn beginning_with(early: Vec<PgError>) -> Notices {
-        Notices { early: RefCell::new(early), ..Notices::default() }
+        Notices { early: RefCell::new(early), is_starting: true, ..Notices::default() }
     }
 }
 
@@ -34,6 +36,7 @@ impl Session {
     /// Logs something and tells the client, if `client_min_messages` lets it hear that.
     pub(crate) fn notice(&self, report: PgError) {
         match report.fields().position {
+            _ if self.notices.is_starting => self.notices.early.borrow_mut().push(report),
             Some(_) => self.notice_in(&report, &self.sent_text()),
             None => self.notice_in(&report, ""),
         }

@@ -3,6 +3,7 @@
 use crate::CancelSecret;
 use crate::extended::{Portal, Prepared};
 use crate::instance::{Instance, Registration};
+use crate::login_settings::LoginRoles;
 use crate::startup_options::apply_startup;
 use crate::timekeeper::Timer;
 use redoubt_catalog::SessionCatalog;
@@ -38,6 +39,8 @@ pub struct SessionStart {
     pub encryption: Option<EncryptionFacts>,
     /// The server's own work, which neither NOLOGIN nor ALLOW_CONNECTIONS keeps out.
     pub is_admitted: bool,
+    /// The server's own work, which does not take the `role` that its user or database has set.
+    pub keeps_user: bool,
 }
 
 /// One connection's session. It is driven by its connection alone and never waits for its own commits:
@@ -118,14 +121,15 @@ impl Session {
             interrupts
         })?;
         let backend = backend.expect("a registered session has a backend");
-        let result = Session::open(instance, start, registration, backend.clone());
-        match &result {
-            Ok(session) => {
-                redoubt_catalog::read_catalogs_ahead(&instance.shared.engine, session.facts.database)
-            }
-            Err(_) => instance.shared.engine.txns().disconnect(&backend),
-        }
-        result
+        let (mut roles, encryption, keeps_user) =
+            (LoginRoles::default(), start.encryption.clone(), start.keeps_user);
+        let mut session = Session::open(instance, start, registration, backend.clone(), &mut roles)
+            .inspect_err(|_| instance.shared.engine.txns().disconnect(&backend))?;
+        redoubt_catalog::read_catalogs_ahead(&instance.shared.engine, session.facts.database);
+        let finished = session.finish_login_settings(if keeps_user { LoginRoles::default() } else { roles });
+        session.notices.is_starting = false;
+        session.report_start(encryption);
+        finished.map(|()| session)
     }
 
     fn open(
@@ -133,6 +137,7 @@ impl Session {
         start: SessionStart,
         registration: Registration,
         backend: Arc<Backend>,
+        roles: &mut LoginRoles,
     ) -> PgResult<Session> {
         let parameter = |name: &str| {
             start.parameters.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
@@ -144,8 +149,8 @@ impl Session {
         let found =
             crate::login::find(instance, &backend, &registration, &user, &database_name, start.is_admitted)?;
         let mut settings = (*instance.settings()).clone();
-        let warnings = found.apply_kept(&mut settings);
-        apply_startup(&mut settings, &start.parameters, found.superuser)?;
+        let warnings = found.apply_kept(&mut settings, roles);
+        apply_startup(&mut settings, &start.parameters, found.superuser, roles)?;
         settings.set_fact(Parameter::SessionAuthorization, &user);
         settings.set_fact(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });
         let replication =
@@ -202,7 +207,6 @@ impl Session {
             replication,
         };
         session.apply_timeouts();
-        session.report_start(start.encryption);
         Ok(session)
     }
 

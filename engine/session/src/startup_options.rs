@@ -1,39 +1,31 @@
 //! Settings that a client brings along: startup options.
 
+use crate::login_settings::LoginRoles;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_statement::settings::{Parameter, Settings};
-
-/// A session starts as the user that connects.
-fn refuse_role(name: &str) -> PgResult<()> {
-    match Parameter::by_name(name) {
-        Some(Parameter::Role | Parameter::SessionAuthorization) => {
-            Err(PgError::unsupported(format!("setting {name} in the startup packet")))
-        }
-        _ => Ok(()),
-    }
-}
+use redoubt_statement::settings::{Settings, Source};
 
 /// Settings in the startup packet: by name, and as `-c name=value` in `options`.
 pub(crate) fn apply_startup(
     settings: &mut Settings,
     parameters: &[(String, String)],
     superuser: bool,
+    roles: &mut LoginRoles,
 ) -> PgResult<()> {
+    let mut set = |name: &str, value: &str| match roles.take(name, value, Source::Client) {
+        true => Ok(()),
+        false => settings.set_startup(name, value, superuser),
+    };
     for (name, value) in parameters {
         match name.as_str() {
             "user" | "database" | "replication" => {}
             "options" => {
                 for (name, value) in split_options(value)? {
-                    refuse_role(&name)?;
-                    settings.set_startup(&name, &value, superuser)?;
+                    set(&name, &value)?;
                 }
             }
             // Protocol extensions that a server does not know are left out of the negotiation.
             name if name.starts_with("_pq_.") => {}
-            name => {
-                refuse_role(name)?;
-                settings.set_startup(name, value, superuser)?;
-            }
+            name => set(name, value)?,
         }
     }
     Ok(())

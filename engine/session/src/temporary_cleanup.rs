@@ -66,7 +66,7 @@ impl Instance {
         for database in databases {
             let parameters =
                 vec![("user".into(), user.to_string()), ("database".into(), database.to_string())];
-            let start = SessionStart { parameters, ..SessionStart::default() };
+            let start = SessionStart { parameters, keeps_user: true, ..SessionStart::default() };
             let mut session = Session::start(self, start)?;
             // Only a prepared transaction can be in the way, and nobody can end it before the server has started.
             session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));

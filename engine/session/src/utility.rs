@@ -485,7 +485,8 @@ impl Session {
 
     /// What SET and `set_config` do.
     pub(crate) fn assign_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
-        match Parameter::by_name(name) {
+        let parameter = Parameter::by_name(name);
+        match parameter {
             Some(parameter) if text.is_none() && parameter.is(redoubt_statement::settings::Flag::NoReset) => {
                 let message = format!("parameter \"{name}\" cannot be reset");
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -508,9 +509,10 @@ impl Session {
             && !self.state.has_loaded_auto_explain.get()
             && !self.settings.borrow().preloads("auto_explain");
         let is_privileged = is_unloaded || self.tx().may_set_restricted(name)?;
-        self.settings.set(name, text, local, self.tx().setting_level(), is_privileged)?;
+        let text = text.map(|text| self.tx().canonical_setting(parameter, text)).transpose()?;
+        self.settings.set(name, text.as_deref(), local, self.tx().setting_level(), is_privileged)?;
         self.check_access_mode(self.settings.bool(Parameter::TransactionReadOnly))?;
-        if text.is_some() && Parameter::by_name(name) == Some(Parameter::Seed) {
+        if text.is_some() && parameter == Some(Parameter::Seed) {
             self.seed_random();
         }
         self.apply_timeouts();

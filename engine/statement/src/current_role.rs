@@ -16,7 +16,7 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 /// What SET ROLE calls no role.
-const NONE: &str = "none";
+pub(crate) const NONE: &str = "none";
 
 /// A role as it was when it was chosen.
 #[derive(Clone, Copy, Debug)]
@@ -31,62 +31,93 @@ pub(crate) struct ChosenRoles {
     by_name: FxHashMap<Arc<str>, Chosen>,
     /// The settings that the session's facts come from.
     applied: Option<(String, String)>,
+    /// The current user according to those.
+    current: Option<Oid>,
 }
 
 impl Transaction<'_> {
     /// SET ROLE, or RESET ROLE without a name.
     pub fn set_role(self, name: Option<&str>, local: bool) -> PgResult<()> {
-        self.check_not_definer("role")?;
-        let name = name.filter(|name| *name != NONE);
-        if let Some(name) = name {
-            self.ensure_transaction()?;
-            let chosen = self.look_up(name)?;
-            let scope = StatementScope::latest(self)?;
-            if !scope.catalog().may_set_role(self.facts.session_user_oid(), chosen.oid)? {
-                let message = format!("permission denied to set role \"{name}\"");
-                return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
-            }
-            self.state.roles.borrow_mut().by_name.insert(name.into(), chosen);
-        }
-        let level = self.setting_level();
-        self.settings.set("role", Some(name.unwrap_or(NONE)), local, level, true)?;
+        self.admit_role(Parameter::Role, name)?;
+        self.settings.set("role", name, local, self.setting_level(), true)?;
         self.apply_role();
         Ok(())
     }
 
     /// SET SESSION AUTHORIZATION, or DEFAULT without a name. It ends what SET ROLE began.
     pub fn set_session_authorization(self, name: Option<&str>, local: bool) -> PgResult<()> {
-        self.check_not_definer("session_authorization")?;
-        if let Some(name) = name {
-            self.ensure_transaction()?;
-            let chosen = self.look_up(name)?;
-            // PostgreSQL 15 asks what the login's role was when it connected.
-            let is_superuser = StatementScope::current(self)?.catalog().is_superuser(self.facts.login_oid)?;
-            if chosen.oid != self.facts.login_oid
-                && !Behavior::SessionAuthorizationRechecksRole
-                    .choose(is_superuser, self.facts.login_superuser)
-            {
-                return Err(PgError::new(
-                    code::INSUFFICIENT_PRIVILEGE,
-                    format!("permission denied to set session authorization \"{name}\""),
-                ));
-            }
-            self.state.roles.borrow_mut().by_name.insert(name.into(), chosen);
-        }
+        self.admit_role(Parameter::SessionAuthorization, name)?;
         let level = self.setting_level();
         self.settings.set("session_authorization", name, local, level, true)?;
-        self.settings.set("role", Some(NONE), local, level, true)?;
+        self.settings.set("role", name.and(Some(NONE)), local, level, true)?;
         self.apply_role();
         Ok(())
     }
 
-    /// A function that runs as its owner does not choose to be somebody else.
-    fn check_not_definer(self, parameter: &str) -> PgResult<()> {
-        if self.state.definers.get() == 0 {
-            return Ok(());
+    /// Checks that one of the two settings may take a value now, and remembers whom that names.
+    pub fn admit_role(self, parameter: Parameter, name: Option<&str>) -> PgResult<()> {
+        if self.state.definers.get() > 0 {
+            return Err(self.role_is_fixed(parameter));
         }
-        let message = format!("cannot set parameter \"{parameter}\" within security-definer function");
-        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+        if let Some(name) = name
+            && let Some(chosen) = self.choose(parameter, name, "denied")?
+        {
+            self.state.roles.borrow_mut().by_name.insert(name.into(), chosen);
+        }
+        Ok(())
+    }
+
+    /// The same for a function's SET clause. The call's end returns to the user of the settings, so that must be the caller.
+    pub(crate) fn admit_role_for_call(self, parameter: Parameter, name: &str) -> PgResult<()> {
+        if self.state.roles.borrow().current.unwrap_or(self.facts.login_oid) != self.facts.user_oid() {
+            return Err(self.role_is_fixed(parameter));
+        }
+        self.admit_role(parameter, Some(name))
+    }
+
+    /// A value that is stored for later is checked when it is used. A notice says if it would fail now.
+    pub(crate) fn note_unusable_role(self, parameter: Parameter, name: &str) -> PgResult<()> {
+        match self.choose(parameter, name, "will be denied") {
+            Err(error) if error.code() == code::INSUFFICIENT_PRIVILEGE => {
+                self.note(error.code(), error.message().to_owned())
+            }
+            Err(error) if error.code() == code::INVALID_PARAMETER_VALUE => {
+                self.note(code::UNDEFINED_OBJECT, error.message().to_owned())
+            }
+            other => return other.map(drop),
+        }
+        Ok(())
+    }
+
+    fn choose(self, parameter: Parameter, name: &str, denied: &str) -> PgResult<Option<Chosen>> {
+        if parameter == Parameter::Role && name == NONE {
+            return Ok(None);
+        }
+        self.ensure_transaction()?;
+        let (chosen, scope, facts) = (self.look_up(name)?, StatementScope::latest(self)?, self.facts);
+        let (what, is_allowed) = if parameter == Parameter::Role {
+            ("role", scope.catalog().may_set_role(facts.session_user_oid(), chosen.oid)?)
+        } else {
+            // PostgreSQL 15 asks what the login's role was when it connected.
+            let is_superuser = Behavior::SessionAuthorizationRechecksRole
+                .choose(scope.catalog().is_superuser(facts.login_oid)?, facts.login_superuser);
+            ("session authorization", is_superuser || chosen.oid == facts.login_oid)
+        };
+        if !is_allowed {
+            let message = format!("permission {denied} to set {what} \"{name}\"");
+            return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+        }
+        Ok(Some(chosen))
+    }
+
+    /// What runs as an owner does not choose to be somebody else.
+    fn role_is_fixed(self, parameter: Parameter) -> PgError {
+        let place = match self.state.maintained.borrow().len() < self.state.definers.get().max(1) as usize {
+            true => "security-definer function",
+            false => "security-restricted operation",
+        };
+        let message = format!("cannot set parameter \"{}\" within {place}", parameter.definition().name);
+        PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
     }
 
     fn look_up(self, name: &str) -> PgResult<Chosen> {
@@ -130,6 +161,7 @@ impl Transaction<'_> {
         });
         self.settings.set_fact(Parameter::IsSuperuser, if current.superuser { "on" } else { "off" });
         roles.applied = Some((session_user, role));
+        roles.current = Some(current.oid);
     }
 
     /// Does something as another user: what it calls is called with that one's privileges.

@@ -20,6 +20,7 @@ pub mod host;
 mod inline;
 mod internal_plan;
 mod measures;
+mod name_settings;
 pub mod nested;
 pub mod object_names;
 pub mod older_formats;

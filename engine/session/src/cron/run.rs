@@ -40,8 +40,8 @@ fn open(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, Option<Xid>)>
         return Err(PgError::unsupported("a job on another server"));
     }
     let parameters = [("user", &*job.user), ("database", &*job.database), ("application_name", "pg_cron")];
-    let mut session = tables::connect(instance, &parameters)?;
-    check_superuser_jobs(session.tx(), session.facts.superuser())?;
+    let mut session = tables::connect(instance, &parameters, false)?;
+    check_superuser_jobs(session.tx(), session.facts.login_superuser)?;
     session.fire_login_triggers()?;
     let statements = redoubt_sql::parse(&session.standard_text(&job.command)?)?;
     if statements.iter().any(|statement| statement.kind.as_dml().is_none()) {

@@ -57,9 +57,18 @@ pub(super) fn query(tx: Transaction<'_>, sql: &str, values: &[Datum]) -> PgResul
     tx.settings.during(&settings, || tx.as_owner(BOOTSTRAP_SUPERUSER, run))
 }
 
-pub(super) fn connect(instance: &Arc<Instance>, parameters: &[(&str, &str)]) -> PgResult<Session> {
+pub(super) fn connect(
+    instance: &Arc<Instance>,
+    parameters: &[(&str, &str)],
+    keeps_user: bool,
+) -> PgResult<Session> {
     let parameters = parameters.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-    Session::start_as(instance, SessionStart { parameters, ..SessionStart::default() }, true, None)
+    Session::start_as(
+        instance,
+        SessionStart { parameters, keeps_user, ..SessionStart::default() },
+        true,
+        None,
+    )
 }
 
 /// Does some work after all commits so far, and returns when it is durable. Without the extension it does nothing.
@@ -78,7 +87,7 @@ pub(super) fn transaction<T>(
         ("default_transaction_isolation", "read committed"),
         ("default_transaction_read_only", "off"),
     ];
-    let mut session = match connect(instance, &parameters) {
+    let mut session = match connect(instance, &parameters, true) {
         Err(error) if error.code() == code::UNDEFINED_DATABASE => return Ok(None),
         other => other?,
     };

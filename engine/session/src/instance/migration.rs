@@ -60,8 +60,10 @@ impl Instance {
     pub(super) fn migration_session(self: &Arc<Self>, user: &str, database: &str) -> PgResult<Session> {
         let parameters = [("user", user), ("database", database)].into_iter().chain(SETTINGS);
         let parameters = parameters.map(|(name, value)| (name.into(), value.into())).collect();
-        let session =
-            Session::start(self, SessionStart { parameters, is_admitted: true, ..SessionStart::default() })?;
+        let session = Session::start(
+            self,
+            SessionStart { parameters, is_admitted: true, keeps_user: true, ..SessionStart::default() },
+        )?;
         session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));
         Ok(session)
     }

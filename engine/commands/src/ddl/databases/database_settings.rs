@@ -125,10 +125,8 @@ pub(crate) fn changed_settings_list(
     };
     tx.settings.check_may_set(name, tx.may_set_restricted(name)?)?;
     let known = Parameter::by_name(name);
-    if matches!(known, Some(Parameter::Role | Parameter::SessionAuthorization)) {
-        return Err(PgError::unsupported(format!("keeping the setting {name}")));
-    }
     if let Some(value) = &value {
+        known.map_or(Ok(()), |parameter| tx.review_stored_setting(parameter, value))?;
         tx.settings.borrow().clone().set_base(name, value, Source::Database)?;
     }
     let name = known.map_or(name.as_str(), |parameter| parameter.definition().name);

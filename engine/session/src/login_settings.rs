@@ -1,0 +1,57 @@
+//! The settings of a login that can be checked only once there is a session.
+
+use crate::session::Session;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_statement::settings::{Parameter, Source};
+
+/// The values of `role` and `session_authorization` that a login comes with, the weakest first.
+#[derive(Default)]
+pub(crate) struct LoginRoles(Vec<(Parameter, String, Source)>);
+
+impl LoginRoles {
+    /// Keeps a setting if it is one of these.
+    pub(crate) fn take(&mut self, name: &str, value: &str, source: Source) -> bool {
+        let parameter = [Parameter::Role, Parameter::SessionAuthorization]
+            .into_iter()
+            .find(|parameter| parameter.definition().name.eq_ignore_ascii_case(name));
+        self.0.extend(parameter.map(|parameter| (parameter, value.to_owned(), source)));
+        parameter.is_some()
+    }
+}
+
+impl Session {
+    /// Takes the strongest role that is allowed, which RESET returns to. As in PostgreSQL, `session_authorization` is only checked.
+    pub(crate) fn finish_login_settings(&mut self, LoginRoles(roles): LoginRoles) -> PgResult<()> {
+        let tx = self.tx();
+        let (config, _, source) = self.settings.borrow().row(Parameter::DefaultTextSearchConfig);
+        let needs_schema =
+            !config.contains('.') && !matches!(source, Source::ConfigurationFile | Source::CommandLine);
+        if needs_schema || !roles.is_empty() {
+            // A reader may refuse the default level.
+            tx.start_transaction("read committed")?;
+        }
+        self.settings.set_fact(Parameter::Role, "none");
+        for (parameter, name, source) in roles {
+            match tx.admit_role(parameter, Some(&name)) {
+                Ok(()) if parameter == Parameter::Role => self.settings.set_fact(parameter, &name),
+                Err(error)
+                    if source != Source::Client
+                        && [code::INSUFFICIENT_PRIVILEGE, code::INVALID_PARAMETER_VALUE]
+                            .contains(&error.code()) =>
+                {
+                    self.notice(PgError::report(Severity::Warning, error.code(), error.message().to_owned()));
+                }
+                other => other?,
+            }
+        }
+        tx.apply_role();
+        for parameter in [Parameter::ApplicationName]
+            .into_iter()
+            .chain(needs_schema.then_some(Parameter::DefaultTextSearchConfig))
+        {
+            let text = self.settings.text(parameter).to_owned();
+            self.settings.set_fact(parameter, &tx.canonical_setting(Some(parameter), &text)?);
+        }
+        self.commit().map(drop)
+    }
+}

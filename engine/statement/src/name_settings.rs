@@ -1,0 +1,87 @@
+//! Settings whose values are names. They need the catalogs or a way to the client, which `Settings` has not.
+
+use crate::current_role::NONE;
+use crate::scope::StatementScope;
+use crate::settings::{BeforeCall, Parameter};
+use crate::transaction::Transaction;
+use redoubt_catalog::ddl::truncate_name;
+use redoubt_catalog::regnames::split_name;
+use redoubt_error::{PgResult, code};
+use redoubt_functions::RegKind;
+use std::borrow::Cow;
+
+impl Transaction<'_> {
+    /// The form in which a parameter keeps a value.
+    pub fn canonical_setting(self, parameter: Option<Parameter>, text: &str) -> PgResult<Cow<'_, str>> {
+        match parameter {
+            Some(Parameter::ApplicationName) => {
+                let cut = truncate_name(text);
+                if cut != text {
+                    self.note(
+                        code::NAME_TOO_LONG,
+                        format!("identifier \"{text}\" will be truncated to \"{cut}\""),
+                    );
+                }
+                Ok(cut.into())
+            }
+            Some(Parameter::DefaultTextSearchConfig) if split_name(text).is_ok() => {
+                self.ensure_transaction()?;
+                let scope = StatementScope::latest(self)?;
+                let catalog = scope.catalog();
+                let oid = catalog.reg_lookup(RegKind::Config, text, &scope.path)?;
+                Ok(match catalog.ts_config_by_oid(oid.unwrap_or(0))? {
+                    Some(row) => catalog.quote_in_schema(Some(row.cfgnamespace), &row.cfgname)?.into(),
+                    None => text.into(),
+                })
+            }
+            _ => Ok(text.into()),
+        }
+    }
+
+    /// Gives the notices about a value that a role, a database or a function is to keep.
+    pub fn review_stored_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
+        match parameter {
+            Parameter::Role | Parameter::SessionAuthorization => self.note_unusable_role(parameter, text),
+            Parameter::ApplicationName => self.canonical_setting(Some(parameter), text).map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs something under a function's SET clauses, which are given as `name=value`.
+    pub fn with_set_clauses<T>(
+        self,
+        clauses: &[std::sync::Arc<str>],
+        run: impl FnOnce() -> PgResult<T>,
+    ) -> PgResult<T> {
+        let (mut before, mut sets_role) = (Vec::<BeforeCall>::new(), false);
+        let set = clauses.iter().try_for_each(|clause| -> PgResult<()> {
+            let (name, text) = clause.split_once('=').unwrap_or((clause, ""));
+            let parameter = Parameter::by_name(name);
+            let Some(parameter @ (Parameter::Role | Parameter::SessionAuthorization)) = parameter else {
+                let (text, is_privileged) =
+                    (self.canonical_setting(parameter, text)?, self.may_set_restricted(name)?);
+                before.push(self.settings.set_for_call(name, &text, is_privileged)?);
+                return Ok(());
+            };
+            self.admit_role_for_call(parameter, text)?;
+            sets_role = true;
+            before.push(self.settings.set_for_call(name, text, true)?);
+            if parameter == Parameter::SessionAuthorization {
+                before.push(self.settings.set_for_call("role", NONE, true)?);
+            }
+            self.apply_role();
+            Ok(())
+        });
+        if before.is_empty() {
+            return set.and_then(|()| run());
+        }
+        self.host.apply_timeouts();
+        let result = set.and_then(|()| run());
+        before.into_iter().rev().for_each(|saved| self.settings.end_call(saved));
+        if sets_role {
+            self.apply_role();
+        }
+        self.host.apply_timeouts();
+        result
+    }
+}
