@@ -4,6 +4,7 @@
 //! (engine.md, "Visibility order is commit-LSN order"). Two numbers make looking cheap: below `xmin` all
 //! transactions were settled when it was taken, and from `xmax` on none had been given out.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -124,12 +125,18 @@ impl Snapshot {
     }
 
     /// The transactions in `[xmin, xmax)` that it does not see and that have not failed, for
-    /// `pg_current_snapshot()`.
+    /// `pg_current_snapshot()`. A subtransaction has the backend or the commit of a lower number, and is left out. A reader
+    /// cannot tell those that still run.
     pub fn in_progress(&self) -> Vec<Xid> {
         let range = self.shared.xmin.get()..self.shared.xmax.get();
+        let (mut backends, mut commits) = (BTreeSet::new(), BTreeSet::new());
         let unseen = range.map(Xid::new).filter(|&xid| match self.shared.directory.state(xid) {
-            Some(XidState::Running(_)) => true,
-            Some(XidState::Committed(lsn)) => lsn > self.shared.lsn && !self.shared.temporary.contains(lsn),
+            Some(XidState::Running(backend)) => {
+                backend == crate::replay::WRITER || backends.insert(backend.get())
+            }
+            Some(XidState::Committed(lsn)) => {
+                lsn > self.shared.lsn && !self.shared.temporary.contains(lsn) && commits.insert(lsn)
+            }
             Some(XidState::Aborted) | None => false,
         });
         unseen.collect()
