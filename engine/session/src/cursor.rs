@@ -231,12 +231,11 @@ impl Session {
         })
     }
 
-    /// Whether a cursor or a portal has rows of a relation still to give.
-    pub(crate) fn has_portal_on(&self, relation: Oid) -> bool {
-        let reads =
-            |cursor: &Cursor| cursor.plan().is_some_and(|plan| redoubt_statement::run::reads(plan, relation));
-        self.cursors.borrow().values().any(reads)
-            || self.portals.values().any(|portal| portal.reads(relation))
+    /// The plans of the cursors and portals that have rows still to give.
+    pub(crate) fn portal_plans(&self) -> Vec<Arc<Plan>> {
+        let cursors = self.cursors.borrow();
+        let portals = self.portals.values().filter_map(|portal| portal.suspended_plan());
+        cursors.values().filter_map(Cursor::plan).chain(portals).cloned().collect()
     }
 
     /// The columns that FETCH returns.

@@ -15,7 +15,7 @@ use redoubt_statement::block::State;
 use redoubt_statement::captured::Captured;
 use redoubt_statement::client::{Client, Format, OutputColumn};
 use redoubt_statement::plan_cache::CachedPlan;
-use redoubt_statement::run::{Bound, Planned, fetch, reads, tag};
+use redoubt_statement::run::{Bound, Planned, fetch, tag};
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::Snapshot;
 use std::sync::Arc;
@@ -77,13 +77,9 @@ impl Portal {
         Bound::numbered(&self.prepared.param_types, &self.params)
     }
 
-    /// Whether it has rows of this relation still to give.
-    pub(crate) fn reads(&self, relation: Oid) -> bool {
-        self.running.is_some()
-            && self
-                .planned
-                .as_ref()
-                .is_some_and(|planned| changes_nothing(&planned.plan) && reads(&planned.plan, relation))
+    /// Its plan, if that has rows still to read.
+    pub(crate) fn suspended_plan(&self) -> Option<&Arc<redoubt_plan::Plan>> {
+        self.running.as_ref().map(|(execution, _)| execution.plan()).filter(|plan| changes_nothing(plan))
     }
 }
 

@@ -94,8 +94,8 @@ impl Connection for Session {
         !self.cursors.borrow().is_empty()
     }
 
-    fn has_portal_on(&self, relation: Oid) -> bool {
-        Session::has_portal_on(self, relation)
+    fn portal_plans(&self) -> Vec<std::sync::Arc<redoubt_plan::Plan>> {
+        Session::portal_plans(self)
     }
 }
 

@@ -17,6 +17,7 @@ pub mod executor;
 pub mod facts;
 mod guarded_calls;
 pub mod host;
+pub mod in_use;
 mod inline;
 mod internal_plan;
 mod measures;

@@ -74,6 +74,8 @@ pub struct StatementState {
     pub call_depth: Cell<u32>,
     /// The client's statements that run now: one, unless functions have cursors.
     pub running: RefCell<Vec<Arc<Plan>>>,
+    /// The queries of routines and commands that have begun and not ended.
+    pub(crate) inner_queries: RefCell<Vec<Arc<Plan>>>,
     /// The plans that change rows now, whoever has started them.
     pub writing: RefCell<Vec<redoubt_exec::WritingPlan>>,
     /// The tables that commands are indexing, rewriting or filling, each with the command's call depth.
@@ -113,6 +115,7 @@ impl StatementState {
             dropped_notice: Cell::new(None),
             call_depth: Cell::new(0),
             running: RefCell::default(),
+            inner_queries: RefCell::default(),
             writing: RefCell::default(),
             maintained: RefCell::default(),
             has_loaded_auto_explain: Cell::new(false),

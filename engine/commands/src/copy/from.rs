@@ -97,8 +97,7 @@ pub(super) fn copy_from(
     let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
     rows.defaults = defaults.transpose()?;
     let mut audit = tx.audit_plan(&plan, None, Bound::default())?;
-    let freezes =
-        rows.options.freeze && !tx.host.has_cursors() && !tx.host.has_portal_on(target.relation.oid);
+    let freezes = rows.options.freeze && !tx.host.has_cursors() && !tx.has_portal_on(target.relation.oid);
     let feed = Feed::new(plan, target.columns.clone())?.freezing(freezes);
     if feed.takes_formed_rows() {
         rows.former = Former::new(&target.relation.desc, &rows.columns, &rows.options, &env);

@@ -73,6 +73,7 @@ fn copy_rows(
     let storage =
         Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
     let context = ExecContext { env: &env, storage: &storage };
+    let _query = tx.begin_inner_query(&planned.plan);
     let mut execution = Execution::new(planned.plan.clone(), &[]);
     execution.will_fetch_all();
     tx.begin_auto_explain(&mut execution);

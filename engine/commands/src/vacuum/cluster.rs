@@ -4,7 +4,7 @@
 use super::full::move_table;
 use super::inform;
 use crate::ddl::objects::lookup::{check_may_maintain, check_not_system, lock_existing};
-use crate::ddl::tables::truncate::check_not_in_use;
+use crate::ddl::tables::truncate::check_storage_not_in_use;
 use crate::steps::Steps;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgIndex;
@@ -139,7 +139,7 @@ fn mark_clustered(tx: Transaction<'_>, table: &Relation, chosen: Option<Oid>) ->
 }
 
 fn order_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
-    check_not_in_use(tx, table, "CLUSTER")?;
+    check_storage_not_in_use(tx, table, "CLUSTER")?;
     check_clusterable(index)?;
     if is_built_in(table.oid) {
         // The storage of catalogs is found by number, before there is a catalog to look into.

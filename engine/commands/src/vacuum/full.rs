@@ -4,7 +4,7 @@
 use super::{Options, Target, inform, lock_target};
 use crate::ddl::index_builds::index_build::{report_scanned, with_sorted_keys};
 use crate::ddl::tables::rewrite::rebuild_indexes;
-use crate::ddl::tables::truncate::check_not_in_use;
+use crate::ddl::tables::truncate::check_storage_not_in_use;
 use redoubt_access::{RowChain, RowVersions};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -39,7 +39,7 @@ pub(super) fn vacuum_full(tx: Transaction<'_>, target: &Target, options: Options
     if relation.kind == 'p' {
         return Ok(true);
     }
-    check_not_in_use(tx, &relation, "VACUUM")?;
+    check_storage_not_in_use(tx, &relation, "VACUUM")?;
     let scope = StatementScope::current(tx)?;
     let schema = scope.open(relation.oid)?.schema;
     if options.verbose {

@@ -10,6 +10,7 @@ use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{Datum, Oid, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_statement::audit::AuditedPlan;
+use redoubt_statement::in_use::InnerQuery;
 use redoubt_statement::nested::NestedMeter;
 use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::scope::StatementScope;
@@ -252,9 +253,20 @@ impl<'s> Machine<'s> {
                 if matches!(origin.form, Form::Perform) { &statement_text(&origin) } else { &*origin.text };
             audit = self.caller.tx.audit_plan(&plan, Some(text), Bound::numbered(&param_types, &values))?;
         }
+        let _query = self.caller.tx.begin_inner_query(&plan);
         let mut execution = Execution::new(plan, &values);
         self.caller.tx.begin_auto_explain(&mut execution);
-        Ok(Running { scope, execution, columns, origin, meter, audit, fetched: 0, is_looped_over: false })
+        Ok(Running {
+            scope,
+            execution,
+            columns,
+            origin,
+            meter,
+            audit,
+            fetched: 0,
+            is_looped_over: false,
+            _query,
+        })
     }
 }
 
@@ -269,6 +281,7 @@ pub(super) struct Running<'s> {
     fetched: u64,
     /// A FOR loop reads it as it would a cursor: errors do not name the statement.
     pub is_looped_over: bool,
+    _query: InnerQuery<'s>,
 }
 
 impl Running<'_> {

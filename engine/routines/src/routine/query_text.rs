@@ -51,6 +51,7 @@ pub fn read_query(
         if !fits(&planned.columns) {
             return Ok(false);
         }
+        let _query = tx.begin_inner_query(&planned.plan);
         let mut execution = Execution::new(planned.plan.clone(), &[]);
         let (mut audit, mut rows) = (tx.audit_plan(&planned.plan, Some(text), Bound::default())?, 0);
         look()?.with_executor(|context| {

@@ -496,6 +496,7 @@ fn run_statement(
     let printed = (statement.1.text.is_none() && (tx.host.counts_nested() || tx.is_audited())).then(|| {
         print_stored(&body_env, function, statement.1).unwrap_or_else(|| function.row.proname.to_string())
     });
+    let _query = tx.begin_inner_query(plan);
     let mut execution = Execution::new(plan.clone(), args);
     tx.begin_auto_explain(&mut execution);
     let text = printed.as_deref().or(statement.1.text.as_deref());

@@ -158,7 +158,9 @@ pub(crate) fn drop_constraint(
 
 fn drop_part(tx: Transaction<'_>, part: ObjectAddress, behavior: DropBehavior) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let dropped = Ddl::new(scope.store(), &scope.path).drop_objects(&[part], behavior_of(behavior))?;
+    let dropped = crate::ddl::objects::drop::drop_unused(&scope, |ddl| {
+        ddl.drop_objects(&[part], behavior_of(behavior))
+    })?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
     Ok(())
 }

@@ -99,7 +99,9 @@ impl Recreated {
         for (row, ..) in &self.constraints {
             tx.lock_relation(&scope, row.conrelid, LockMode::AccessExclusive)?;
         }
-        Ddl::new(scope.store(), &scope.path).drop_objects(&self.addresses, Behavior::Restrict)?;
+        crate::ddl::objects::drop::drop_unused(&scope, |ddl| {
+            ddl.drop_objects(&self.addresses, Behavior::Restrict)
+        })?;
         Ok(())
     }
 

@@ -106,9 +106,10 @@ pub(crate) fn drop_constraint_of_tree(
     let mut found = Vec::new();
     constraints_to_drop(tx, constraint, only, &mut found)?;
     let scope = StatementScope::current(tx)?;
-    let ddl = Ddl::new(scope.store(), &scope.path);
     // The children's have no dependency that would bring them along.
-    let dropped = ddl.drop_objects(&found, behavior_of(behavior))?;
+    let dropped = crate::ddl::objects::drop::drop_unused(&scope, |ddl| {
+        ddl.drop_objects(&found, behavior_of(behavior))
+    })?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
     Ok(())
 }

@@ -4,7 +4,7 @@ use crate::ddl::index_builds::index_build::{Build, Fill, fill_index, show_build}
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::tables::rewrite::rebuild_index;
-use crate::ddl::tables::truncate::check_not_in_use;
+use crate::ddl::tables::truncate::in_use;
 use crate::options::option_boolean;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgClass;
@@ -108,9 +108,6 @@ fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectNam
     if lock_existing(tx, name, LockMode::AccessExclusive)?.oid != seen.oid {
         return reindex_index(tx, options, name);
     }
-    if tx.is_writing_to(index.table) {
-        return Err(crate::ddl::tables::truncate::in_use("REINDEX INDEX", &seen.name));
-    }
     options.rebuild(tx, index.table, index.oid)
 }
 
@@ -118,7 +115,7 @@ fn reindex_table(tx: Transaction<'_>, options: &ReindexOptions, table: &Relation
     let scope = StatementScope::current(tx)?;
     // The trees that readers are in are about to go.
     tx.lock_relation(&scope, table.oid, lock_for(table.oid))?;
-    check_not_in_use(tx, table, "REINDEX")?;
+    tx.check_no_pending_events(table, "REINDEX")?;
     let table = StatementScope::current(tx)?.relation(table.oid)?;
     if table.indexes.is_empty() {
         tx.note(code::SUCCESSFUL_COMPLETION, format!("table \"{}\" has no indexes to reindex", table.name));
@@ -220,6 +217,9 @@ impl ReindexOptions {
     }
 
     fn rebuild(&self, tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+        if tx.is_writing_to(table) {
+            return Err(in_use("REINDEX INDEX", &StatementScope::current(tx)?.relation(index)?.name));
+        }
         let _shown = show_build(tx, Build::Reindex, table, index);
         if !is_system_relation(table) {
             rebuild_index(tx, table, index)?;

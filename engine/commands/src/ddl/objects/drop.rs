@@ -3,9 +3,9 @@
 
 use super::find_object::find_object;
 use crate::ddl::roles::owner::check_object_owner;
-use crate::ddl::tables::truncate::check_not_in_use;
+use crate::ddl::tables::truncate::{check_storage_not_in_use, in_use};
 use redoubt_catalog::WriteStore;
-use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
+use redoubt_catalog::ddl::{Behavior, Ddl, Dropped, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_sql::tree::{Drop, DropBehavior, ObjectRef, ObjectType};
 use redoubt_statement::scope::StatementScope;
@@ -59,9 +59,26 @@ pub(crate) fn drop_and_report(
     objects: &[ObjectAddress],
     behavior: DropBehavior,
 ) -> PgResult<()> {
-    let dropped = Ddl::new(scope.store(), &scope.path).drop_objects(objects, behavior_of(behavior))?;
+    let dropped = drop_unused(scope, |ddl| ddl.drop_objects(objects, behavior_of(behavior)))?;
     dropped.notices.into_iter().for_each(|notice| scope.tx.notice(notice));
     crate::ddl::columns::reshape::after_drop(scope.tx, &dropped.objects)
+}
+
+/// Runs a drop, and fails if that has reached a table or an index which a query of the session still uses.
+pub(crate) fn drop_unused(
+    scope: &StatementScope<'_>,
+    drop: impl FnOnce(Ddl<'_>) -> PgResult<Dropped>,
+) -> PgResult<Dropped> {
+    let mut used = Vec::new();
+    for oid in scope.tx.storage_in_use() {
+        used.extend(scope.catalog().relation_by_oid(oid)?);
+    }
+    let dropped = drop(Ddl::new(scope.store(), &scope.path))?;
+    let find = |object: &ObjectAddress| used.iter().find(|used| ObjectAddress::relation(used.oid) == *object);
+    match dropped.objects.iter().find_map(find) {
+        Some(used) => Err(in_use(if used.kind == 'i' { "DROP INDEX" } else { "DROP TABLE" }, &used.name)),
+        None => Ok(dropped),
+    }
 }
 
 /// Says that a routine or operator does not exist, with the types as the statement has them.
@@ -84,7 +101,7 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
             if address.class == class::RELATION
                 && let Some(relation) = scope.catalog().relation_by_oid(address.object)?
             {
-                check_not_in_use(tx, &relation, &format!("DROP {}", drop.object.tag_words()))?;
+                check_storage_not_in_use(tx, &relation, &format!("DROP {}", drop.object.tag_words()))?;
             }
             return Ok(address);
         }

@@ -135,6 +135,7 @@ pub(crate) fn fill_from(
         ..scope.storage()
     };
     let context = ExecContext { env: &env, storage: &storage };
+    let _query = tx.begin_inner_query(&planned.plan);
     let execution = match explained {
         Some(Explained { timing, execution }) => {
             execution.insert(Execution::measured(planned.plan.clone(), params, *timing))

@@ -4,6 +4,7 @@
 use super::alter_table::current;
 use super::row_check::schema_of;
 use super::row_type::check_rows_stored_nowhere_else;
+use super::truncate::check_not_scanned;
 use crate::ddl::index_builds::index_build::{build_index, tuple_of};
 use redoubt_access::{Direction, HeapScan, RowVersions, TupleRef, deform, form_tuple};
 use redoubt_analyze::query::Expr;
@@ -102,6 +103,7 @@ pub(crate) fn rewrite_rows(
     if !current(tx, table)?.has_storage() {
         return Ok(());
     }
+    check_not_scanned(tx, &*current(tx, table)?, "ALTER TABLE")?;
     redoubt_buffer::blocking(|| move_rows(tx, table, descs, versions, change))
 }
 
@@ -206,6 +208,7 @@ pub(crate) fn rebuild_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgRe
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     tx.lock_relation(&scope, index, LockMode::AccessExclusive)?;
+    check_not_scanned(tx, &*scope.relation(index)?, "REINDEX INDEX")?;
     ddl.replace_storage(index)?;
     ddl.change_index(index, |row| row.indcheckxmin = false)?;
     drop(scope);

@@ -1,6 +1,7 @@
 //! Dropping and emptying temporary objects: ON COMMIT, DISCARD TEMP, and what a crash has left.
 
 use super::truncate::{empty, referencing};
+use crate::ddl::objects::drop::drop_unused;
 use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::PgNamespace;
 use redoubt_error::{PgError, PgResult, code};
@@ -75,7 +76,7 @@ pub fn discard_temporary(tx: Transaction<'_>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let Some(row) = scope.catalog().namespace_by_name(&name)? else { return Ok(()) };
     let schema = ObjectAddress::new(class::NAMESPACE, row.oid);
-    let dropped = Ddl::new(scope.store(), &scope.path).drop_dependents(schema, Behavior::Cascade)?;
+    let dropped = drop_unused(&scope, |ddl| ddl.drop_dependents(schema, Behavior::Cascade))?;
     crate::ddl::columns::reshape::after_drop(tx, &dropped.objects)
 }
 

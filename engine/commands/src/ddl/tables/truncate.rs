@@ -119,7 +119,7 @@ fn check_truncatable(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
         let message = "cannot truncate temporary tables of other sessions";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    check_not_in_use(tx, table, "TRUNCATE")
+    check_storage_not_in_use(tx, table, "TRUNCATE")
 }
 
 /// A table is emptied with those that inherit from it; the privilege for the one is enough.
@@ -152,7 +152,7 @@ fn add_inheriting(
         if child.kind == 'f' {
             check_truncatable(tx, &child)?;
         }
-        check_not_in_use(tx, &child, "TRUNCATE")?;
+        check_storage_not_in_use(tx, &child, "TRUNCATE")?;
         tables.push(child);
     }
     Ok(())
@@ -238,10 +238,25 @@ pub(crate) fn empty(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement: &str) -> PgResult<()> {
     let is_running =
         tx.state.running.borrow().iter().any(|plan| redoubt_statement::run::reads(plan, table.oid));
-    if is_running || tx.host.has_portal_on(table.oid) || tx.is_writing_to(table.oid) {
+    if is_running || tx.has_portal_on(table.oid) || tx.is_writing_to(table.oid) {
         return Err(in_use(statement, &table.name));
     }
     tx.check_no_pending_events(table, statement)
+}
+
+/// The same before a relation's storage is replaced or dropped: then the queries of routines and commands count too.
+pub(crate) fn check_storage_not_in_use(
+    tx: Transaction<'_>,
+    relation: &Relation,
+    statement: &str,
+) -> PgResult<()> {
+    check_not_scanned(tx, relation, statement)?;
+    check_not_in_use(tx, relation, statement)
+}
+
+/// No unfinished query of the session may be using the storage of a table or an index.
+pub(crate) fn check_not_scanned(tx: Transaction<'_>, relation: &Relation, statement: &str) -> PgResult<()> {
+    if tx.storage_in_use().contains(&relation.oid) { Err(in_use(statement, &relation.name)) } else { Ok(()) }
 }
 
 /// `55006`.

@@ -10,7 +10,7 @@ use crate::ddl::tables::create_table_as::{Explained, fill_from, new_columns, rel
 use crate::ddl::tables::rewrite::rebuild_indexes;
 use crate::ddl::tables::row_check::qualified;
 use crate::ddl::tables::storage_options::table_options;
-use crate::ddl::tables::truncate::{check_not_in_use, empty};
+use crate::ddl::tables::truncate::{check_storage_not_in_use, empty};
 use redoubt_access::{Direction, Heap, HeapScan, Liveness, form_tuple};
 use redoubt_analyze::query::Query;
 use redoubt_analyze::{Params, analyze_statement, references_of_query};
@@ -97,7 +97,7 @@ pub fn refresh_materialized_view(
     }
     let scope = StatementScope::current(tx)?;
     check_may_maintain(&scope, &view)?;
-    check_not_in_use(tx, &view, "REFRESH MATERIALIZED VIEW")?;
+    check_storage_not_in_use(tx, &view, "REFRESH MATERIALIZED VIEW")?;
     drop(scope);
     if concurrently {
         check_concurrent_refresh(tx, &view, with_data)?;
