@@ -6,7 +6,7 @@
 mod array;
 mod elements;
 mod fast;
-mod row;
+pub(crate) mod row;
 pub(crate) mod store;
 
 pub use array::{make as make_array, subscript};

@@ -80,6 +80,8 @@ pub struct Plan {
     pub has_policies: bool,
     /// What the SQL functions that it calls read. These are locked with its own tables, before its snapshot is taken.
     pub tables_of_functions: Vec<Oid>,
+    /// Relations of which it uses the row type. It waits for changes of them before it runs.
+    pub row_types: Vec<Oid>,
     /// What it was planned under, for EXPLAIN.
     pub settings: crate::facts::PlannerSettings,
     /// For each domain among its columns' types the type below, and `anyenum` for each enum. Only filled for another executor.

@@ -165,6 +165,7 @@ impl<'a> Builder<'a> {
             checks_domains: self.checks_domains,
             has_policies: false,
             tables_of_functions: Vec::new(),
+            row_types: Vec::new(),
             settings: self.ctx.settings.clone(),
             base_types: Default::default(),
             rewritten: None,

@@ -87,6 +87,7 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         checks_domains: builder.checks_domains,
         has_policies: false,
         tables_of_functions: Vec::new(),
+        row_types: Vec::new(),
         settings: ctx.settings.clone(),
         base_types: Default::default(),
         rewritten: None,

@@ -113,6 +113,7 @@ fn run_body<T>(
     finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
 ) -> PgResult<T> {
     let function = machine.function.clone();
+    machine.caller.tx.await_row_types(&function.row_types)?;
     machine.caller.routines.stack.borrow_mut().push(Frame {
         function: function.clone(),
         line: 0,

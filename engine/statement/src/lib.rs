@@ -33,6 +33,7 @@ pub mod privileges;
 mod published;
 pub mod remembered;
 mod restricted;
+pub mod row_types;
 pub mod run;
 pub mod scope;
 pub mod settings;

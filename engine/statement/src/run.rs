@@ -173,11 +173,17 @@ impl<'s> Transaction<'s> {
         let RowSecurity { depends_on_user, applied, .. } = scope.env().apply_policies(&mut query)?;
         let only_for = depends_on_user.then(|| self.facts.user_oid());
         let guarded_functions = guarded_calls(scope, &mut query)?.into();
+        let row_types = scope.row_types_of(&mut query)?;
         let plan = |query, settings: &PlannerSettings| {
             self.with_planner(scope, settings, |context| {
                 let plan =
                     redoubt_plan::plan(query, &PlannerContext { tuple_fraction: fraction, ..*context })?;
-                Ok(Plan { has_policies: applied, tables_of_functions: tables.clone(), ..plan })
+                Ok(Plan {
+                    has_policies: applied,
+                    tables_of_functions: tables.clone(),
+                    row_types: row_types.clone(),
+                    ..plan
+                })
             })
         };
         let by_rows = plan(query, &self.planner_settings())?;
@@ -212,12 +218,19 @@ impl<'s> Transaction<'s> {
         tables_of_functions: Vec<Oid>,
     ) -> PgResult<Planned> {
         let guarded_functions = guarded_calls(scope, &mut query)?.into();
+        let row_types = scope.row_types_of(&mut query)?;
         let (mut settings, began) = (self.planner_settings(), Instant::now());
         if scope.validates {
             settings.constraint_exclusion = redoubt_plan::facts::ConstraintExclusion::Off;
         }
         let plan = self.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
-        self.described(scope, Plan { tables_of_functions, ..plan }, params, guarded_functions, began)
+        self.described(
+            scope,
+            Plan { tables_of_functions, row_types, ..plan },
+            params,
+            guarded_functions,
+            began,
+        )
     }
 
     /// A plan with what is told of it to clients.
@@ -243,7 +256,7 @@ impl<'s> Transaction<'s> {
         })
     }
 
-    /// Locks every table of a plan as strongly as its use asks for; says whether some lock is new.
+    /// Locks every table of a plan as strongly as its use asks for; says whether some lock is new, or a row type may have changed.
     pub fn lock_tables(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
         let mut any_new = false;
         for other in plan.others() {
@@ -280,7 +293,7 @@ impl<'s> Transaction<'s> {
         for table in &plan.tables_of_functions {
             any_new |= self.lock_relation(scope, *table, LockMode::AccessShare)?;
         }
-        Ok(any_new)
+        Ok(scope.await_row_types(&plan.row_types)? || any_new)
     }
 
     /// Locks one relation until the transaction ends; says whether the lock is new.

@@ -119,7 +119,7 @@ impl SessionCatalog {
         Recording { session: self, began_in: state }
     }
 
-    /// Runs something, and lists the relations that it has found by name, in that order.
+    /// Runs something, and lists the relations that it has found by name or by row type, in that order.
     pub fn noting_names<T>(&self, run: impl FnOnce() -> T) -> (T, Vec<Oid>) {
         let outer = self.recorder.named.lock().replace(Vec::new());
         let result = run();

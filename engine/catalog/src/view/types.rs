@@ -188,6 +188,12 @@ impl CatalogView<'_> {
     /// `42809` when the type is not composite; those of reading pages.
     pub fn composite_desc(&self, type_oid: Oid) -> PgResult<TupleDesc> {
         let info = self.type_info_must(self.base_type(type_oid, -1)?.0)?;
+        if let Some(named) = &mut *self.session.recorder.named.lock()
+            && info.relation != 0
+            && !named.contains(&info.relation)
+        {
+            named.push(info.relation);
+        }
         let relation = if info.relation == 0 { None } else { self.relation_by_oid(info.relation)? };
         relation.map(|relation| relation.desc.clone()).ok_or_else(|| {
             PgError::new(code::WRONG_OBJECT_TYPE, format!("type {} is not composite", info.name))

@@ -29,9 +29,26 @@ pub(super) fn field(value: &Datum, field: i16, ty: (Oid, i32), env: &dyn Env) ->
                 format!("attribute {field} of type record has been dropped or does not exist"),
             ))
         }
-        Datum::Record(record) => record.field_as(field as usize - 1, ty, env),
+        Datum::Record(record) => {
+            check_not_dropped(record, field as usize - 1, env)?;
+            record.field_as(field as usize - 1, ty, env)
+        }
         other => Err(other.mismatch("record")),
     }
+}
+
+/// A routine may return a row that lacks a column which the statement still knows. NULL would be a wrong value for it.
+#[inline]
+pub(crate) fn check_not_dropped(row: &RecordValue, at: usize, env: &dyn Env) -> PgResult<()> {
+    if row.desc.attrs.get(at).is_some_and(|column| column.dropped)
+        && !matches!(row.type_oid, 0 | types::RECORD)
+        && env.composite_desc(row.type_oid)?.attrs.get(at).is_some_and(|column| !column.dropped)
+    {
+        let message =
+            format!("attribute {} of type {} has been dropped", at + 1, env.type_name(row.type_oid, -1)?);
+        return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+    }
+    Ok(())
 }
 
 /// Builds a row.

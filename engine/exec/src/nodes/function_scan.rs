@@ -105,6 +105,10 @@ fn deliver(x: &mut Exec<'_>, function: &ScanFunction, mut value: Option<Datum>) 
         && function.expected.is_empty()
         && let Some(row) = &mut value
     {
+        if let Datum::Record(row) = row {
+            let mut read = (0..function.columns.len()).filter(|at| function.columns[*at].is_some());
+            read.try_for_each(|at| crate::interpret::row::check_not_dropped(row, at, x.ctx.env))?;
+        }
         row.conform(x.ctx.env)?;
     }
     match value {

@@ -145,6 +145,11 @@ fn compile_body(
             *ty = ty.under(source.collation);
         }
     }
+    let declared = compiler.variables.iter().filter_map(|variable| match variable.ty {
+        VariableType::Value(ty) | VariableType::Row(ty, _) => Some(ty.type_oid),
+        VariableType::Record | VariableType::Tested => None,
+    });
+    let row_types = scope.row_types_in(declared.collect())?;
     Ok(Function {
         signature: source.signature.clone(),
         row: source.row.cloned(),
@@ -159,6 +164,7 @@ fn compile_body(
         rows,
         reads_system_columns: rows.is_some() && super::expression::names_system_column(&words(source.text)),
         looks_up: compiler.looks_up || scope.catalog().type_info_must(source.result)?.typtype == 'c',
+        row_types,
         made_under: recording.finish(),
     })
 }

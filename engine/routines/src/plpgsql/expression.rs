@@ -2,11 +2,14 @@
 //! plan is good (PostgreSQL's `exec_prepare_plan`). An expression that is nothing but that is computed without an
 //! executor (`exec_eval_simple_expr`).
 
+mod origin;
+
 use super::direct::{Direct, NoValue};
 use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
 pub(super) use crate::caller::Columns;
 use crate::routine::same_columns;
+pub(crate) use origin::{Form, Origin};
 use parking_lot::Mutex;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{ColumnType, CommandType, Expr, Query};
@@ -21,22 +24,10 @@ use redoubt_plan::plan_row;
 use redoubt_sql::tree::{self as ast, DmlStatement, StatementKind, UtilityStatement};
 use redoubt_statement::plan_cache::{CachedPlan, Circumstances, unless_data_exception};
 use redoubt_statement::privileges::{check_execute, guarded_functions};
+use redoubt_statement::row_types::RowTypes;
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
-
-/// What a piece of SQL is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
-    /// An expression.
-    Value,
-    /// An assignment; its value begins at this byte.
-    Assignment(usize),
-    /// What stands behind PERFORM.
-    Perform,
-    /// A whole statement.
-    Statement,
-}
 
 /// A variable that the text may mean.
 #[derive(Clone, Debug)]
@@ -44,14 +35,6 @@ pub(super) struct Input {
     pub slot: Slot,
     pub qualifier: Arc<str>,
     pub name: Arc<str>,
-}
-
-/// The text that an error is about.
-#[derive(Clone, Debug)]
-pub(crate) struct Origin {
-    /// As it was written.
-    pub text: Arc<str>,
-    pub form: Form,
 }
 
 /// A piece of SQL.
@@ -92,7 +75,9 @@ enum Kept {
 
 /// An expression over variables alone.
 struct Simple {
-    made_under: Circumstances,
+    /// `None` if others were changing the catalogs: then it serves once.
+    made_under: Option<Circumstances>,
+    row_types: RowTypes,
     expr: Expr,
     /// The variables, as columns of the row that it is computed over.
     row: TupleDesc,
@@ -112,32 +97,6 @@ struct Simple {
 pub(super) struct Value {
     pub datum: Datum,
     pub ty: ColumnType,
-}
-
-impl Origin {
-    /// What the context of an error calls it.
-    pub fn described(&self) -> String {
-        let what = match self.form {
-            Form::Value => "SQL expression",
-            Form::Assignment(_) => "PL/pgSQL assignment",
-            Form::Perform => return format!("SQL statement \"SELECT {}\"", self.text),
-            Form::Statement => "SQL statement",
-        };
-        format!("{what} \"{}\"", self.text)
-    }
-
-    /// An error of it: a position is one in its text, which the client has not sent.
-    pub fn blame(&self, error: PgError) -> PgError {
-        if error.fields().position.is_none() {
-            return error.context(self.described());
-        }
-        match self.form {
-            Form::Perform => {
-                error.moved_by("SELECT ".len()).in_internal_query(format!("SELECT {}", self.text))
-            }
-            _ => error.in_internal_query(&*self.text),
-        }
-    }
 }
 
 impl Expression {
@@ -325,7 +284,7 @@ impl Expression {
             (&*self.ready.lock(), &machine.scope)
             && simple.direct.is_some()
             && self.fits(machine, shapes)
-            && simple.made_under.hold(scope)
+            && simple.is_good(scope)
             && let Some(value) = simple.direct_value(machine, scope)?
         {
             return Ok(Some(value));
@@ -341,7 +300,7 @@ impl Expression {
             && let Some(direct) = &simple.direct
             && simple.ty.type_oid == type_oid
             && self.fits(machine, shapes)
-            && simple.made_under.hold(scope)
+            && simple.is_good(scope)
         {
             return match direct.integer(&machine.values, &scope.env()) {
                 Ok(value) => Ok(Some(value)),
@@ -368,10 +327,20 @@ impl Expression {
             _ => None,
         };
         let scope = machine.kept_access()?;
-        match known.filter(|simple| simple.made_under.hold(&scope)) {
-            Some(simple) => Ok(Some(simple)),
-            None => self.analyze_simple(machine, &scope).map_err(|error| self.blame(error)),
+        let simple = match known.filter(|simple| simple.is_good(&scope)) {
+            Some(simple) => Some(simple),
+            None => self.analyze_simple(machine, &scope).map_err(|error| self.blame(error))?,
+        };
+        let Some(simple) = simple else { return Ok(None) };
+        if scope.await_row_types(&simple.row_types)? {
+            machine.forget_scope();
+            return self.simple(machine);
         }
+        if simple.made_under.is_none() {
+            // In a newer scope the next analysis can be kept.
+            machine.forget_scope();
+        }
+        Ok(Some(simple))
     }
 
     fn compute(&self, simple: &Simple, machine: &mut Machine<'_>) -> PgResult<Value> {
@@ -423,7 +392,8 @@ impl Expression {
         if !is_simple(&query) {
             return Ok(None);
         }
-        let Some(made_under) = Circumstances::recorded(scope, recording) else { return Ok(None) };
+        let row_types = scope.row_types_of(&mut query)?;
+        let made_under = Circumstances::recorded(scope, recording);
         let guarded = guarded_functions(&scope.catalog(), &query)?;
         let mut expr = query.target_list.swap_remove(0).expr;
         let is_immutable = properties::is_immutable(&expr);
@@ -440,6 +410,7 @@ impl Expression {
         );
         let simple_of = |expr: &Expr, appends| Simple {
             made_under: made_under.clone(),
+            row_types: row_types.clone(),
             expr: expr.clone(),
             row: row.clone(),
             ty: expr.ty(),
@@ -530,6 +501,11 @@ impl Expression {
 }
 
 impl Simple {
+    #[inline]
+    fn is_good(&self, scope: &StatementScope<'_>) -> bool {
+        self.made_under.as_ref().is_some_and(|made_under| made_under.hold(scope))
+    }
+
     #[inline]
     fn direct_value(&self, machine: &Machine<'_>, scope: &StatementScope<'_>) -> PgResult<Option<Value>> {
         match self.direct.as_ref().map(|direct| direct.value(&machine.values, &scope.env())) {

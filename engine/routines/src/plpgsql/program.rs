@@ -36,6 +36,8 @@ pub(crate) struct Function {
     pub(super) reads_system_columns: bool,
     /// Whether it has types of tables' rows or columns.
     pub(super) looks_up: bool,
+    /// Those of its variables.
+    pub(super) row_types: redoubt_statement::row_types::RowTypes,
     /// The lookups of its types; nothing while others were changing the catalogs.
     pub(super) made_under: Option<Dependencies>,
 }

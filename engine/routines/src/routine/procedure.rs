@@ -103,8 +103,12 @@ pub fn find_call(
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
     let types = params.types().to_vec();
-    let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+    let context =
+        AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params: params.clone() };
     let mut found = analyze_call(&*without_outputs(&scope, call)?, context)?;
+    if scope.await_row_types(&scope.row_types_in(found.arg_types.clone())?)? {
+        return find_call(tx, call, params, values);
+    }
     let mut functions = vec![found.proc_oid];
     for arg in &mut found.args {
         visit::visit(arg, 0, &mut |node, _| {

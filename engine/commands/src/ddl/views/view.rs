@@ -97,6 +97,11 @@ pub(crate) fn lock_referenced(scope: &StatementScope<'_>, references: &[ObjectAd
     for object in references.iter().filter(|object| object.class == class::RELATION && object.sub == 0) {
         any_new |= scope.tx.lock_relation(scope, object.object, LockMode::AccessShare)?;
     }
+    // The definition is to depend on these fields of row types.
+    for field in references.iter().filter(|object| object.class == class::TYPE && object.sub > 0) {
+        let Some(info) = scope.catalog().type_info(field.object)? else { return Ok(true) };
+        any_new |= info.relation != 0 && scope.await_row_types(&[info.relation])?;
+    }
     Ok(any_new)
 }
 

@@ -143,7 +143,8 @@ impl Builder<'_> {
             .enumerate()
             .map(|(index, ty)| crate::builder::column_var(range, index as i16 + 1, *ty))
             .collect();
-        let ty = ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 };
+        let type_oid = self.row_types.get(&range).copied().unwrap_or(types::RECORD);
+        let ty = ColumnType { type_oid, typmod: -1, collation: 0 };
         let slot = self.column(range, 0);
         let names = self.ranges[range].column_names.to_vec();
         let program = self.compile_into(&Expr::Row { fields, ty, names }, slot)?;

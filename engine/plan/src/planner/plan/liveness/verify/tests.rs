@@ -62,6 +62,7 @@ fn verdict(above: Vec<NodeKind>) -> String {
         checks_domains: false,
         has_policies: false,
         tables_of_functions: Vec::new(),
+        row_types: Vec::new(),
         settings: Default::default(),
         base_types: Default::default(),
         rewritten: None,

@@ -1,0 +1,117 @@
+//! Row types that a statement uses without naming their relations.
+//!
+//! A routine that waits for a migration returns rows of the new shape, which its caller would read by the old one. So the
+//! caller waits first. It keeps no lock: two calls of a function that locks or truncates the table would deadlock.
+
+use crate::scope::StatementScope;
+use crate::transaction::Transaction;
+use redoubt_analyze::query::{Call, Expr, Query, RteKind};
+use redoubt_analyze::visit;
+use redoubt_catalog::Relation;
+use redoubt_error::PgResult;
+use redoubt_functions::{Oid, types};
+use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
+use redoubt_version::is_built_in;
+
+/// The relations behind some row types.
+pub type RowTypes = Vec<Oid>;
+
+impl StatementScope<'_> {
+    /// The row types that a query passes to or from routines, and those of tables that it makes rows of.
+    pub fn row_types_of(&self, query: &mut Query) -> PgResult<RowTypes> {
+        let (mut passed, mut made, mut with_outputs) = (Vec::new(), Vec::new(), Vec::new());
+        let is_users = |oid: &Oid| !is_built_in(*oid);
+        visit::visit_query(query, 0, &mut |node, _| {
+            for Call { proc_oid, arg_types, ty, .. } in
+                visit::own_calls(node).filter(|call| is_users(&call.proc_oid))
+            {
+                passed.extend(arg_types.iter().copied().chain([ty.type_oid]).filter(is_users));
+                with_outputs.extend((ty.type_oid == types::RECORD).then_some(*proc_oid));
+            }
+            if !matches!(node, Expr::Var(_) | Expr::Param { .. }) {
+                made.extend(Some(node.ty().type_oid).filter(is_users));
+            }
+            true
+        });
+        visit::each_query(query, 0, &mut |query, _| {
+            for entry in query.rtable.iter().filter(|entry| matches!(entry.kind, RteKind::Function { .. })) {
+                made.extend(entry.columns.iter().map(|column| column.type_oid).filter(is_users));
+            }
+        });
+        for function in with_outputs {
+            passed.extend(
+                self.catalog()
+                    .proc_by_oid(function)?
+                    .iter()
+                    .flat_map(|row| row.proallargtypes.iter().flatten()),
+            );
+        }
+        let mut relations = self.row_types_in(passed)?;
+        for oid in self.row_types_in(made)? {
+            // ALTER TYPE waits for the writers of the tables that store the type. They must not wait for it.
+            if !relations.contains(&oid) && self.relation(oid)?.kind != 'c' {
+                relations.push(oid);
+            }
+        }
+        Ok(relations)
+    }
+
+    /// The row types that these types are or contain.
+    pub fn row_types_in(&self, mut types: Vec<Oid>) -> PgResult<RowTypes> {
+        let (catalog, mut seen, mut relations) = (self.catalog(), Vec::new(), Vec::new());
+        while let Some(oid) = types.pop() {
+            if oid == 0 || is_built_in(oid) || seen.contains(&oid) {
+                continue;
+            }
+            seen.push(oid);
+            let Some(info) = catalog.type_info(oid)? else { continue };
+            types.extend([info.elem, info.basetype]);
+            if matches!(info.typtype, 'r' | 'm') {
+                types.extend(catalog.range_type(oid)?.map(|range| range.subtype));
+            } else if info.relation != 0 {
+                relations.push(info.relation);
+                types.extend(catalog.composite_desc(oid)?.attrs.iter().map(|column| column.type_oid));
+            }
+        }
+        Ok(relations)
+    }
+
+    /// As [`Transaction::await_row_types`]; says whether a new scope is needed.
+    pub fn await_row_types(&self, relations: &[Oid]) -> PgResult<bool> {
+        let mut is_outdated = self.tx.await_row_types(relations)?;
+        if relations.is_empty() || self.first_catalog().state().is_some() {
+            return Ok(is_outdated);
+        }
+        for oid in relations {
+            let (then, now) =
+                (self.first_catalog().relation_by_oid(*oid)?, self.catalog().relation_by_oid(*oid)?);
+            is_outdated |= then.as_deref().map(columns_of) != now.as_deref().map(columns_of);
+        }
+        Ok(is_outdated)
+    }
+}
+
+impl Transaction<'_> {
+    /// Waits for the transactions that may be changing the columns of these relations; says whether there were any.
+    pub fn await_row_types(self, relations: &[Oid]) -> PgResult<bool> {
+        let (locks, backend, mode) =
+            (self.facts.shared.engine.locks(), &self.facts.backend, LockMode::AccessShare);
+        let mut has_waited = false;
+        for &relation in relations {
+            let tag = LockTag::Relation { database: self.facts.database, relation };
+            if locks.strongest_held(backend, tag).is_some() {
+                continue;
+            }
+            if self.txn().lock(tag, mode, LockWait::NoWait)? == LockOutcome::NotAvailable {
+                has_waited = true;
+                self.txn().lock(tag, mode, LockWait::Block)?;
+            }
+            locks.release_early(backend, tag, mode);
+        }
+        Ok(has_waited)
+    }
+}
+
+fn columns_of(relation: &Relation) -> Vec<(&str, Oid, i32)> {
+    relation.attributes.iter().map(|column| (&*column.attname, column.atttypid, column.atttypmod)).collect()
+}
