@@ -110,6 +110,8 @@ struct Done {
     /// The columns that the statement assigns.
     assigned: Arc<[i16]>,
     changed: ChangedRows,
+    /// A row trigger has seen the rows. Further changes count as a new statement.
+    is_closed: bool,
 }
 
 /// What ON CONFLICT assigns, and in which table. Partitions have the clause each; all of them assign the same.
@@ -240,7 +242,7 @@ impl<'a> Exec<'a> {
         for Done { event, assigned, .. } in &touched.done {
             let mut earlier =
                 self.touched.iter().filter(|part| part.is_named && part.rules.relid == node.rules.relid);
-            if earlier.any(|part| part.done.iter().any(|done| done.event == *event)) {
+            if earlier.any(|part| part.done.iter().any(|done| done.event == *event && !done.is_closed)) {
                 continue;
             }
             for trigger in &node.rules.triggers {
@@ -386,18 +388,37 @@ impl<'a> Exec<'a> {
 }
 
 impl Firing<'_> {
-    /// What the statement has done in a table that it names.
+    /// What the statement has done in a table that it names, and may add to.
     fn done_in(&mut self, table: Oid, event: TriggerEvent) -> Option<&mut Done> {
         let named =
             self.touched.iter_mut().filter(|touched| touched.is_named && touched.rules.relid == table);
-        named.flat_map(|touched| &mut touched.done).find(|done| done.event == event)
+        named.flat_map(|touched| &mut touched.done).find(|done| done.event == event && !done.is_closed)
+    }
+
+    /// The transition tables for a row trigger: the oldest, as those of earlier events have gone with their statement triggers.
+    fn close_transition_tables(&mut self, table: Oid, event: TriggerEvent) -> Option<&ChangedRows> {
+        let is_it = |part: &Touched| {
+            part.is_named && part.rules.relid == table && part.done.iter().any(|done| done.event == event)
+        };
+        let at = self.touched.iter().position(is_it)?;
+        // An action may still postpone the part's other events, so each gets an entry, in the order of firing.
+        while self.touched[at].done.len() > 1 {
+            let part = &mut self.touched[at];
+            let single = Touched { done: vec![part.done.remove(0)], rules: part.rules.clone(), ..*part };
+            self.touched.insert(at + 1, single);
+        }
+        let done = &mut self.touched.iter_mut().find(|part| is_it(part))?.done[0];
+        done.is_closed = true;
+        Some(&done.changed)
     }
 
     /// Takes over what a part of the statement has done: AFTER STATEMENT triggers fire once for a table and an event.
     pub(crate) fn absorb(&mut self, tables: Vec<Touched>) {
         for mut touched in tables.into_iter().filter(|touched| touched.is_named) {
             for earlier in &mut self.touched {
-                let is_repeated = |done: &Done| touched.done.iter().any(|later| later.event == done.event);
+                let is_repeated = |done: &Done| {
+                    !done.is_closed && touched.done.iter().any(|later| later.event == done.event)
+                };
                 if earlier.rules.relid == touched.rules.relid && earlier.done.iter().any(is_repeated) {
                     match earlier.has_fired {
                         true => earlier.done.retain(|done| !is_repeated(done)),
@@ -434,7 +455,8 @@ impl Firing<'_> {
             (Some(_), Some(_)) => TriggerEvent::Update,
         };
         let relations = self.ctx.storage.relations;
-        let changed = self.done_in(trigger.tgrelid, event).map(|done| &done.changed);
+        let has_tables = trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some();
+        let changed = if has_tables { self.close_transition_tables(trigger.tgrelid, event) } else { None };
         Fired { trigger, event, old, new, changed, assigned: &[], places }.fire_queued(relations, user)
     }
 
@@ -448,7 +470,7 @@ impl Firing<'_> {
         for mut touched in ended.into_iter().filter(|touched| touched.is_named) {
             self.ctx.storage.txn.advance_command()?;
             // What an INSERT has updated comes before what it has inserted.
-            for Done { event, assigned, changed } in touched.done.iter().rev() {
+            for Done { event, assigned, changed, .. } in touched.done.iter().rev() {
                 for trigger in &touched.rules.triggers {
                     if !is_wanted(trigger, *event, TriggerTiming::After, false, assigned) {
                         continue;
@@ -473,7 +495,12 @@ impl Firing<'_> {
 
 impl Touched {
     fn new(node: &ModifyTable, is_named: bool, user: Oid) -> Touched {
-        let done = |event| Done { event, assigned: assigned(node, event), changed: ChangedRows::default() };
+        let done = |event| Done {
+            event,
+            assigned: assigned(node, event),
+            changed: ChangedRows::default(),
+            is_closed: false,
+        };
         Touched {
             rules: node.rules.clone(),
             is_named,
