@@ -355,7 +355,7 @@ pub(super) fn update_lock_mode(node: &ModifyTable, assigned: &[(i16, Slot)]) -> 
 }
 
 /// A row that this command has changed already is left alone: another joined row came first.
-fn self_modified(node: &ModifyTable, cmax: CommandId, command: CommandId) -> PgResult<()> {
+pub(super) fn self_modified(node: &ModifyTable, cmax: CommandId, command: CommandId) -> PgResult<()> {
     if cmax == command {
         return Ok(());
     }

@@ -4,7 +4,7 @@
 //! have got the key meanwhile, the row is taken back and everything starts over (PostgreSQL's
 //! speculative insertion).
 
-use super::change::{concurrent, copy_row, form_successor, update_lock_mode};
+use super::change::{concurrent, copy_row, form_successor, self_modified, update_lock_mode};
 use super::{Target, deliver_system, exclusion, index_entries, insert};
 use crate::context::OpenIndex;
 use crate::exec::Exec;
@@ -177,6 +177,13 @@ fn update_existing<'a>(
     }
     x.check_policies(node, CheckedRow::Conflicting)?;
     x.run(&update.set)?;
+    // A WITH query or a function in SET may have changed the row. Then no trigger fires for it.
+    if x.has_before_row(node, TriggerEvent::Update)
+        && let TmResult::SelfModified { cmax } =
+            heap.lock_tuple(txn, tid, mode, LockWait::Block, &mut FetchBuf::default())?
+    {
+        return self_modified(node, cmax, txn.command()).map(|()| Some(false));
+    }
     copy_row(x, old, node.new_row, count);
     for &(attno, slot) in &update.assigned {
         let value = x.get(slot).clone();
@@ -201,7 +208,9 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
     let updated = heap.update(x.ctx.storage.txn, tid, &mut target.tuple, options, LockWait::Block)?;
     match updated.result {
         TmResult::Ok => {}
-        TmResult::SelfModified { .. } => return Err(twice()),
+        TmResult::SelfModified { cmax } => {
+            return self_modified(node, cmax, x.ctx.storage.txn.command()).map(|()| false);
+        }
         other => return Err(PgError::internal(format!("a locked row could not be updated: {other:?}"))),
     }
     x.count_changes(&heap, Changes::update(updated.hot, updated.tid.block != tid.block));
