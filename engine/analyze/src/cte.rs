@@ -27,6 +27,8 @@ pub(crate) struct Recursion {
     /// How often it referred to itself.
     references: usize,
     position: usize,
+    /// The columns of SEARCH and CYCLE.
+    pub(crate) added: Vec<(Arc<str>, ColumnType)>,
 }
 
 /// Where a WITH query was found.
@@ -92,7 +94,9 @@ impl Analyzer<'_> {
         let mut expected = None;
         let deepest = std::mem::replace(&mut self.depth.deepest, self.depth.now);
         let query = if recursive {
+            let added = self.added_columns(cte)?;
             self.level().scope.recursive.push(Recursion {
+                added,
                 name: cte.name.name.clone(),
                 aliases: cte.columns.clone(),
                 columns: None,
@@ -321,7 +325,11 @@ impl Analyzer<'_> {
         };
         let kind =
             RteKind::Cte { name: name.name.clone(), levels_up: up, index, self_reference, outer: Vec::new() };
-        self.add_entry(kind, &name.name, names, columns, alias).map(Some)
+        let item = self.add_entry(kind, &name.name, names, columns, alias)?;
+        if self_reference {
+            self.reserve_added_columns(item.rt);
+        }
+        Ok(Some(item))
     }
 
     /// A query's reference to itself, which must stand where it can be carried out

@@ -181,6 +181,9 @@ impl Analyzer<'_> {
         if let Some(found) = self.scan_item(up, item, name, column.pos)? {
             return self.column_value(found, column.pos);
         }
+        if let Some(at) = self.find_added_column(up, item, name) {
+            return self.column_value(Found { up, item, column: Column::User(at) }, column.pos);
+        }
         // `t.f` may be the function f applied to the row.
         let row = self.whole_row(up, item, column.pos)?;
         match self.call_on_row(name, row, column.pos)? {
@@ -224,6 +227,14 @@ impl Analyzer<'_> {
             }
             if result.is_some() {
                 return Ok(result);
+            }
+            for (index, item) in scope.items.iter().enumerate() {
+                if (!item.lateral_only || scope.lateral_active)
+                    && let Some(column) = self.find_added_column(up, index, name)
+                {
+                    self.check_lateral(up, item, position)?;
+                    return Ok(Some(Found { up, item: index, column: Column::User(column) }));
+                }
             }
         }
         Ok(None)

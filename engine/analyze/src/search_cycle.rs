@@ -33,6 +33,45 @@ struct Added {
 }
 
 impl Analyzer<'_> {
+    /// The names and types of the columns that the clauses add.
+    pub(crate) fn added_columns(&mut self, raw: &ast::Cte) -> PgResult<Vec<(Arc<str>, ColumnType)>> {
+        let mut added = Vec::new();
+        if let Some(search) = &raw.search {
+            let type_oid = if search.breadth_first { types::RECORD } else { types::RECORD_ARRAY };
+            added.push((search.sequence.name.clone(), self.plain_type(type_oid)?));
+        }
+        if let Some(cycle) = &raw.cycle {
+            added.push((cycle.mark.name.clone(), self.marks(cycle)?.0.ty()));
+            added.push((cycle.path.name.clone(), self.plain_type(types::RECORD_ARRAY)?));
+        }
+        Ok(added)
+    }
+
+    /// Gives a recursive reference those columns. They have no names yet, so that `*` and joins leave them out.
+    pub(crate) fn reserve_added_columns(&mut self, rt: usize) {
+        let types = Vec::from_iter(self.added_to(0, rt).iter().map(|(_, ty)| *ty));
+        let entry = &mut self.level().rtable[rt];
+        entry.columns.extend(types);
+        entry.column_names.resize(entry.columns.len(), "".into());
+    }
+
+    /// The place of the added column of this name, if the item is a recursive reference.
+    pub(crate) fn find_added_column(&self, up: usize, item: usize, name: &str) -> Option<usize> {
+        let level = self.level_up(up);
+        let rt = level.scope.items[item].rt;
+        let from_end = self.added_to(up, rt).iter().rev().position(|(added, _)| **added == *name)?;
+        Some(level.rtable[rt].columns.len() - 1 - from_end)
+    }
+
+    fn added_to(&self, up: usize, rt: usize) -> &[(Arc<str>, ColumnType)] {
+        match self.level_up(up).rtable[rt].kind {
+            RteKind::Cte { self_reference: true, levels_up, .. } => {
+                self.level_up(up + levels_up).scope.recursive.last().map_or(&[], |recursion| &recursion.added)
+            }
+            _ => &[],
+        }
+    }
+
     pub(crate) fn search_and_cycle(&mut self, raw: &ast::Cte, cte: &mut Cte) -> PgResult<()> {
         if raw.search.is_none() && raw.cycle.is_none() {
             return Ok(());
@@ -73,6 +112,9 @@ impl Analyzer<'_> {
             added.extend([Added { name: cycle.mark.name.clone(), first: default, next }, path]);
         }
         check_names(raw, cte)?;
+        for query in [&mut cte.query, &mut written.plain.query] {
+            name_added_columns(&mut query.rtable[terms[1]], &added);
+        }
         extend_term(&mut cte.query.rtable[terms[0]], &added, None, None)?;
         extend_term(&mut cte.query.rtable[terms[1]], &added, Some(&cte.name), goes_on)?;
         for Added { name, first, .. } in added {
@@ -150,6 +192,19 @@ fn terms(cte: &Cte, position: usize) -> PgResult<[usize; 2]> {
     Ok([leaf(left, "left")?, leaf(right, "right")?])
 }
 
+fn is_reference(entry: &RangeTblEntry) -> bool {
+    matches!(entry.kind, RteKind::Cte { self_reference: true, levels_up: 2, .. })
+}
+
+fn name_added_columns(term: &mut RangeTblEntry, added: &[Added]) {
+    if let RteKind::Subquery(query) = &mut term.kind
+        && let Some(reference) = query.rtable.iter_mut().find(|entry| is_reference(entry))
+    {
+        reference.column_names.truncate(term.columns.len());
+        reference.column_names.extend(added.iter().map(|column| column.name.clone()));
+    }
+}
+
 /// Wraps a term in a query that adds the columns. `recursive` names the query that the term refers to.
 fn extend_term(
     entry: &mut RangeTblEntry,
@@ -161,9 +216,6 @@ fn extend_term(
         unreachable!("leaves of set operations are subqueries")
     };
     if let Some(name) = recursive {
-        let is_reference = |entry: &RangeTblEntry| {
-            matches!(entry.kind, RteKind::Cte { self_reference: true, levels_up: 2, .. })
-        };
         let Some(rt) = term.rtable.iter().position(is_reference) else {
             let message = format!(
                 "with a SEARCH or CYCLE clause, the recursive reference to WITH query \"{name}\" must be at the top \
@@ -171,11 +223,8 @@ fn extend_term(
             );
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         };
-        for Added { name, first, .. } in added {
-            let reference = &mut term.rtable[rt];
-            term.target_list.push(target(name, column_of(rt, reference.columns.len(), first.ty())));
-            reference.column_names.push(name.clone());
-            reference.columns.push(first.ty());
+        for (at, Added { name, first, .. }) in (entry.columns.len()..).zip(added) {
+            term.target_list.push(target(name, column_of(rt, at, first.ty())));
         }
     }
     **term = wrap((**term).clone());

@@ -169,10 +169,13 @@ impl Printer<'_> {
                     (1..=entry.column_names.len()).map(|number| format!("column{number}").into()).collect();
                 self.column_aliases(&entry.column_names, &own)
             }
-            RteKind::Cte { name: cte, levels_up, index, .. } => {
+            RteKind::Cte { name: cte, levels_up, index, self_reference, .. } => {
                 let level = self.scopes.len().checked_sub(1 + levels_up);
                 let own = level.and_then(|level| self.scopes[level].ctes.get(*index)).cloned();
                 let own = own.map(|(_, own)| own).unwrap_or_default();
+                // A recursive reference ends with the columns of SEARCH and CYCLE, which take no aliases.
+                let columns =
+                    columns.get(..own.len()).filter(|_| *self_reference).unwrap_or(&columns).to_vec();
                 self.ident(cte);
                 if name != **cte || columns != own {
                     self.text(" ");
