@@ -280,11 +280,18 @@ fn column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = object(env, RegKind::Class, &rest[0])?;
     let wanted = wanted(rest[2].as_str()?, AclObject::Column)?;
     let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Null) };
+    let is_system = redoubt_analyze::SYSTEM_COLUMNS.iter().any(|(name, attno, _)| match &rest[1] {
+        Datum::Int2(number) => number == attno,
+        given => given.as_str().is_ok_and(|given| given == *name),
+    });
+    if is_system && !matches!(relation.kind, 'v' | 'c' | 'i' | 'I') {
+        return Ok(Datum::Bool(any_held(&wanted, relation_held(env, who, &relation)?)));
+    }
     let at = match &rest[1] {
         Datum::Int2(number) => usize::try_from(*number).ok().and_then(|number| number.checked_sub(1)),
         name => {
             let name = name.as_str()?;
-            let found = relation.desc.position(name);
+            let found = relation.attributes.iter().position(|row| *row.attname == *name);
             let message = || format!("column \"{name}\" of relation \"{}\" does not exist", relation.name);
             Some(found.ok_or_else(|| PgError::new(code::UNDEFINED_COLUMN, message()))?)
         }
