@@ -30,3 +30,22 @@ fn an_index_finds_an_oidvector_without_dimensions() {
                SET enable_seqscan = off; SELECT count(*) FROM t WHERE k = ''";
     assert_eq!(answer(sql), "1");
 }
+
+#[test]
+fn conditions_of_triggers_see_generated_columns_and_missing_rows() {
+    let sql = "CREATE TABLE t (a int, b int GENERATED ALWAYS AS (a * 2) STORED, fired text DEFAULT '');
+               CREATE FUNCTION mark() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.fired := new.fired || tg_name; RETURN new; END';
+               CREATE TRIGGER g BEFORE INSERT ON t FOR EACH ROW WHEN (new.b = 4) EXECUTE FUNCTION mark();
+               CREATE TRIGGER o BEFORE INSERT OR UPDATE ON t FOR EACH ROW WHEN (old.a IS DISTINCT FROM new.a) EXECUTE FUNCTION mark();
+               CREATE TRIGGER w BEFORE UPDATE ON t FOR EACH ROW WHEN (old IS DISTINCT FROM new) EXECUTE FUNCTION mark();
+               INSERT INTO t VALUES (1), (2); UPDATE t SET a = a; SELECT string_agg(fired, ' ' ORDER BY a) FROM t";
+    assert_eq!(answer(sql), "o go");
+}
+
+#[test]
+fn a_loop_may_index_and_extend_the_table_that_it_reads() {
+    let sql = "CREATE TABLE t AS SELECT 1 AS a;
+               DO 'DECLARE r record; BEGIN FOR r IN TABLE t LOOP CREATE INDEX ON t (a); ALTER TABLE t ADD b int DEFAULT 2; END LOOP; END';
+               TABLE t";
+    assert_eq!(answer(sql), "1|2");
+}

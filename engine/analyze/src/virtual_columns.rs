@@ -23,10 +23,26 @@ impl VirtualColumns {
     /// # Errors
     /// Those of reading the catalogs.
     pub fn of(table: &Relation, context: AnalyzeContext<'_>) -> PgResult<VirtualColumns> {
+        VirtualColumns::among(table, context, Attribute::is_virtual)
+    }
+
+    /// The same for a new row whose stored generated columns have not been computed yet.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn of_new_row(table: &Relation, context: AnalyzeContext<'_>) -> PgResult<VirtualColumns> {
+        VirtualColumns::among(table, context, |column| column.generated != 0)
+    }
+
+    fn among(
+        table: &Relation,
+        context: AnalyzeContext<'_>,
+        is_computed: fn(&Attribute) -> bool,
+    ) -> PgResult<VirtualColumns> {
         let (mut analyzer, mut exprs) = (context.analyzer(), Vec::new());
         for default in &table.defaults {
             let column = &table.desc.attrs[default.attnum as usize - 1];
-            if column.is_virtual() {
+            if is_computed(column) {
                 let expr = analyzer.index_expression(&default.expression, table)?;
                 exprs.push((default.attnum, expr.labelled(column_type(column))));
             }

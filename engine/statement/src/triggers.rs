@@ -8,7 +8,7 @@ use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{
-    AnalyzeContext, DeparseContext, Params, Place, RecordFields, VariableName, VariableNames,
+    AnalyzeContext, DeparseContext, Params, Place, RecordFields, VariableName, VariableNames, VirtualColumns,
     analyze_expression, deparse_over_rows, visit,
 };
 use redoubt_catalog::rows::PgTrigger;
@@ -142,7 +142,7 @@ impl Transaction<'_> {
         table: &Relation,
     ) -> PgResult<Condition> {
         let mut expr = read_condition(&scope.env(), table, trigger.tgqual.as_deref().unwrap_or("true"))?;
-        expand_virtual_columns(scope, &mut expr, table)?;
+        expand_virtual_columns(scope, &mut expr, table, trigger.timing())?;
         let reads_system_columns =
             visit::any(&expr, &mut |node, _| matches!(node, Expr::Param { number: 3.., .. }));
         visit::params_to_columns(&mut expr);
@@ -153,19 +153,26 @@ impl Transaction<'_> {
     }
 }
 
-/// A condition sees the values of virtual columns, though a trigger's function does not.
+/// A condition sees the values of all generated columns, though a trigger's function may not.
 fn expand_virtual_columns(
     scope: &StatementScope<'_>,
     condition: &mut Expr,
     table: &Relation,
+    timing: TriggerTiming,
 ) -> PgResult<()> {
     let columns = crate::stored_text::virtual_columns(scope, table)?;
+    let of_new =
+        crate::stored_text::with_analysis(scope, |context| VirtualColumns::of_new_row(table, context))?;
     visit::rewrite(condition, 0, &mut |node, _| {
         let (row, attno) = match &*node {
             Expr::FieldSelect { arg, field, .. } => (&**arg, *field),
             whole => (whole, 0),
         };
-        let Expr::Param { number: ..=2, .. } = row else { return true };
+        let columns = match row {
+            Expr::Param { number: 2, .. } if timing == TriggerTiming::Before => &of_new,
+            Expr::Param { number: ..=2, .. } => &columns,
+            _ => return true,
+        };
         let stored = |field, ty| match field {
             1.. => Expr::FieldSelect { name: Default::default(), arg: Box::new(row.clone()), field, ty },
             _ => Expr::Const { value: Datum::Oid(table.oid), ty },

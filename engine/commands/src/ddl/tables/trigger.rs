@@ -397,9 +397,9 @@ fn condition(
         let message = format!("argument of WHEN must be type boolean, not type {shown}");
         return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(raw.location())));
     }
-    let mut error = None;
+    let (mut error, mut is_final) = (None, false);
     visit::visit(&expr, 0, &mut |node, _| {
-        let Expr::Param { number, .. } = node else { return true };
+        let (Expr::Param { number, .. }, false) = (node, is_final) else { return true };
         let is_new = number.is_multiple_of(2);
         let written = create.rows.iter().find(|(new, _)| *new == is_new).map(|(_, at)| *at);
         let refuse = |message: &str| Some(invalid(message).at(written));
@@ -417,7 +417,11 @@ fn condition(
             }
             _ => None,
         };
-        error.is_none()
+        // Releases judged by the last row that is named. That stands where a NULL for the missing row lets the trigger fire.
+        is_final = error
+            .as_ref()
+            .is_some_and(|error| error.code() == code::FEATURE_NOT_SUPPORTED || needs_row(&expr, *number));
+        true
     });
     if let Some(error) = error {
         return Err(error);
@@ -430,6 +434,27 @@ fn condition(
     let references = condition_references(&expr, table.oid);
     scope.check_referenced_types(&references)?;
     Ok((store_expression(scope, &expr)?, references))
+}
+
+/// Whether a condition cannot hold while this one of its rows is NULL.
+fn needs_row(condition: &Expr, row: usize) -> bool {
+    match condition {
+        Expr::And(parts) => parts.iter().any(|part| needs_row(part, row)),
+        Expr::Or(parts) => parts.iter().all(|part| needs_row(part, row)),
+        _ => {
+            let mut over_rows = condition.clone();
+            visit::rewrite(&mut over_rows, 0, &mut |node, _| {
+                while let Expr::FieldSelect { arg, .. } = node {
+                    *node = (**arg).clone();
+                }
+                true
+            });
+            redoubt_plan::yields_null(
+                &over_rows,
+                &|node| matches!(node, Expr::Param { number, .. } if *number == row),
+            )
+        }
+    }
 }
 
 /// A condition as canonical SQL.
