@@ -7,22 +7,22 @@ use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
 use crate::ddl::place_for_relation;
 use crate::ddl::tables::alter_table::current;
 use crate::ddl::tables::create_table_as::{Explained, fill_from, new_columns, relation_is_there};
-use crate::ddl::tables::rewrite::rebuild_indexes;
+use crate::ddl::tables::rewrite::{evaluate, rebuild_indexes};
 use crate::ddl::tables::row_check::qualified;
 use crate::ddl::tables::storage_options::table_options;
 use crate::ddl::tables::truncate::{check_storage_not_in_use, empty};
 use redoubt_access::{Direction, Heap, HeapScan, Liveness, form_tuple};
-use redoubt_analyze::query::Query;
-use redoubt_analyze::{Params, analyze_statement, references_of_query};
+use redoubt_analyze::query::{Expr, Query};
+use redoubt_analyze::{Params, analyze_statement, references_of, references_of_query};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{Changes, Relations, TupleStore};
-use redoubt_functions::Oid;
+use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, ObjectName};
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{store_view, with_analysis};
+use redoubt_statement::stored_text::{read_expression, store_view, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{Isolation, LockMode, LockWait, Txn, Write};
 use std::sync::Arc;
@@ -213,12 +213,31 @@ fn duplicate_row(tx: Transaction<'_>, view: &Relation) -> PgResult<Option<PgErro
 }
 
 fn has_key(tx: Transaction<'_>, view: &Relation) -> PgResult<bool> {
-    Ok(StatementScope::current(tx)?.catalog().indexes_of(view)?.iter().any(|index| {
-        index.row.indisunique
-            && index.row.indisvalid
-            && index.predicate.is_none()
-            && index.row.indexprs.is_none()
-    }))
+    let indexes = StatementScope::current(tx)?.catalog().indexes_of(view)?;
+    for index in indexes
+        .iter()
+        .filter(|index| index.row.indisunique && index.row.indisvalid && index.row.indexprs.is_none())
+    {
+        let Some(predicate) = &index.predicate else { return Ok(true) };
+        let has_all_rows = tx.as_owner_of(view.oid, || {
+            let scope = StatementScope::current(tx)?;
+            is_always_true(&scope, &read_expression(&scope, predicate, view)?)
+        })?;
+        if has_all_rows {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the constant parts of an index's predicate make it true.
+fn is_always_true(scope: &StatementScope<'_>, predicate: &Expr) -> PgResult<bool> {
+    match predicate {
+        Expr::And(parts) => parts.iter().try_fold(true, |all, part| Ok(all && is_always_true(scope, part)?)),
+        Expr::Or(parts) => parts.iter().try_fold(false, |any, part| Ok(any || is_always_true(scope, part)?)),
+        _ => Ok(references_of(predicate).columns.is_empty()
+            && matches!(evaluate(scope, predicate)?, Datum::Bool(true))),
+    }
 }
 
 fn plan_of_view(tx: Transaction<'_>, view: &Relation) -> PgResult<Planned> {
