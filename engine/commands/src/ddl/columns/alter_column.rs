@@ -63,6 +63,7 @@ pub(crate) fn add_table_column(
         }
     }
     check_no_member_of_itself(&scope, &relation, new.type_oid)?;
+    crate::ddl::tables::row_type::check_stored_rows_take_null(&scope, &relation, new.type_oid)?;
     let may_need_toast =
         relation.class.reltoastrelid == 0 && scope.catalog().type_info_must(new.type_oid)?.len < 0;
     let attnum = super::reshape::reshaping(tx, &[table], || {

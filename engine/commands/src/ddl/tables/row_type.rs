@@ -5,7 +5,7 @@ use crate::ddl::objects::lookup::lock_object;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::Oid;
+use redoubt_functions::{Datum, Env, Oid};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -27,6 +27,26 @@ pub(crate) fn check_rows_stored_nowhere_else(scope: &StatementScope<'_>, table: 
         table.name, other.name
     );
     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+}
+
+/// Rows of a table that are stored in other tables get NULL for a new column, so its domain must allow that.
+pub(crate) fn check_stored_rows_take_null(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    type_oid: Oid,
+) -> PgResult<()> {
+    if !table.has_storage()
+        || scope.catalog().type_info_must(type_oid)?.typtype != 'd'
+        || stored_columns(scope, table)?.is_empty()
+    {
+        return Ok(());
+    }
+    match scope.env().check_domain(type_oid, &Datum::Null) {
+        Err(error) if [code::NOT_NULL_VIOLATION, code::CHECK_VIOLATION].contains(&error.code()) => {
+            check_rows_stored_nowhere_else(scope, table)
+        }
+        other => other,
+    }
 }
 
 /// Waits for the open transactions that have made a column or type of one that holds rows of `table`, and keeps others from that.
