@@ -446,7 +446,7 @@ fn changes_only_temporary(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<b
 }
 
 impl Transaction<'_> {
-    /// Makes a stored definition again, which needs no USAGE on the types in it.
+    /// Makes a stored definition again, which needs no USAGE on the types in it and no CREATE on its tablespace.
     pub fn recreating<T>(self, run: impl FnOnce() -> T) -> T {
         let before = self.state.is_recreating.replace(true);
         let result = run();

@@ -65,7 +65,7 @@ pub struct StatementState {
     /// A security-restricted operation runs, on a table of another role than the one that has asked for it.
     pub(crate) acts_for_another: Cell<bool>,
     /// A stored definition is being made again from its SQL.
-    pub(crate) is_recreating: Cell<bool>,
+    pub is_recreating: Cell<bool>,
     /// The call depth at which plans are being made that will not run.
     pub(crate) only_plans_at: Cell<Option<u32>>,
     /// While a statement is planned on trial: whether a notice has been dropped.

@@ -122,7 +122,7 @@ pub(crate) fn place(tx: Transaction<'_>, relation: Oid, said: Option<&Ident>) ->
     if stored == relation.class.reltablespace {
         return Ok(());
     }
-    if stored != 0 {
+    if stored != 0 && !tx.state.is_recreating.get() {
         check_may_use(&scope, tx.facts.user_oid(), class::TABLESPACE, stored)?;
     }
     Ddl::new(scope.store(), &scope.path).set_tablespace(relation.oid, stored)
