@@ -150,10 +150,15 @@ impl Ddl<'_> {
         };
         for &Target { object: address, reached, .. } in search.targets.iter().rev() {
             let Some(identity) = self.view().identify(address)? else { continue };
+            // PostgreSQL records a normal dependency of a check on its columns, beside the automatic one.
+            let is_check = address.class == class::CONSTRAINT
+                && self.view().constraint_by_oid(address.object)?.is_some_and(|row| row.contype == 'c');
             let is_reason = |row: &PgDepend| {
-                row.deptype == 'n'
+                (row.deptype == 'n' || is_check && row.refobjsubid > 0)
                     && row.objsubid == address.sub
-                    && set.contains(&ObjectAddress::new(row.refclassid, row.refobjid))
+                    && [0, row.refobjsubid].into_iter().any(|sub| {
+                        set.contains(&ObjectAddress { class: row.refclassid, object: row.refobjid, sub })
+                    })
             };
             let normal = !reached.original && !reached.silently
                 || self.dependencies_of(address)?.iter().any(is_reason);

@@ -13,6 +13,8 @@ pub struct Journal {
     pub dropped: Vec<DroppedObject>,
     /// The indexes that REINDEX has rebuilt.
     pub reindexed: Vec<ObjectAddress>,
+    /// What the elements of CREATE SCHEMA have done, with the command tags.
+    pub elements: Vec<(String, ObjectAddress)>,
 }
 
 /// An object that is gone.

@@ -2,6 +2,7 @@
 //! that the catalogs keep meanwhile.
 
 use super::text_search::lock_own;
+use crate::ddl::columns::identity::identity_sequence;
 use crate::ddl::objects::comment::address_of;
 use crate::ddl::objects::named_object::{bare, check_superuser, is_free};
 use crate::ddl::tables::alter_actions::{Pass, pass_of};
@@ -13,7 +14,9 @@ use redoubt_catalog::rows::PgEventTrigger;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::ArrayValue;
 use redoubt_functions::{Datum, Oid, types};
-use redoubt_sql::tree::{Ident, ObjectName, ObjectStatement, ObjectType, TriggerState, UtilityStatement};
+use redoubt_sql::tree::{
+    AlterTableCommand, Ident, ObjectName, ObjectStatement, ObjectType, TriggerState, UtilityStatement,
+};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -188,15 +191,17 @@ impl Watch {
                 if matches!(object, O::Database | O::Role | O::Tablespace | O::EventTrigger | O::Parameter)
         );
         let tag = statement.tag();
-        // The elements of CREATE SCHEMA are parts of it.
-        if is_global || class_of(&tag).is_none() || tx.state.schema_in_making.get().is_some() {
+        if is_global || class_of(&tag).is_none() {
             return Ok(None);
         }
         tx.ensure_transaction()?;
         if StatementScope::current(tx)?.catalog().scan::<PgEventTrigger>()?.is_empty() {
             return Ok(None);
         }
-        fire(tx, START, &tag, || Ok(Vec::new()))?;
+        // The elements of CREATE SCHEMA are parts of it.
+        if tx.state.schema_in_making.get().is_none() {
+            fire(tx, START, &tag, || Ok(Vec::new()))?;
+        }
         Ok(Some(Watch(tx.catalog.journal().lock().replace(Journal { tag, ..Journal::default() }))))
     }
 
@@ -211,6 +216,13 @@ impl Watch {
             watch.and_then(|Watch(outer)| std::mem::replace(&mut *tx.catalog.journal().lock(), outer));
         let Some(mut journal) = journal.filter(|_| result.is_ok()) else { return result };
         tx.ensure_transaction()?;
+        if tx.state.schema_in_making.get().is_some() {
+            let done = steps(&StatementScope::current(tx)?, statement, &journal)?;
+            if let Some(outer) = &mut *tx.catalog.journal().lock() {
+                outer.elements.extend(done);
+            }
+            return result;
+        }
         journal.dropped.retain(|object| object.address.class != class::EVENT_TRIGGER);
         // What is dropped only to be made again is nobody's business.
         let means_to_drop = match statement {
@@ -350,6 +362,7 @@ fn steps(
         let step = (format!("CREATE {}", identity.kind.to_uppercase()), address);
         match &*identity.kind {
             "function" | "aggregate" | "operator" if subject.class == class::EXTENSION => before.push(step),
+            "operator family" if subject.class == class::OPCLASS => before.push(step),
             "sequence" if subject.class == class::RELATION => {
                 before.push(step);
                 last.push(("ALTER SEQUENCE".into(), address));
@@ -357,6 +370,14 @@ fn steps(
             "index" if scope.relation(address.object)?.class.relispartition => {}
             "index" | "table" | "view" | "sequence" if creates => after.push(step),
             _ => {}
+        }
+    }
+    if let UtilityStatement::AlterTable(alter) = statement {
+        for command in &alter.commands {
+            before.extend(
+                altered_sequence(scope, subject.object, command)?
+                    .map(|sequence| ("ALTER SEQUENCE".into(), sequence)),
+            );
         }
     }
     if journal.tag == "CREATE TABLE"
@@ -367,7 +388,23 @@ fn steps(
     {
         after.push(("ALTER TABLE".into(), subject));
     }
-    Ok([before, vec![(journal.tag.clone(), subject)], after, last].concat())
+    Ok([before, vec![(journal.tag.clone(), subject)], after, last, journal.elements.clone()].concat())
+}
+
+/// The sequence of an identity column that an action of ALTER TABLE changes.
+fn altered_sequence(
+    scope: &StatementScope<'_>,
+    table: Oid,
+    command: &AlterTableCommand,
+) -> PgResult<Option<ObjectAddress>> {
+    let name = match command {
+        AlterTableCommand::AlterType { name, .. } => name,
+        AlterTableCommand::SetIdentity { name, options, .. } if !options.is_empty() => name,
+        _ => return Ok(None),
+    };
+    let table = scope.relation(table)?;
+    let Some(at) = table.desc.position(name.as_str()) else { return Ok(None) };
+    Ok(identity_sequence(scope, &table, at as i16 + 1)?.map(ObjectAddress::relation))
 }
 
 fn subject(

@@ -206,6 +206,10 @@ pub(crate) fn drop_identity(tx: Transaction<'_>, table: Oid, name: &Ident, if_ex
     // A part cannot be dropped alone.
     ddl.forget_dependencies(sequence, Some(DependencyKind::Internal), None)?;
     ddl.drop_objects(&[sequence], Behavior::Restrict)?;
+    // Event triggers do not hear of it, as in PostgreSQL.
+    if let Some(journal) = &mut *tx.catalog.journal().lock() {
+        journal.dropped.retain(|object| object.address != sequence);
+    }
     Ok(())
 }
 
