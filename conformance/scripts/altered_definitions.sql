@@ -44,3 +44,9 @@ alter table placed alter a type bigint;
 reset role;
 select tablespace from pg_indexes where tablename = 'placed';
 drop table placed; drop role ad_owner; drop tablespace ad_space;
+begin;
+create table brief (n int); insert into brief values (1);
+select 'brief'::regclass::oid as brief \gset
+drop table brief;
+select pg_stat_get_xact_tuples_inserted(:brief);
+commit;

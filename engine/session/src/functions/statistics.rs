@@ -176,7 +176,8 @@ fn reset_calls(env: &Env<'_>, only: Option<Oid>) -> Datum {
 }
 
 fn pending(env: &Env<'_>, args: &[Datum]) -> PgResult<Changes> {
-    Ok(env.tx.state.ledger.borrow().of(args[0].as_oid()?))
+    let table = env.catalog.relation_by_oid(args[0].as_oid()?)?;
+    Ok(table.map(|table| env.tx.state.ledger.borrow().of(table.oid)).unwrap_or_default())
 }
 
 fn scanned(env: &Env<'_>, args: &[Datum]) -> PgResult<redoubt_exec::Scanned> {
