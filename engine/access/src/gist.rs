@@ -22,6 +22,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use redoubt_buffer::{BlockNo, BufferPool, PinnedPage, RelKey, RelNode, Relation, Space, kinds};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::GistClass;
 use redoubt_page::Page;
 use redoubt_txn::TxnManager;
 
@@ -79,6 +80,20 @@ impl Gist {
         let pin = self.pin(ROOT)?;
         let page = pin.read();
         Ok(Node::new(&page)?.links().level)
+    }
+
+    /// The key that stands for all values of a column, those of dead rows included; none if it has only NULLs.
+    ///
+    /// # Errors
+    /// `XX002` when the index is damaged, or what the volume says.
+    pub fn root_key(&self, column: usize, class: &dyn GistClass) -> PgResult<Option<Vec<u8>>> {
+        let pin = self.pin(ROOT)?;
+        let page = pin.read();
+        let root = Node::new(&page)?;
+        let mut keys = (0..root.len()).filter_map(|slot| keys::parts(root.key(slot)).nth(column).flatten());
+        let Some(mut all) = keys.next().map(<[u8]>::to_vec) else { return Ok(None) };
+        keys.for_each(|key| class.unite(&mut all, key));
+        Ok(Some(all))
     }
 
     fn pool(&self) -> &BufferPool {

@@ -298,6 +298,21 @@ pub trait Env {
         Ok(None)
     }
 
+    /// The key that stands for all of a column's values in a GiST index whose `consistent` has one of these symbols, if the
+    /// user may read them. With `inherited`, a table with children has none.
+    ///
+    /// # Errors
+    /// `42703` when there is no such column.
+    fn column_gist_key(
+        &self,
+        _table: Oid,
+        _column: &str,
+        _inherited: bool,
+        _symbols: &[&str],
+    ) -> PgResult<Option<Vec<u8>>> {
+        Ok(None)
+    }
+
     /// The dictionaries that a text search configuration has for each token type.
     ///
     /// # Errors

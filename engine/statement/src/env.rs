@@ -7,7 +7,6 @@ use crate::transaction::Transaction;
 use redoubt_analyze::RowSecurity;
 use redoubt_analyze::query::Query;
 use redoubt_catalog::CatalogView;
-use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::rows::PgExtension;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
@@ -209,28 +208,21 @@ impl Env for StatementEnv<'_> {
     }
 
     fn column_summary(&self, table: Oid, column: &str, inherited: bool) -> PgResult<Option<Vec<f32>>> {
-        let (Some(table), user) = (self.catalog.relation_by_oid(table)?, self.facts.user_oid()) else {
-            return Ok(None);
-        };
-        let Some((attno, _)) = (1..).zip(table.desc.attrs.iter()).find(|(_, attr)| *attr.name == *column)
-        else {
-            let message = format!("column \"{column}\" of relation \"{}\" does not exist", table.name);
-            return Err(PgError::new(code::UNDEFINED_COLUMN, message));
-        };
-        let sees_all_rows = !table.class.relrowsecurity
-            || self.catalog.is_superuser(user)?
-            || !table.class.relforcerowsecurity
-                && self.catalog.has_privileges_of(user, table.class.relowner)?;
-        let held = [
-            self.catalog.privileges_on_relation(user, &table)?,
-            self.catalog.privileges_on_column(user, &table, attno)?,
-        ];
-        if !sees_all_rows || !held.iter().any(|held| held.contains(Privileges::SELECT)) {
-            return Ok(None);
-        }
+        let Some(table) = self.catalog.relation_by_oid(table)? else { return Ok(None) };
+        let Some(attno) = self.scope.wholly_readable_column(&table, column)? else { return Ok(None) };
         let facts = CatalogFacts { view: self.catalog, env: self, path: self.path, host: self.scope };
         let of_tree = facts.tree_stats(table.oid, attno)?.filter(|_| inherited);
         Ok(of_tree.or(facts.column_stats(table.oid, attno)?).map(|stats| stats.summary.clone()))
+    }
+
+    fn column_gist_key(
+        &self,
+        table: Oid,
+        column: &str,
+        inherited: bool,
+        symbols: &[&str],
+    ) -> PgResult<Option<Vec<u8>>> {
+        self.scope.column_gist_key(table, column, inherited, symbols)
     }
 
     fn with_random(&self, draw: &mut dyn FnMut(&mut Prng)) {

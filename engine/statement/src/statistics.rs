@@ -2,6 +2,7 @@
 
 pub mod calls;
 mod catalog_samples;
+mod column_bounds;
 pub mod column_statistics;
 pub mod counters;
 pub mod ledger;

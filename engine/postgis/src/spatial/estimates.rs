@@ -22,6 +22,8 @@ const LEAST_SHARE: f64 = 1e-7;
 /// A join's estimate looks at each pair of cells.
 const MAX_CELLS: usize = 512;
 const HEADER_NUMBERS: usize = 6;
+/// The GiST classes whose keys begin with X and Y.
+const PLANE_CLASSES: [&str; 2] = ["gist_geometry_ops_2d_consistent", "gist_geometry_ops_nd_consistent"];
 
 #[derive(Clone, Copy, PartialEq)]
 enum Space {
@@ -169,7 +171,7 @@ fn chance(a: [f64; 3], b: [f64; 3], distance: f64) -> f64 {
         .sum()
 }
 
-/// The sample's box, with half a percent on each side for the rows that it has missed.
+/// The box of a spatial index. Without one, the sample's box, with half a percent on each side for the rows that it has missed.
 fn estimated_extent(
     env: &dyn Env,
     names: &[&str],
@@ -179,6 +181,12 @@ fn estimated_extent(
     let name = Vec::from_iter(names.iter().map(|name| quote_identifier(name))).join(".");
     let table =
         env.reg_lookup(RegKind::Class, &name)?.ok_or_else(|| env.reg_missing(RegKind::Class, &name))?;
+    let indexed =
+        env.column_gist_key(table, column, inherited, &PLANE_CLASSES)?.map(|key| Extent::<2>::read(&key));
+    if let Some(Extent([x, y])) = indexed.filter(|extent| !extent.is_empty()) {
+        let [min, max] = [0, 1].map(|end| Coord::xy(x[end].into(), y[end].into()));
+        return Ok(Some(BoxValue::flat(Bounds { min, max })));
+    }
     match env.column_summary(table, column, inherited)?.as_deref() {
         Some(&[left, right, bottom, top, ..]) if left <= right => {
             let (min, max) = (Coord::xy(left.into(), bottom.into()), Coord::xy(right.into(), top.into()));
