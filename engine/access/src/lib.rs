@@ -30,6 +30,7 @@ mod free_blocks;
 mod gin;
 mod gist;
 mod heap;
+mod link_steps;
 mod nearest;
 mod saved_counters;
 pub mod sequence_list;

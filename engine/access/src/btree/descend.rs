@@ -6,9 +6,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 use crate::btree::node::{NONE, Node};
 use crate::btree::{BTree, corrupted};
-
-/// A search may visit so many more nodes than the index has: replay can use a block again under it.
-const SPARE_STEPS: BlockNo = 64;
+use crate::link_steps::LinkSteps;
 
 /// A node that was found, not latched.
 pub(super) struct Found {
@@ -19,11 +17,11 @@ pub(super) struct Found {
 impl BTree {
     /// The node at `level` where `key` belongs.
     pub(super) fn find(&self, key: &[u8], level: u16) -> PgResult<Found> {
-        let (mut block, mut steps) = (self.root_for(level)?, 0);
+        let (mut block, mut steps) = (self.root_for(level)?, LinkSteps::default());
         loop {
             let pin = self.pin(block)?;
             let page = pin.read();
-            self.count_step(&mut steps, &page)?;
+            steps.count(&self.main, &page)?;
             let node = Node::new(&page)?;
             if node.is_left_of(key) {
                 block = right_of(node, &page)?;
@@ -41,12 +39,12 @@ impl BTree {
     /// The leaf with the last entry below `key` (nothing: the last of all), if there is one, and that leaf's lower
     /// bound (nothing: it is the first). Whatever is below `key` and not on it is below the bound.
     pub(super) fn find_before(&self, key: Option<&[u8]>) -> PgResult<(Found, Option<Vec<u8>>)> {
-        let (mut block, mut steps) = (self.root_for(0)?, 0);
+        let (mut block, mut steps) = (self.root_for(0)?, LinkSteps::default());
         let mut bound = Vec::new();
         loop {
             let pin = self.pin(block)?;
             let page = pin.read();
-            self.count_step(&mut steps, &page)?;
+            steps.count(&self.main, &page)?;
             let node = Node::new(&page)?;
             if node.is_passed_by(key) {
                 // What a deleted node had between its bounds belongs to its right sibling now.
@@ -71,13 +69,16 @@ impl BTree {
         }
     }
 
-    /// Ends a search that damaged links lead in a circle.
-    fn count_step(&self, steps: &mut BlockNo, page: &redoubt_page::Page) -> PgResult<()> {
-        *steps += 1;
-        if *steps > SPARE_STEPS && *steps - SPARE_STEPS > self.nblocks() {
-            return Err(corrupted(page, "links form a cycle"));
+    /// The leaf that a leaf's right link leads to. No latch may be held.
+    pub(super) fn step_right(&self, block: BlockNo, steps: &mut LinkSteps) -> PgResult<Found> {
+        let pin = self.pin(block)?;
+        let page = pin.read();
+        steps.count(&self.main, &page)?;
+        if Node::new(&page)?.level() > 0 && !self.pool().is_replaying() {
+            return Err(corrupted(&page, "a leaf's right link leads to it, but it is no leaf"));
         }
-        Ok(())
+        drop(page);
+        Ok(Found { block, pin })
     }
 
     /// Where to start looking for a node at `level`.

@@ -11,9 +11,10 @@ use redoubt_error::PgResult;
 use rustc_hash::FxBuildHasher;
 
 use crate::btree::BTree;
-use crate::btree::descend::{Found, right_of};
+use crate::btree::descend::right_of;
 use crate::btree::item::LeafItem;
 use crate::btree::node::{FIRST, Node};
+use crate::link_steps::LinkSteps;
 
 const HINTS_PER_BLOCK: usize = 32;
 /// 16 MiB for one tree.
@@ -65,6 +66,7 @@ impl BTree {
                 return Ok(Some(read(item.key, item.payload)));
             }
         }
+        let mut steps = LinkSteps::default();
         let mut found = self.find(prefix, 0)?;
         loop {
             let page = found.pin.read();
@@ -82,7 +84,7 @@ impl BTree {
             }
             let block = right_of(node, &page)?;
             drop(page);
-            found = Found { block, pin: self.pin(block)? };
+            found = self.step_right(block, &mut steps)?;
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::btree::long_keys::{HEAD_BYTES, LongKey, identity};
 use crate::btree::node::Node;
 use crate::btree::{BTree, MAX_ENTRY_BYTES, corrupted, full_key};
 use crate::heap::Heap;
+use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
 /// What came of an insertion.
@@ -103,6 +104,7 @@ impl BTree {
         payload: &[u8],
     ) -> PgResult<()> {
         let entry = &Entry::new(key, tid, payload)?;
+        let mut steps = LinkSteps::default();
         let mut found = self.find(entry.full(), 0)?;
         loop {
             let mut mtr = self.pool().begin_mtr(1, entry.mtr_bytes())?;
@@ -111,8 +113,7 @@ impl BTree {
             if node.is_left_of(entry.full()) {
                 let right = right_of(node, mtr.page(page))?;
                 drop(mtr);
-                found.pin = self.pin(right)?;
-                found.block = right;
+                found = self.step_right(right, &mut steps)?;
                 continue;
             }
             match self.try_insert(&mut mtr, page, entry)? {
@@ -140,6 +141,7 @@ impl BTree {
         let key = &*identity(key);
         let mut full = Vec::with_capacity(key.len() + crate::btree::TID_BYTES);
         full_key(key, tid, &mut full);
+        let mut steps = LinkSteps::default();
         let mut pin = self.find(&full, 0)?.pin;
         loop {
             let right = {
@@ -153,7 +155,7 @@ impl BTree {
                 }
                 right_of(node, &page)?
             };
-            pin = self.pin(right)?;
+            pin = self.step_right(right, &mut steps)?.pin;
         }
     }
 

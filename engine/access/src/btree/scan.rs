@@ -23,6 +23,7 @@ use crate::btree::long_keys::{AUXILIARY, HEAD_BYTES, head_of};
 use crate::btree::node::{FIRST, NONE, Node};
 use crate::btree::{BTree, MAX_ENTRY_BYTES, full_key, tid_bytes};
 use crate::heap::{Direction, Heap};
+use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
 /// A batch takes no further item when it has so many entries. Only a leaf with posting lists has more.
@@ -123,6 +124,8 @@ pub struct BTreeScan {
     vain_looks: u32,
     /// The head of the last long keys since the scan began to go forward.
     last_head: Vec<u8>,
+    /// The right links that it has followed since then.
+    steps: LinkSteps,
     ahead: ReadAhead,
 }
 
@@ -222,6 +225,7 @@ impl BTreeScan {
             unjudged: 0,
             vain_looks: 0,
             last_head: Vec::new(),
+            steps: LinkSteps::default(),
             ahead: ReadAhead::default(),
         }
     }
@@ -358,7 +362,7 @@ impl BTreeScan {
             }
             next = match next {
                 Next::Forward(block) if block != NONE => {
-                    let found = Found { block, pin: self.tree.pin(block)? };
+                    let found = self.tree.step_right(block, &mut self.steps)?;
                     if let window @ 1.. = self.ahead.step(self.tree.pool()) {
                         let high = Node::new(&found.pin.read())?.high().map(<[u8]>::to_vec);
                         high.inspect(|high| self.read_ahead(high, direction, window));
@@ -404,6 +408,7 @@ impl BTreeScan {
             State::Going(_) | State::Fresh | State::End(_) => None,
         };
         self.last_head.clear();
+        self.steps = LinkSteps::default();
         match (direction, position) {
             (_, Some(long)) if long.len() > MAX_ENTRY_BYTES => {
                 self.load_long(head_of(&long), direction, Some(&long))
@@ -434,7 +439,7 @@ impl BTreeScan {
         while Node::new(&page)?.is_left_of(from.unwrap_or(&[])) {
             let block = right_of(Node::new(&page)?, &page)?;
             drop(page);
-            found = Found { block, pin: self.tree.pin(block)? };
+            found = self.tree.step_right(block, &mut self.steps)?;
             page = found.pin.read();
         }
         let node = Node::new(&page)?;

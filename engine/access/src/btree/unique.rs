@@ -17,6 +17,7 @@ use crate::btree::item::LeafItem;
 use crate::btree::long_keys::{LongKey, identity};
 use crate::btree::node::Node;
 use crate::heap::{Heap, Liveness};
+use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
 /// When a duplicate is an error.
@@ -204,6 +205,7 @@ impl BTree {
 
     /// Shows all items whose keys begin with `key`, under their leaves' latches.
     pub(super) fn visit_prefix(&self, key: &[u8], mut visit: impl FnMut(LeafItem<'_>)) -> PgResult<()> {
+        let mut steps = LinkSteps::default();
         let mut found = self.find(key, 0)?;
         loop {
             let page = found.pin.read();
@@ -216,12 +218,13 @@ impl BTree {
             }
             let right = right_of(node, &page)?;
             drop(page);
-            found = Found { block: right, pin: self.pin(right)? };
+            found = self.step_right(right, &mut steps)?;
         }
     }
 
     /// Latches all leaves that can hold entries with this key.
     fn latch_run(&self, key: &[u8], mtr_bytes: usize) -> PgResult<Run<'_>> {
+        let mut steps = LinkSteps::default();
         let mut found = vec![self.find(key, 0)?];
         loop {
             let mut mtr = self.pool().begin_mtr(1, mtr_bytes)?;
@@ -229,6 +232,8 @@ impl BTree {
             if is_whole_run(&mtr, &found, &pages, key)? {
                 return Ok(Run { mtr, found, pages });
             }
+            // A link to a leaf that is not in the tree makes every attempt fail.
+            steps.count(&self.main, mtr.page(pages[0]))?;
             drop(mtr);
             found = self.find_run(key)?;
         }
@@ -237,6 +242,7 @@ impl BTree {
     /// Those leaves, not latched.
     fn find_run(&self, key: &[u8]) -> PgResult<Vec<Found>> {
         let mut run = Vec::new();
+        let mut steps = LinkSteps::default();
         let mut next = self.find(key, 0)?;
         loop {
             let (belongs, right) = {
@@ -253,7 +259,7 @@ impl BTree {
             if belongs {
                 run.push(next);
             }
-            next = Found { block: right, pin: self.pin(right)? };
+            next = self.step_right(right, &mut steps)?;
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::btree::descend::Found;
 use crate::btree::item::LeafItem;
 use crate::btree::long_keys::AUXILIARY;
 use crate::btree::node::{DELETED, FIRST, NONE, Node, patch_links, special_of};
+use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
 /// What a pass over an index found and did.
@@ -40,6 +41,7 @@ impl BTree {
     /// `XX002` when the index is damaged, or what the volume says.
     pub fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuum> {
         let mut stats = IndexVacuum::default();
+        let mut steps = LinkSteps::default();
         let mut at = self.find(&[], 0)?;
         let (mut visited, mut fetched) = (vec![false; self.nblocks() as usize], Vec::new());
         // A split moves entries only to the right, and empty leaves give their range to the right as well: following
@@ -56,7 +58,7 @@ impl BTree {
             if !fetched.contains(&right) {
                 fetched = self.fetch_leaves_behind(&at)?;
             }
-            at = Found { block: right, pin: self.pin(right)? };
+            at = self.step_right(right, &mut steps)?;
         }
         self.end_vacuum_cycle();
         let others: Vec<BlockNo> =

@@ -15,12 +15,14 @@ use redoubt_txn::Keys;
 use crate::gist::keys::{GistColumns, GistCondition, GistTest, consistent, parts, payload};
 use crate::gist::node::Node;
 use crate::gist::{Gist, ROOT};
+use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
 
 /// The way through a tree: nodes that are still to be looked at, the next one last, each with the LSN that its parent's
 /// page had.
 pub(super) struct Walk {
     nodes: Vec<(BlockNo, u64)>,
+    steps: LinkSteps,
     ahead: ReadAhead,
 }
 
@@ -33,7 +35,7 @@ pub(super) struct Visit {
 
 impl Walk {
     pub(super) fn new() -> Self {
-        Walk { nodes: vec![(ROOT, u64::MAX)], ahead: ReadAhead::default() }
+        Walk { nodes: vec![(ROOT, u64::MAX)], steps: LinkSteps::default(), ahead: ReadAhead::default() }
     }
 
     /// The next node. It has to be entered under a latch.
@@ -41,6 +43,7 @@ impl Walk {
         let Some((block, parent_lsn)) = self.nodes.pop() else { return Ok(None) };
         let following = self.nodes.iter().rev().map(|(block, _)| *block);
         let pin = tree.space.pin_and_read_ahead(&tree.main, block, &mut self.ahead, following)?;
+        self.steps.count(&tree.main, &pin.read())?;
         Ok(Some(Visit { block, pin, parent_lsn }))
     }
 

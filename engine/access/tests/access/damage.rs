@@ -2,10 +2,12 @@
 
 use crate::common::{NODE, begin, row, table};
 use redoubt_access::{
-    BTree, BTreeScan, BulkBuilder, Direction, Engine, HeapCheck, InsertOptions, KeyRange, Tid, TreeCheck,
-    VacuumOptions,
+    BTree, BTreeScan, BulkBuilder, Direction, Engine, GistColumns, GistSearch, HeapCheck, InsertOptions,
+    KeyRange, Tid, TreeCheck, Unique, VacuumOptions, gist_key,
 };
 use redoubt_buffer::{Fork, RelKey};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, gist_class};
 use redoubt_page::Op;
 use redoubt_page::PatchTarget::{self, Slot, Special};
 use redoubt_txn::Xid;
@@ -76,6 +78,56 @@ fn a_search_ends_when_the_root_is_its_own_child() {
         let mut scan = BTreeScan::new(tree.clone(), KeyRange::prefix(b"0000000"));
         let error = scan.advance(direction).unwrap_err();
         assert!(error.message().contains("links form a cycle"), "{}", error.message());
+    }
+}
+
+/// The message with which `next` fails, long before it has been asked a million times.
+fn failure(mut next: impl FnMut() -> PgResult<bool>) -> String {
+    let end = (0..1_000_000).map(|_| next()).find(|step| !matches!(step, Ok(true)));
+    end.expect("the walk ends").unwrap_err().message().to_owned()
+}
+
+#[test]
+fn walks_over_leaves_end_at_a_damaged_right_link() {
+    for (target, words) in [(Some(2), "form a cycle"), (Some(1), "form a cycle"), (None, "no leaf")] {
+        let (engine, _volume) = Engine::in_memory().unwrap();
+        let tree = two_levels(&engine);
+        let target = target.unwrap_or(tree.census().unwrap().root.0);
+        plant(&engine, Fork::Main, 2, &patch(Special, 0, &target.to_le_bytes()));
+        let mut scan = BTreeScan::new(tree.clone(), KeyRange::all());
+        // No row is judged, so any table will do.
+        let ((_other, _its_volume, heap), txn, row) = (table(), begin(&engine), Tid::new(0, 1));
+        for message in [
+            failure(|| scan.advance(Direction::Forward)),
+            failure(|| tree.vacuum(&engine.txns().horizon(), &mut |_| false).map(|_| false)),
+            failure(|| tree.find_conflict(&txn, &heap, b"0", row).map(|_| false)),
+            failure(|| tree.insert_unique(&txn, &heap, b"0", row, &[], Unique::Deferred).map(|_| false)),
+        ] {
+            assert!(message.contains(words), "{target}: {message}");
+        }
+    }
+}
+
+#[test]
+fn walks_in_gist_end_when_links_form_a_cycle() {
+    let own_sibling = [&1_u64.to_le_bytes()[..], &u64::MAX.to_le_bytes()].concat();
+    for (block, op) in [(1, patch(Special, 0, &own_sibling)), (0, patch(Slot(1), 0, &[0; 4]))] {
+        let (engine, _volume) = Engine::in_memory().unwrap();
+        let tree = engine.create_gist(NODE, Xid::INVALID).unwrap();
+        let columns: Arc<GistColumns> = Arc::new([gist_class("spg_text_config").unwrap()]);
+        let mut key = Vec::new();
+        for n in 0..1000 {
+            gist_key(&columns, [Datum::text("some text")].iter(), &mut key).unwrap();
+            tree.insert(&columns, &key, Tid::new(n, 1), 0).unwrap();
+        }
+        plant(&engine, Fork::Main, block, &op);
+        let mut search = GistSearch::new(tree.clone(), columns, Vec::new());
+        for message in [
+            failure(|| search.next_tid().map(|tid| tid.is_some())),
+            failure(|| tree.vacuum(&engine.txns().horizon(), &mut |_| false).map(|_| false)),
+        ] {
+            assert!(message.contains("form a cycle"), "{message}");
+        }
     }
 }
 
