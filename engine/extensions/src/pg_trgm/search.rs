@@ -3,7 +3,7 @@
 use super::{STRICT_THRESHOLD, THRESHOLD, Trigram, WORD_THRESHOLD, ratio, trigrams, trigrams_of_part};
 use crate::index::terms::{Need, Term, Terms};
 use redoubt_error::PgResult;
-use redoubt_functions::extension::Letters;
+use redoubt_functions::extension::{Letters, Outline, regex_outlines};
 use redoubt_functions::{Datum, Env};
 
 pub(super) static TRIGRAMS: Terms = Terms { of_value, of_query };
@@ -46,7 +46,7 @@ fn of_query(value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<Need> {
         STRICT_WORD => STRICT_THRESHOLD,
         LIKE | ILIKE => return Ok(need_of_pattern(&like_pattern(text), letters)),
         REGEX | IREGEX => {
-            let branches = regex_branches(text).unwrap_or_else(|| vec![Vec::new()]);
+            let branches = regex_outlines(text, strategy == IREGEX);
             return Ok(Need::either(
                 branches.iter().map(|branch| need_of_pattern(branch, letters)).collect(),
             ));
@@ -63,10 +63,7 @@ fn terms(trigrams: Vec<Trigram>) -> Vec<Term> {
     trigrams.into_iter().map(Vec::from).collect()
 }
 
-/// The characters of all texts that match; `None` stands for any number of any.
-type Pattern = Vec<Option<char>>;
-
-fn need_of_pattern(pattern: &Pattern, letters: Letters) -> Need {
+fn need_of_pattern(pattern: &Outline, letters: Letters) -> Need {
     let (mut all, mut part, mut starts_word) = (Vec::new(), String::new(), true);
     for next in pattern.iter().chain([&Some(' ')]) {
         if let Some(letter) = next.filter(|c| letters.is_alphanumeric(*c)) {
@@ -81,7 +78,7 @@ fn need_of_pattern(pattern: &Pattern, letters: Letters) -> Need {
     Need::all(terms(all))
 }
 
-fn like_pattern(text: &str) -> Pattern {
+fn like_pattern(text: &str) -> Outline {
     let mut rest = text.chars();
     std::iter::from_fn(|| {
         Some(match rest.next()? {
@@ -91,31 +88,4 @@ fn like_pattern(text: &str) -> Pattern {
         })
     })
     .collect()
-}
-
-/// The alternatives of a regular expression; nothing if it has groups, brackets, bounds or options.
-fn regex_branches(text: &str) -> Option<Vec<Pattern>> {
-    let (mut branches, mut branch, mut rest) = (Vec::new(), vec![None], text.chars().chain(['|']));
-    if text.starts_with('*') || text.ends_with('\\') {
-        return None;
-    }
-    while let Some(next) = rest.next() {
-        match next {
-            '(' | ')' | '[' | '{' => return None,
-            '|' => {
-                branch.push(None);
-                branches.push(std::mem::replace(&mut branch, vec![None]));
-            }
-            '*' | '?' => *branch.last_mut()? = None,
-            '\\' => {
-                // Other escapes may go on for several characters.
-                rest.next().filter(|c| c.is_ascii_punctuation() || "dDsSwWmMyY".contains(*c))?;
-                branch.push(None);
-            }
-            '^' | '$' => branch.push(Some(' ')),
-            '.' | '+' => branch.push(None),
-            other => branch.push(other.is_ascii().then_some(other)),
-        }
-    }
-    Some(branches)
 }
