@@ -83,3 +83,36 @@ create operator class distance_ops for type int using hash as operator 1 =~, fun
 create table distances (n int, exclude using hash (n distance_ops with =~));
 insert into distances values (5), (6);
 insert into distances values (-5);
+\set VERBOSITY terse
+-- A class that repeats a built-in one's operators is searched.
+create table shapes as select n, box(point(n, n)) as b, point(n, n) as p, array[n] as a, n > 5 as flag from generate_series(1, 9) n;
+create function is_near(box, box) returns bool immutable strict language plpgsql as 'begin return $1 <-> $2 < 2; end';
+create operator &~ (function = is_near, leftarg = box, rightarg = box, commutator = &~);
+create operator class near_ops for type box using gist as operator 3 &~, operator 1 >>, operator 8 <@, function 1 gist_box_consistent,
+  function 2 gist_box_union, function 5 gist_box_penalty, function 6 gist_box_picksplit, function 7 gist_box_same;
+create operator class mirror_ops for type point using spgist as operator 1 >>, operator 6 ~=, function 1 spg_quad_config,
+  function 2 spg_quad_choose, function 3 spg_quad_picksplit, function 4 spg_quad_inner_consistent, function 5 spg_quad_leaf_consistent;
+create operator class some_ops for type int[] using gin as operator 2 && (anyarray, anyarray), operator 4 = (anyarray, anyarray), storage int,
+  function 1 btint4cmp, function 2 ginarrayextract(anyarray, internal, internal), function 3 ginqueryarrayextract, function 4 ginarrayconsistent;
+create operator class flag_ops for type bool using brin as operator 1 <, operator 2 <=, operator 3 =, operator 4 >=, operator 5 >,
+  function 1 brin_minmax_opcinfo, function 2 brin_minmax_add_value, function 3 brin_minmax_consistent, function 4 brin_minmax_union;
+alter operator family cents_ops using btree add operator 1 > (int, int2), operator 3 = (int, int2), function 1 btint42cmp;
+alter operator family far_ops using brin add operator 3 <> (int, int);
+create index on shapes using gist (b near_ops);
+create index on shapes using spgist (p mirror_ops);
+create index on shapes using gin (a some_ops);
+create index on shapes using brin (flag flag_ops);
+create index on shapes using brin (n far_ops);
+create index on shapes (n cents_ops);
+create function search(test text, out by_index bool, out matches int) language plpgsql as $$
+declare plan json;
+begin
+  execute 'explain (format json) select * from shapes where ' || test into plan;
+  execute 'select count(*) from shapes where ' || test into matches;
+  by_index := plan::text like '%Index Cond%';
+end $$;
+select test, search(test) from unnest(array['b <@ box ''0,0,2,2''', 'p ~= ''3,3''', 'a = ''{3}''', 'flag > false', 'n = int2 ''3''']) test;
+-- Under another number an operator is not searched. PostgreSQL would believe the class, so there the table is scanned.
+do $$ begin if current_setting('redoubt.executor', true) is null then set enable_seqscan = on; end if; end $$;
+select test, search(test)
+from unnest(array['b &~ ''3,3,3,3''', 'b >> ''3,3,3,3''', 'p >> ''3,3''', 'a && ''{3,4}''', 'n > int2 ''3''', 'n <> 20']) test;

@@ -158,3 +158,34 @@ fn untyped_arguments_mean_vector() {
     let refused = server.try_psql("SELECT l2_norm('[1]')");
     assert!(refused.as_ref().is_err_and(|error| error.contains("not unique")), "{refused:?}");
 }
+
+/// PostgreSQL believes such classes, so it cannot say what is right.
+#[test]
+fn an_index_does_not_answer_for_an_operator_that_its_code_was_not_written_for() {
+    let server = Server::start(&scratch_dir("users-classes").join("data"));
+    server.psql(
+        "CREATE EXTENSION vector; CREATE EXTENSION pg_trgm;
+         CREATE OPERATOR CLASS angle_ops FOR TYPE vector USING hnsw AS OPERATOR 1 <=> FOR ORDER BY float_ops, FUNCTION 1 hnsw_l2_support;
+         CREATE OPERATOR CLASS copied_ops FOR TYPE vector USING hnsw AS OPERATOR 1 <-> FOR ORDER BY float_ops, FUNCTION 1 hnsw_l2_support;
+         ALTER OPERATOR FAMILY gin_trgm_ops USING gin ADD OPERATOR 12 ^@ (text, text);
+         CREATE TABLE t (v, name) AS VALUES ('[1,1]'::vector(2), 'near'), ('[9,0]', 'aligned');
+         CREATE INDEX ON t USING hnsw (v angle_ops); CREATE INDEX ON t USING hnsw (v copied_ops);
+         CREATE INDEX ON t USING gin (name gin_trgm_ops)",
+    );
+    for (rest, name, uses_index) in [
+        ("ORDER BY v <=> '[1,0]' LIMIT 1", "aligned", false),
+        ("ORDER BY v <-> '[1,0]' LIMIT 1", "near", true),
+        ("WHERE name ^@ 'ali'", "aligned", false),
+        ("WHERE name LIKE 'ali%'", "aligned", true),
+    ] {
+        assert_eq!(server.psql(&format!("{BY_INDEX}; SELECT name FROM t {rest}")), name, "{rest}");
+        let plan = server.psql(&format!("{BY_INDEX}; EXPLAIN SELECT name FROM t {rest}"));
+        assert_eq!(plan.contains("Index Scan"), uses_index, "{plan}");
+    }
+    let kept = server.psql(
+        "CREATE OPERATOR CLASS area_ops FOR TYPE box USING gist AS OPERATOR 3 =, FUNCTION 1 gist_box_consistent;
+         CREATE TABLE plots (b box, EXCLUDE USING gist (b area_ops WITH =));
+         INSERT INTO plots VALUES ('0,0,1,1'), ('5,5,6,6'), ('0,0,2,2') ON CONFLICT DO NOTHING; SELECT count(*) FROM plots",
+    );
+    assert_eq!(kept, "2");
+}

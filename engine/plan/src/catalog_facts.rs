@@ -7,6 +7,7 @@ mod bodies;
 mod cache;
 mod classes;
 mod keys;
+mod members;
 mod partition_cache;
 mod partitions;
 mod rules;
@@ -173,8 +174,7 @@ impl<'a> CatalogFacts<'a> {
             Code::Vector(class) => Some(class),
             _ => None,
         })?;
-        let operator =
-            self.view.operators_of_family(index.columns[0].opfamily)?.first().map_or(0, |row| row.amopopr);
+        let operator = self.distance_operator(index.columns[0].opfamily)?;
         Ok(IndexForm::Nearest { method, class: classes[0], operator })
     }
 
@@ -233,7 +233,7 @@ impl<'a> CatalogFacts<'a> {
                 let (symbol, _) = self.symbol(operator.oprcode)?;
                 let function = self.host.function(&symbol).map(|function| (function, operator.oprcode));
                 Ok(ExclusionOperator {
-                    strategy: member.amopstrategy,
+                    strategy: self.is_searchable(&member)?.then_some(member.amopstrategy),
                     function: function.ok_or_else(|| PgError::unsupported(format!("function {symbol}")))?,
                     type_oid: column.type_oid,
                 })
@@ -483,7 +483,7 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
 
     fn strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {
         let Some(member) = self.view.strategy_in_family(operator, family)? else { return Ok(None) };
-        Ok(self.follows_key_order(&member)?.then_some(member.amopstrategy))
+        Ok(self.is_searchable(&member)?.then_some(member.amopstrategy))
     }
 
     fn implied_conditions(&self, call: &Call, side: usize) -> PgResult<Vec<Expr>> {

@@ -93,8 +93,8 @@ pub enum IndexForm {
 /// The operator of an exclusion constraint for one key column: rows for which all of them hold exclude each other.
 #[derive(Clone, Debug)]
 pub struct ExclusionOperator {
-    /// Its strategy number in the column's operator family.
-    pub strategy: i16,
+    /// Its strategy number in the column's operator family, if the index can search by it.
+    pub strategy: Option<i16>,
     /// Its function.
     pub function: SupportFunction,
     /// The type of the values that it compares.

@@ -6,7 +6,9 @@
 
 use super::{CatalogState, CatalogView, SessionCatalog};
 use crate::cache::{Key, KeyRef, Lookup};
-use crate::rows::CatalogRow;
+use crate::ddl::DependencyKind;
+use crate::index_oids::DEPEND_DEPENDER;
+use crate::rows::{CatalogRow, PgAmop, PgDepend};
 use crate::store::probe_list;
 use hashbrown::HashSet;
 use parking_lot::Mutex;
@@ -176,6 +178,23 @@ impl<'a> CatalogView<'a> {
     /// What is being recorded is good in this state of the catalogs only.
     pub fn depend_on_all(&self) {
         self.session.recorder.add_all();
+    }
+
+    /// The extension of the operator class that a row of `pg_amop` is a part of. Nothing is recorded: where a member
+    /// came from does not change.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn extension_of_member(&self, member: Oid) -> PgResult<Option<Oid>> {
+        let owner = |catalog: Oid, object: Oid, kind: DependencyKind| {
+            let rows: Vec<PgDepend> =
+                probe_list(self.store, DEPEND_DEPENDER, &[catalog, object].map(Datum::Oid))?;
+            PgResult::Ok(rows.into_iter().find(|row| row.deptype == kind.letter()))
+        };
+        let Some(class) = owner(PgAmop::CATALOG.oid, member, DependencyKind::Internal)? else {
+            return Ok(None);
+        };
+        Ok(owner(class.refclassid, class.refobjid, DependencyKind::Extension)?.map(|row| row.refobjid))
     }
 
     /// As [`CatalogView::probe`], for rows that matter to plans only when the relation's description changes with them.

@@ -18,6 +18,8 @@ pub struct FactsCache {
     /// Bounds of partitions.
     pub partitions: PartitionCache,
     pub(super) operators: Answers<Oid, OperatorFacts>,
+    /// By row of `pg_amop`.
+    pub(super) member_extensions: Answers<Oid, Oid>,
     /// By table, column, and whether those that inherit from the table count.
     pub(super) statistics: Answers<(Oid, i16, bool), ColumnStats>,
 }

@@ -1,15 +1,12 @@
-//! Operator classes: their options, and operators that their indexes cannot serve.
+//! Operator classes: their code and options.
 
 use super::CatalogFacts;
 use crate::bloom::{BloomColumn, BloomLayout};
-use crate::facts::{IndexForm, PlanCatalog};
-use crate::prune::EQUAL;
-use redoubt_catalog::rows::PgAmop;
-use redoubt_catalog::{BRIN, BTREE, GIN, Index, IndexColumn};
+use crate::facts::IndexForm;
+use redoubt_catalog::{Index, IndexColumn};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::brin::{BrinClass, BrinLayout};
-use redoubt_functions::{GistClass, Oid, collation, gist_class, types};
-use redoubt_version::is_built_in;
+use redoubt_functions::{GistClass, gist_class, types};
 use std::f64::consts::LN_2;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -18,38 +15,6 @@ use std::sync::Arc;
 const MAX_ROWS_PER_PAGE: f64 = 291.0;
 
 impl CatalogFacts<'_> {
-    /// Whether an index can serve this operator. Keys are in their type's built-in order, whereas a user's class may define another:
-    /// by GIN's comparison function, by BRIN's operators, or by a B-tree's comparison of two types.
-    pub(super) fn follows_key_order(&self, member: &PgAmop) -> PgResult<bool> {
-        match member.amopmethod {
-            BTREE if member.amoplefttype != member.amoprighttype => {
-                self.has_built_in_function(member.amopopr)
-            }
-            GIN => self.has_built_in_function(member.amopopr),
-            BRIN => Ok(self.has_built_in_function(member.amopopr)? && !self.reorders_brin(member)?),
-            _ => Ok(true),
-        }
-    }
-
-    fn has_built_in_function(&self, operator: Oid) -> PgResult<bool> {
-        if is_built_in(operator) {
-            return Ok(true);
-        }
-        let function = self.view.operator_by_oid(operator)?.map_or(0, |row| row.oprcode);
-        Ok(self.proc(function)?.is_some_and(|proc| proc.properties.is_native))
-    }
-
-    /// Whether an inequality has one of a minmax class's five strategies, but not the one that it has in its type's order.
-    fn reorders_brin(&self, member: &PgAmop) -> PgResult<bool> {
-        let orders = self.btree_members(member.amopopr)?;
-        let built_in = orders.iter().min_by_key(|order| order.family);
-        Ok(built_in.filter(|order| order.strategy != EQUAL && member.amopstrategy <= 5).is_some_and(
-            |order| {
-                i16::from(order.strategy) != member.amopstrategy || collation::is_pattern_family(order.family)
-            },
-        ))
-    }
-
     /// By GiST's `consistent`, SP-GiST's `config`.
     pub(super) fn searched_form(&self, index: &Index) -> PgResult<IndexForm> {
         let sized = |(class, column): (&&'static dyn GistClass, &IndexColumn)| match signature_bytes(column) {

@@ -1,0 +1,108 @@
+//! Which operators of a family its indexes can answer.
+//!
+//! An index does not call an operator. It runs the code that its class's support function names, which takes each strategy number
+//! for one of the operators that it was written for. So a member that a user has added counts only if it repeats a *supplied*
+//! one, which came with the server or with an extension: the same function under the same number, for the same code.
+
+use super::CatalogFacts;
+use crate::facts::PlanCatalog;
+use crate::prune::EQUAL;
+use redoubt_catalog::rows::PgAmop;
+use redoubt_catalog::{BLOOM, BTREE, GIN, HASH, IndexMethod};
+use redoubt_error::PgResult;
+use redoubt_functions::Oid;
+use redoubt_version::is_built_in;
+use std::sync::Arc;
+
+impl CatalogFacts<'_> {
+    /// Whether a search by a member's strategy finds the rows that its operator is true for, or has its order.
+    pub(super) fn is_searchable(&self, member: &PgAmop) -> PgResult<bool> {
+        let method = IndexMethod::behind(member.amopmethod);
+        // A class's hash function is called, and a B-tree's comparison was checked when its index was made.
+        let follows_class =
+            matches!(method, HASH | BLOOM) || method == BTREE && member.amoplefttype == member.amoprighttype;
+        if is_built_in(member.oid) || follows_class {
+            return Ok(true);
+        }
+        let Some(function) = self.operator_symbol(member)? else { return Ok(false) };
+        let code = self.class_symbols(member)?;
+        match Vec::from_iter(code.iter().map(|symbol| &**symbol))[..] {
+            ["brin_minmax_opcinfo" | "brin_minmax_multi_opcinfo"] => {
+                return self.is_in_default_order(member, member.amopstrategy);
+            }
+            ["brin_bloom_opcinfo"] if member.amopstrategy == 1 => {
+                return self.is_in_default_order(member, EQUAL.into());
+            }
+            _ if self.is_supplied(member)? => return Ok(true),
+            _ => {}
+        }
+        for class in self.view.opclasses_of(method)?.iter() {
+            for other in self.members_numbered(class.opcfamily, member.amopstrategy)? {
+                if self.operator_symbol(&other)?.as_ref() == Some(&function)
+                    && (other.amopfamily == member.amopfamily || self.class_symbols(&other)? == code)
+                    && self.is_supplied(&other)?
+                {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// The distance by which the indexes of a family of vectors order rows, or 0.
+    pub(super) fn distance_operator(&self, family: Oid) -> PgResult<Oid> {
+        for member in self.view.operators_of_family(family)?.iter() {
+            if self.is_searchable(member)? {
+                return Ok(member.amopopr);
+            }
+        }
+        Ok(0)
+    }
+
+    /// Whether the member's function has this strategy in its type's own order, in which BRIN summarizes any type.
+    fn is_in_default_order(&self, member: &PgAmop, strategy: i16) -> PgResult<bool> {
+        for other in self.members_numbered(self.default_btree_family(member.amoplefttype)?, strategy)? {
+            if self.operator_symbol(&other)? == self.operator_symbol(member)? && self.is_searchable(&other)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn members_numbered(&self, family: Oid, strategy: i16) -> PgResult<Vec<Arc<PgAmop>>> {
+        Ok(self
+            .view
+            .operators_of_family(family)?
+            .iter()
+            .filter(|row| row.amopstrategy == strategy)
+            .cloned()
+            .collect())
+    }
+
+    fn is_supplied(&self, member: &PgAmop) -> PgResult<bool> {
+        let read = || Ok(self.view.extension_of_member(member.oid)?.map(Arc::new));
+        Ok(is_built_in(member.oid)
+            || self.host.cache().member_extensions.get_or_read(self, member.oid, read)?.is_some())
+    }
+
+    /// The C symbol of the operator's function; none if that is written in SQL or PL/pgSQL.
+    fn operator_symbol(&self, member: &PgAmop) -> PgResult<Option<Arc<str>>> {
+        let function = self.view.operator_by_oid(member.amopopr)?.map_or(0, |row| row.oprcode);
+        Ok(self.proc(function)?.filter(|proc| proc.properties.is_native).map(|proc| proc.source.clone()))
+    }
+
+    /// The symbols that name the code of the classes for which a member may be used: of the one for its left type, or else,
+    /// as for a polymorphic operator, of all in its family.
+    fn class_symbols(&self, member: &PgAmop) -> PgResult<Vec<Arc<str>>> {
+        let number = if member.amopmethod == GIN { 2 } else { 1 };
+        let mut rows = self.view.procs_of_family(member.amopfamily)?.to_vec();
+        rows.retain(|row| row.amprocnum == number && row.amproclefttype == row.amprocrighttype);
+        if rows.iter().any(|row| row.amproclefttype == member.amoplefttype) {
+            rows.retain(|row| row.amproclefttype == member.amoplefttype);
+        }
+        let mut symbols =
+            rows.iter().map(|row| Ok(self.symbol(row.amproc)?.0)).collect::<PgResult<Vec<_>>>()?;
+        symbols.dedup();
+        Ok(symbols)
+    }
+}
