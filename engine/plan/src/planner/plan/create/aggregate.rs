@@ -6,10 +6,10 @@ use crate::facts::AggregateFacts;
 use crate::node::{KeyEquality, NodeId, NodeKind, SortKey};
 use crate::planner::level::Level;
 use crate::planner::path::{AggregateSpec, Path, PathKind};
-use crate::program::{CallSite, Program, SiteId};
+use crate::program::{CallSite, Program, SiteId, Step};
 use crate::slot::Slot;
-use redoubt_analyze::properties;
 use redoubt_analyze::query::{Aggregate, Expr, WindowFunc};
+use redoubt_analyze::{properties, visit};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, aggregate as library, io, types};
 
@@ -62,7 +62,12 @@ impl Builder<'_> {
         let mut calls = Vec::with_capacity(spec.calls.len());
         for call in &spec.calls {
             let out = next(self);
-            calls.push(self.aggregate_call(call, out)?);
+            let mut call = self.aggregate_call(call, out)?;
+            if spec.sets.is_some() && shows_each_evaluation(&call.expr) {
+                // Each set takes the row in for itself, perhaps later and from a file.
+                self.node_mut(child).project.append(take_input_program(&mut call));
+            }
+            calls.push(call);
         }
         let sets = match &spec.sets {
             None => None,
@@ -371,4 +376,22 @@ impl Builder<'_> {
         )?);
         Ok(compiled)
     }
+}
+
+/// Whether anybody could tell how often an aggregate's inputs are computed. DataFusion, in which each grouping set reads the
+/// rows anew, runs no such call.
+fn shows_each_evaluation(call: &Expr) -> bool {
+    properties::is_volatile(call)
+        || visit::any(call, &mut |node, _| visit::own_calls(node).any(|call| !call.properties.is_native))
+}
+
+/// Takes out of a call the steps that compute its FILTER and, for a row that passes it, its arguments and sort keys.
+fn take_input_program(call: &mut AggCall) -> Program {
+    let arguments = std::mem::take(&mut call.program);
+    let Some(filter) = &mut call.filter else { return arguments };
+    let mut program = std::mem::take(&mut filter.program);
+    let skip = Step::JumpUnless { condition: filter.slot, to: 1 + arguments.steps.len() as u32 };
+    program.append(Program { steps: [skip].into() });
+    program.append(arguments);
+    program
 }
