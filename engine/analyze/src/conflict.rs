@@ -7,6 +7,7 @@ use crate::params::ParamValues;
 use crate::query::CallForm;
 use crate::query::{Expr, OnConflict, RteKind};
 use crate::scope::NsItem;
+use crate::truth_table::TruthTable;
 use redoubt_catalog::{BTREE, Index, Relation, is_system_relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -311,12 +312,19 @@ fn check_immediate(index: &Index) -> PgResult<()> {
 }
 
 /// Whether a condition is at least as strong as another, as far as that is plain to see: every
-/// conjunct of the weaker one is a conjunct of the stronger.
+/// conjunct of the weaker one follows from a conjunct of the stronger.
 fn implies(strong: &Expr, weak: &Expr) -> bool {
+    let follows = |given: &Expr, wanted: &Expr| match (given, wanted) {
+        (Expr::Or(given), Expr::Or(wanted)) => {
+            given.iter().all(|given| wanted.iter().any(|arm| implies(given, arm)))
+        }
+        (_, Expr::Or(wanted)) => wanted.iter().any(|arm| implies(given, arm)),
+        _ => TruthTable::of(given).implies(TruthTable::of(wanted)) || is_tighter(given, wanted),
+    };
     let strong = conjuncts(strong);
     conjuncts(weak)
         .iter()
-        .all(|wanted| strong.iter().any(|given| equal::same(given, wanted) || is_tighter(given, wanted)))
+        .all(|wanted| strong.iter().any(|given| equal::same(given, wanted) || follows(given, wanted)))
 }
 
 fn conjuncts(expr: &Expr) -> Vec<&Expr> {

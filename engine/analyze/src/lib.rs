@@ -64,6 +64,7 @@ mod stored_place;
 mod suggest;
 mod target;
 mod text;
+mod truth_table;
 mod typename;
 mod updatable_view;
 mod update;
@@ -99,6 +100,7 @@ pub use statement::{
 };
 pub use target::index_column_name;
 pub use text::analyze_parameter_defaults;
+pub use truth_table::TruthTable;
 pub use updatable_view::{not_updatable, possible_changes};
 pub use variables::{NameConflict, RecordFields, VariableName, VariableNames, unassigned};
 pub use view::without_position;

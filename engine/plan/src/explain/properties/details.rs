@@ -7,11 +7,13 @@ use crate::explain::{CacheCounts, NodeDetail, NodeStats};
 use crate::modify::ModifyTable;
 use crate::node::{Filter, GroupKey, MergeAppend, NodeId, NodeKind, PlanNode, SortKey};
 use crate::planner::collation::collated_call;
+use crate::planner::path::index_paths::BOOL_EQUALS;
 use crate::range::RangeKind;
+use redoubt_analyze::TruthTable;
 use redoubt_analyze::query::{BOOL_TYPE, CallForm, Expr};
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Oid};
+use redoubt_functions::Datum;
 use std::cmp::Reverse;
 
 type Properties = Vec<(&'static str, Property)>;
@@ -282,13 +284,10 @@ impl Explainer<'_> {
 
 /// An index is searched for `flag = true` where the query says `flag`.
 fn with_truth_value(condition: &Expr) -> Expr {
-    const BOOL_EQUALS: Oid = 91;
-    let (column, value) = match condition {
-        Expr::Var(_) => (condition, true),
-        Expr::Not(column) => (&**column, false),
-        Expr::BooleanTest { arg, value: Some(value), negated: false } => (&**arg, *value),
-        _ => return condition.clone(),
-    };
+    let table = TruthTable::of(condition);
+    let column = table.operand;
+    let is_boolean_key = matches!(column, Expr::Var(_)) || !std::ptr::eq(column, condition);
+    let Some(value) = table.as_value_of(column).filter(|_| is_boolean_key) else { return condition.clone() };
     let args = vec![column.clone(), Expr::Const { value: Datum::Bool(value), ty: BOOL_TYPE }];
     let mut shown =
         collated_call(|_, _| Err(PgError::internal("this call is only shown")), "booleq", args, BOOL_TYPE);

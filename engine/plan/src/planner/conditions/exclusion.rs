@@ -10,6 +10,7 @@ use crate::partition::SATISFIES_HASH;
 use crate::planner::inspect;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use crate::planner::path::index_paths::over_range;
+use redoubt_analyze::TruthTable;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
@@ -94,6 +95,12 @@ impl LevelPlanner<'_, '_> {
         let mut call = call.clone();
         for arg in call.args.iter_mut().filter(|arg| !matches!(arg, Expr::Const { .. })) {
             let ty = arg.ty();
+            if let Some(value) =
+                wanted.iter().find_map(|condition| TruthTable::of(condition).as_value_of(arg))
+            {
+                *arg = Expr::Const { value: Datum::Bool(value), ty };
+                continue;
+            }
             let mut given = None;
             for condition in wanted {
                 // Values that are equal have the same hash code, as long as they are of one type.
@@ -179,9 +186,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn is_contradiction(&self, known: &Expr, never_null: bool, wanted: &Expr) -> PgResult<bool> {
-        if let Expr::Not(denied) = wanted
-            && same(denied, known)
-        {
+        if TruthTable::of(wanted).refutes(TruthTable::of(known), never_null) {
             return Ok(true);
         }
         if let Expr::IsNull { arg, negated: false, row: false } = wanted

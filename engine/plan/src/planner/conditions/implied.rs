@@ -9,6 +9,7 @@ use super::equivalence::strip_relabel;
 use crate::equal::same;
 use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
+use redoubt_analyze::TruthTable;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -44,7 +45,9 @@ impl LevelPlanner<'_, '_> {
 
     fn implied_by_one(&self, conditions: &[&Expr], predicate: &Expr) -> PgResult<bool> {
         for condition in conditions {
-            if same(condition, predicate) || implies_not_null(condition, predicate) {
+            if TruthTable::of(condition).implies(TruthTable::of(predicate))
+                || implies_not_null(condition, predicate)
+            {
                 return Ok(true);
             }
             if let Expr::And(parts) = condition {

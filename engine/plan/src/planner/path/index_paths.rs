@@ -13,6 +13,7 @@ use crate::planner::level::LevelPlanner;
 use crate::planner::path::{IndexClause, IndexClauseTest, Path, PathKey, PathKind};
 use crate::planner::prep::fold::bool_const;
 use crate::planner::relset::RelSet;
+use redoubt_analyze::TruthTable;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use std::rc::Rc;
@@ -20,6 +21,8 @@ use std::sync::Arc;
 
 /// The strategy of `=` in B-tree families.
 const EQUAL: u8 = 3;
+/// The operator `=` of `boolean`.
+pub(crate) const BOOL_EQUALS: redoubt_functions::Oid = 91;
 
 impl LevelPlanner<'_, '_> {
     /// Adds the index scans of a table: by its own restrictions, in useful orders, and driven by
@@ -109,6 +112,15 @@ impl LevelPlanner<'_, '_> {
         clause: &Rc<Clause>,
     ) -> PgResult<Option<IndexClauseTest>> {
         let column = &index.columns[column];
+        if column.class_type == redoubt_functions::types::BOOL
+            && let Some(value) = TruthTable::of(&clause.expr).as_value_of(&self.indexed_expr(range, column))
+        {
+            let Some(strategy) = self.builder.ctx.catalog.strategy(BOOL_EQUALS, column.family)? else {
+                return Ok(None);
+            };
+            return Ok(scan_strategy(index, strategy)
+                .map(|strategy| IndexClauseTest::Compare { strategy, value: bool_const(value) }));
+        }
         let is_column = |expr: &Expr| matches_column(range, column, expr);
         if let Some((call, operator)) = operator_of(&clause.expr) {
             let (left, right) = (&call.args[0], &call.args[1]);
@@ -132,18 +144,8 @@ impl LevelPlanner<'_, '_> {
                     self.strategy(index, column, call, oid)?.filter(|found| index.searches_list(*found));
                 strategy.map(|strategy| IndexClauseTest::AnyOf { strategy, array: call.args[1].clone() })
             }
-            Expr::BooleanTest { arg, value: Some(value), negated: false } if is_column(arg) => {
-                Some(IndexClauseTest::Compare { strategy: EQUAL, value: bool_const(*value) })
-            }
             Expr::IsNull { arg, negated, row: false } if is_column(arg) && index.searches_nulls() => {
                 Some(if *negated { IndexClauseTest::NotNull } else { IndexClauseTest::IsNull })
-            }
-            // A boolean column is itself a condition.
-            Expr::Not(arg) if is_column(arg) => {
-                Some(IndexClauseTest::Compare { strategy: EQUAL, value: bool_const(false) })
-            }
-            expr if expr.ty().type_oid == redoubt_functions::types::BOOL && is_column(expr) => {
-                Some(IndexClauseTest::Compare { strategy: EQUAL, value: bool_const(true) })
             }
             _ => None,
         })
@@ -185,14 +187,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         }
         let strategy = self.builder.ctx.catalog.strategy(operator, column.family)?;
-        Ok(strategy.and_then(|strategy| match &index.form {
-            IndexForm::Ordered | IndexForm::Summarized(_) => u8::try_from(strategy).ok(),
-            IndexForm::Nearest { .. } => None,
-            // A hash family has one operator.
-            IndexForm::Hashed(_) | IndexForm::Bloom(_) => Some(EQUAL),
-            // Every family has numbers of its own.
-            IndexForm::Searched(_) | IndexForm::Inverted(_) => u8::try_from(strategy).ok(),
-        }))
+        Ok(strategy.and_then(|strategy| scan_strategy(index, strategy)))
     }
 
     /// Whether a comparison value is fixed while the index is read.
@@ -446,6 +441,17 @@ impl LevelPlanner<'_, '_> {
             .all(|attno| *attno > 0 && (is_held(*attno) || unread.contains(attno)))
     }
 
+    /// What an index column holds.
+    fn indexed_expr(&self, range: usize, column: &IndexColumn) -> Expr {
+        match &column.expr {
+            Some(expr) => over_range(expr, range),
+            None => {
+                let ty = self.builder.ranges[range].columns[column.attno as usize - 1];
+                crate::builder::column_var(range, column.attno, ty)
+            }
+        }
+    }
+
     /// The order that reading the index delivers.
     fn index_order(
         &mut self,
@@ -456,13 +462,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
         for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
-            let expr = match &column.expr {
-                Some(expr) => over_range(expr, range),
-                None => {
-                    let ty = self.builder.ranges[range].columns[column.attno as usize - 1];
-                    crate::builder::column_var(range, column.attno, ty)
-                }
-            };
+            let expr = self.indexed_expr(range, column);
             // Only what something asks to be ordered by is worth a class.
             let stripped = strip_relabel(&expr);
             let known = (0..self.classes.len()).find(|&at| {
@@ -511,6 +511,18 @@ impl LevelPlanner<'_, '_> {
             })
             .count();
         order[..merging.max(if helps { wanted } else { 0 })].to_vec()
+    }
+}
+
+/// A family's strategy as the scans of its index number it.
+fn scan_strategy(index: &IndexFacts, strategy: i16) -> Option<u8> {
+    match &index.form {
+        IndexForm::Ordered | IndexForm::Summarized(_) => u8::try_from(strategy).ok(),
+        IndexForm::Nearest { .. } => None,
+        // A hash family has one operator.
+        IndexForm::Hashed(_) | IndexForm::Bloom(_) => Some(EQUAL),
+        // Every family has numbers of its own.
+        IndexForm::Searched(_) | IndexForm::Inverted(_) => u8::try_from(strategy).ok(),
     }
 }
 

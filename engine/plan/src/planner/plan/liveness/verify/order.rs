@@ -229,7 +229,10 @@ impl Classes {
             if let Expr::Call(call) = condition
                 && let (CallForm::Operator { symbol, .. }, [left, right]) = (&call.form, &call.args[..])
             {
-                if matches!(&**symbol, "<" | "<=" | "<>" | ">=" | ">") {
+                // A boolean has so few values that an inequality can fix it.
+                if matches!(&**symbol, "<" | "<=" | "<>" | ">=" | ">")
+                    && left.ty().type_oid != redoubt_functions::types::BOOL
+                {
                     continue;
                 }
                 if let Some((left, right)) = self.slot_of(left).zip(self.slot_of(right)) {

@@ -1,0 +1,91 @@
+//! Conditions that depend on one boolean value alone. `NOT b`, `b = false` and `b <> true` have the same table, so proofs
+//! match them however they were written.
+
+use crate::equal::same;
+use crate::query::{Call, Expr};
+use redoubt_functions::{Datum, Oid, types};
+
+/// SQL's three truth values.
+type Truth = Option<bool>;
+
+/// A condition as a function of its operand.
+#[derive(Clone, Copy, Debug)]
+pub struct TruthTable<'e> {
+    /// What is left below all tests and comparisons with constants. Proofs assume that it is not volatile.
+    pub operand: &'e Expr,
+    /// For an operand that is false, true and NULL.
+    results: [Truth; 3],
+}
+
+impl<'e> TruthTable<'e> {
+    /// The table of a boolean expression. One of any other form is its own operand.
+    pub fn of(condition: &'e Expr) -> Self {
+        let found = match condition {
+            Expr::Not(arg) => Some(Self::of(arg).map(|truth| truth.map(|truth| !truth))),
+            Expr::BooleanTest { arg, value, negated } => {
+                Some(Self::of(arg).map(|truth| Some((truth == *value) != *negated)))
+            }
+            Expr::IsNull { arg, negated, row: false } if arg.ty().type_oid == types::BOOL => {
+                Some(Self::of(arg).map(|truth| Some(truth.is_none() != *negated)))
+            }
+            Expr::Relabel { arg, ty, .. } if ty.type_oid == types::BOOL => Some(Self::of(arg)),
+            Expr::Call(call) => Self::of_comparison(call),
+            _ => None,
+        };
+        found.unwrap_or(TruthTable { operand: condition, results: [Some(false), Some(true), None] })
+    }
+
+    /// Whether `other` is true wherever this is, and false only where this is. So it also holds for CHECK constraints,
+    /// which NULL passes.
+    pub fn implies(self, other: TruthTable<'_>) -> bool {
+        self.always(other, |own, other| own == other || own == Some(false) || other == Some(true))
+    }
+
+    /// Whether `other` is false wherever this is true; or NULL, if `null_fails`.
+    pub fn refutes(self, other: TruthTable<'_>, null_fails: bool) -> bool {
+        self.always(other, |own, other| own != Some(true) || other.map_or(null_fails, |truth| !truth))
+    }
+
+    /// The value for which this condition selects the same rows as `key = value`.
+    pub fn as_value_of(self, key: &Expr) -> Option<bool> {
+        let key = TruthTable::of(key);
+        [false, true]
+            .into_iter()
+            .find(|value| self.always(key, |own, key| (own == Some(true)) == (key == Some(*value))))
+    }
+
+    fn always(self, other: TruthTable<'_>, holds: impl Fn(Truth, Truth) -> bool) -> bool {
+        self.results.into_iter().zip(other.results).all(|(own, other)| holds(own, other))
+            && same(self.operand, other.operand)
+    }
+
+    fn map(self, outer: impl Fn(Truth) -> Truth) -> Self {
+        TruthTable { results: self.results.map(outer), ..self }
+    }
+
+    fn of_comparison(call: &'e Call) -> Option<Self> {
+        let compare = comparison(call.proc_oid)?;
+        match &call.args[..] {
+            [left, Expr::Const { value: Datum::Bool(right), .. }] => {
+                Some(Self::of(left).map(|left| Some(compare(&left?, right))))
+            }
+            [Expr::Const { value: Datum::Bool(left), .. }, right] => {
+                Some(Self::of(right).map(|right| Some(compare(left, &right?))))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// `booleq` and its kin.
+fn comparison(function: Oid) -> Option<fn(&bool, &bool) -> bool> {
+    Some(match function {
+        60 => bool::eq,
+        84 => bool::ne,
+        56 => bool::lt,
+        57 => bool::gt,
+        1691 => bool::le,
+        1692 => bool::ge,
+        _ => return None,
+    })
+}
