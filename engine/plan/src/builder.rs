@@ -350,6 +350,7 @@ impl<'a> Builder<'a> {
             filter: None,
             completes: Vec::new(),
             project: Default::default(),
+            subplans: Vec::new(),
             dependents: Default::default(),
             live: Box::default(),
             external: SlotSet::new(),

@@ -140,6 +140,8 @@ pub struct PlanNode {
     pub completes: Vec<Slot>,
     /// Computed for every row that is delivered.
     pub project: Program,
+    /// The subqueries that its own expressions call.
+    pub subplans: Vec<crate::subplan::SubPlanId>,
     /// What a nested loop resets for each outer row, and a recursive union for each round.
     pub dependents: Dependents,
     /// Slots written in this subtree and read above it: what a node that holds rows back must save,

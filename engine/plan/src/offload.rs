@@ -31,6 +31,7 @@ impl Plan {
             filter: None,
             completes: Vec::new(),
             project: Program::default(),
+            subplans: Vec::new(),
             dependents: Default::default(),
             live: top.live.clone(),
             external: top.external.clone(),

@@ -3,7 +3,7 @@
 use crate::node::{KeyEquality, NodeId};
 use crate::program::{Program, Value};
 use crate::slot::{Slot, SlotSet};
-use redoubt_analyze::query::{CommandType, Expr};
+use redoubt_analyze::query::{CommandType, Expr, Identity};
 use std::sync::Arc;
 
 /// The number of a subquery in `Plan::subplans`.
@@ -20,6 +20,8 @@ impl SubPlanId {
 /// A subquery in an expression.
 #[derive(Debug)]
 pub struct SubPlan {
+    /// That of the subquery.
+    pub identity: Identity,
     /// Its top node.
     pub root: NodeId,
     /// What is asked of it.

@@ -106,8 +106,7 @@ impl Printer<'_> {
                     }
                     _ => "CURRENT OF a variable".to_owned(),
                 })),
-                // Inside an expression that was not kept for printing.
-                Expr::SubLink(_) => Ok(Some("(SubPlan)".to_owned())),
+                Expr::SubLink(link) => self.sublink(link.identity, prefix).map(Some),
                 _ => Ok(None),
             };
             match replaced {
@@ -222,6 +221,15 @@ impl Printer<'_> {
             }
             _ => None,
         })
+    }
+
+    /// A subquery that was not named when it was compiled. If its copies have different plans, it stays without a name.
+    fn sublink(&self, identity: redoubt_analyze::query::Identity, prefix: Prefix) -> PgResult<String> {
+        let mut plans = (0..).zip(&self.plan.subplans).filter(|(_, plan)| plan.identity == identity);
+        match (plans.next(), plans.next()) {
+            (Some((at, _)), None) => self.subplan(SubPlanId(at), prefix),
+            _ => Ok("(SubPlan)".to_owned()),
+        }
     }
 
     /// A subquery by its number.

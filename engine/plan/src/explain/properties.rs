@@ -13,7 +13,6 @@ use crate::join::JoinType;
 use crate::modify::ModifyTable;
 use crate::node::{Estimate, NodeId, NodeKind, Plan, PlanNode};
 use crate::planner::children;
-use crate::program::{Program, Step};
 use crate::range::RangeKind;
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::{CommandType, Expr, SetOp};
@@ -127,7 +126,7 @@ impl<'a> Explainer<'a> {
 
     /// Init plans used in a level's nodes.
     fn init_plans(&self, id: NodeId, found: &mut Vec<SubPlanId>) {
-        for subplan in self.subplans_of(id) {
+        for &subplan in &self.node_of(id).subplans {
             if self.plan.subplans[subplan.index()].init && !found.contains(&subplan) {
                 found.push(subplan);
             }
@@ -138,19 +137,6 @@ impl<'a> Explainer<'a> {
             }
         }
         found.sort_unstable_by_key(|id| self.plan.subplans[id.index()].number);
-    }
-
-    /// Subqueries in a node's own expressions.
-    fn subplans_of(&self, id: NodeId) -> Vec<SubPlanId> {
-        let node = self.node_of(id);
-        let mut found = Vec::new();
-        let mut visit = |program: &Program| collect_subplans(program, &mut found);
-        if let Some(filter) = &node.filter {
-            visit(&filter.program);
-        }
-        visit(&node.project);
-        each_program(&node.kind, &mut visit);
-        found
     }
 
     fn node(&self, id: NodeId, relationship: Option<&'static str>) -> PgResult<View> {
@@ -208,7 +194,7 @@ impl<'a> Explainer<'a> {
             };
             view.children.push(child);
         }
-        for subplan in self.subplans_of(id) {
+        for &subplan in &node.subplans {
             let plan = &self.plan.subplans[subplan.index()];
             if plan.init || !self.shown.borrow_mut().insert(subplan) {
                 continue;
@@ -428,76 +414,6 @@ fn join_title(
         (_, word) => format!("{word} {kind} Join"),
     };
     (node_type, title, vec![("Join Type", Property::Text(kind.to_owned()))])
-}
-
-fn collect_subplans(program: &Program, found: &mut Vec<SubPlanId>) {
-    for step in &program.steps {
-        match step {
-            Step::SubPlan { id, .. } if !found.contains(id) => found.push(*id),
-            Step::ArrayCast(cast) => collect_subplans(&cast.cast.program, found),
-            _ => {}
-        }
-    }
-}
-
-/// Calls `f` on the programs of a node's own kind, filter and projection not included.
-fn each_program(kind: &NodeKind, f: &mut dyn FnMut(&Program)) {
-    use crate::scan::{IndexTest, ScanCall, ValuesRow};
-    match kind {
-        NodeKind::Result { once: Some(once), .. } => f(&once.program),
-        NodeKind::ProjectSet(node) => node.calls.iter().for_each(|call| f(&call.program)),
-        NodeKind::IndexScan(node) => {
-            for condition in &node.conditions {
-                match &condition.test {
-                    IndexTest::Compare { value, .. } | IndexTest::AnyOf { array: value, .. } => {
-                        f(&value.program)
-                    }
-                    _ => {}
-                }
-            }
-        }
-        NodeKind::SeqScan(node) => {
-            if let Some(sample) = &node.sample {
-                std::iter::once(&sample.size).chain(&sample.seed).for_each(|value| f(&value.program));
-            }
-        }
-        NodeKind::FunctionScan(node) => node.functions.iter().for_each(|function| match &function.call {
-            ScanCall::Set(call) => f(&call.program),
-            ScanCall::Scalar(value) => f(&value.program),
-        }),
-        NodeKind::ValuesScan(node) => node.rows.iter().for_each(|row| {
-            if let ValuesRow::Computed(program) = row {
-                f(program);
-            }
-        }),
-        NodeKind::NestedLoop(node) => node.condition.iter().for_each(|filter| f(&filter.program)),
-        NodeKind::HashJoin(node) => {
-            node.keys.iter().for_each(|key| [&key.outer, &key.inner].iter().for_each(|v| f(&v.program)));
-            node.condition.iter().for_each(|filter| f(&filter.program));
-        }
-        NodeKind::MergeJoin(node) => node.condition.iter().for_each(|filter| f(&filter.program)),
-        NodeKind::Limit(node) => node.count.iter().chain(&node.offset).for_each(|value| f(&value.program)),
-        NodeKind::Aggregate(node) => node.calls.iter().for_each(|call| {
-            f(&call.program);
-            call.filter.iter().for_each(|filter| f(&filter.program));
-        }),
-        NodeKind::Window(node) => node.calls.iter().for_each(|call| match &call.function {
-            crate::window::WindowFunction::Aggregate(call) => {
-                f(&call.program);
-                call.filter.iter().for_each(|filter| f(&filter.program));
-            }
-            crate::window::WindowFunction::Builtin { program, .. }
-            | crate::window::WindowFunction::Extension { program, .. } => f(program),
-        }),
-        NodeKind::ModifyTable(node) => {
-            f(&node.generated);
-            if let Some(update) = node.conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
-                f(&update.set);
-                update.condition.iter().for_each(|filter| f(&filter.program));
-            }
-        }
-        _ => {}
-    }
 }
 
 fn set_operation_title(

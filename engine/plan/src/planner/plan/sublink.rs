@@ -122,6 +122,7 @@ impl Builder<'_> {
             && link.query.target_list.iter().any(|entry| crate::planner::inspect::has_aggregate(&entry.expr))
             && !is_volatile;
         self.subplans.push(SubPlan {
+            identity: link.identity,
             root,
             kind,
             external: SlotSet::new(),

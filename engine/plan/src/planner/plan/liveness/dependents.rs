@@ -11,12 +11,21 @@ use crate::slot::SlotSet;
 use crate::subplan::{Dependents, SubPlanId, SubPlanKind};
 use redoubt_analyze::query::CommandType;
 
-/// Fills in `is_kept` and `dependents`.
+/// Fills in `subplans`, `is_kept` and `dependents`.
 pub(super) fn annotate(plan: &mut Plan, effects: &[Option<Effect>]) {
     if plan.subplans.is_empty() && plan.ctes.is_empty() {
         return;
     }
-    let arguments = arguments(plan, effects);
+    for (node, effect) in plan.nodes.iter_mut().zip(effects) {
+        let mut calls = effect.as_ref().map_or_else(Vec::new, |effect| effect.calls.clone());
+        while let Some(call) = calls.pop() {
+            calls.extend(left_calls(&plan.subplans[call.index()].kind));
+            node.subplans.push(call);
+        }
+        node.subplans.sort_unstable_by_key(|call| call.index());
+        node.subplans.dedup();
+    }
+    let arguments = arguments(plan);
     for (subplan, arguments) in plan.subplans.iter_mut().zip(&arguments) {
         let is_value =
             matches!(subplan.kind, SubPlanKind::Exists | SubPlanKind::Scalar | SubPlanKind::Array { .. });
@@ -34,7 +43,7 @@ pub(super) fn annotate(plan: &mut Plan, effects: &[Option<Effect>]) {
 }
 
 /// For each subquery that a node calls: the slots that it reads and that no supplier above its callers answers for.
-fn arguments(plan: &Plan, effects: &[Option<Effect>]) -> Vec<Option<SlotSet>> {
+fn arguments(plan: &Plan) -> Vec<Option<SlotSet>> {
     let mut arguments: Vec<Option<SlotSet>> = vec![None; plan.subplans.len()];
     let mut first_suppliers = vec![None; plan.subplans.len()];
     // Nodes, each with its nearest supplier or else its root, and with the slots that are supplied to it.
@@ -49,9 +58,7 @@ fn arguments(plan: &Plan, effects: &[Option<Effect>]) -> Vec<Option<SlotSet>> {
     while let Some((id, mut supplier, mut supplied)) = pending.pop() {
         let node = &plan.nodes[id.index()];
         supplied.intersect_with(&node.external);
-        let mut calls = effects[id.index()].as_ref().map_or_else(Vec::new, |effect| effect.calls.clone());
-        while let Some(call) = calls.pop() {
-            calls.extend(left_calls(&plan.subplans[call.index()].kind));
+        for call in &node.subplans {
             let mut own = plan.subplans[call.index()].external.clone();
             // Callers under different suppliers may be at different outer rows.
             if *first_suppliers[call.index()].get_or_insert(supplier) == supplier {

@@ -25,6 +25,7 @@ fn verdict(above: Vec<NodeKind>) -> String {
         filter: None,
         completes: Vec::new(),
         project: Default::default(),
+        subplans: Vec::new(),
         dependents: Default::default(),
         live: Box::default(),
         external: SlotSet::new(),
