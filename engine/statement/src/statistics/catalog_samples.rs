@@ -3,13 +3,14 @@
 //! The results are kept in memory.
 
 use super::counters::TableKey;
-use super::sampling::{Column, ROWS_PER_TARGET};
+use super::sampling::Column;
 use crate::scope::{PG_CATALOG, StatementScope};
 use parking_lot::Mutex;
 use redoubt_catalog::Relation;
 use redoubt_error::PgResult;
 use redoubt_exec::Relations;
 use redoubt_functions::builtin_type;
+use redoubt_functions::random::Prng;
 use redoubt_plan::SampledTable;
 use redoubt_plan::facts::ColumnStats;
 use rustc_hash::FxHashMap;
@@ -17,6 +18,9 @@ use std::sync::Arc;
 
 /// The statistics target.
 const TARGET: usize = 50;
+/// A query waits for the sample, so that is smaller than ANALYZE's and does not grow with the catalog.
+const SAMPLE_ROWS: usize = 3000;
+const SAMPLE_BLOCKS: usize = 512;
 /// Samples that are kept, of all databases.
 const MAX_SAMPLES: usize = 1024;
 
@@ -47,7 +51,9 @@ impl StatementScope<'_> {
     }
 
     fn take_sample(&self, relation: &Relation) -> PgResult<SampledTable> {
-        let rows = self.tx.sample(self, relation, TARGET * ROWS_PER_TARGET)?;
+        // Equal catalogs get equal plans.
+        let random = Prng::from_seed(relation.oid.into());
+        let rows = self.tx.sample_blocks(self, relation, SAMPLE_ROWS, SAMPLE_BLOCKS, random)?;
         let mut columns = vec![None; relation.desc.len()];
         for (at, attribute) in relation.desc.attrs.iter().enumerate() {
             // Catalogs are searched by their columns of fixed length.

@@ -39,11 +39,22 @@ impl Transaction<'_> {
     /// Draws rows in two stages: blocks at random, then of their rows by a reservoir, so that each row of the
     /// blocks is as likely as any other (Vitter, "Random Sampling with a Reservoir", 1985, algorithm R).
     pub fn sample(self, scope: &StatementScope<'_>, relation: &Relation, wanted: usize) -> PgResult<Rows> {
+        self.sample_blocks(scope, relation, wanted, wanted, Prng::from_entropy())
+    }
+
+    /// The same from at most `max_blocks` blocks.
+    pub(super) fn sample_blocks(
+        self,
+        scope: &StatementScope<'_>,
+        relation: &Relation,
+        wanted: usize,
+        max_blocks: usize,
+        mut random: Prng,
+    ) -> PgResult<Rows> {
         let table = scope.open(relation.oid)?;
         let pages = table.heap.nblocks();
-        let mut random = Prng::from_entropy();
         let mut below = |limit: u64| (random.next_f64() * limit as f64) as u64;
-        let blocks = choose_blocks(pages, wanted, &mut below);
+        let blocks = choose_blocks(pages, max_blocks, &mut below);
         let mut chosen: Vec<(u64, Vec<Datum>)> = Vec::new();
         let mut seen = 0u64;
         let together = table.heap.most_ahead();
