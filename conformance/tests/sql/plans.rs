@@ -4,7 +4,7 @@
 //! `UPDATE_EXPECT=1` writes the plans as they are now.
 
 use redoubt_conformance::generators::SWITCHES_QUERY;
-use redoubt_conformance::{Server, project_path, scratch_dir};
+use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use std::fs;
 
 const FILES: [&str; 3] = ["scans", "joins", "subqueries"];
@@ -88,4 +88,21 @@ fn few_rows_by_index_beat_a_scan_in_datafusion() {
         ));
         assert_eq!(plan.contains("DataFusion"), is_offloaded, "{plan}");
     }
+    let page =
+        "SELECT * FROM (SELECT n, row_number() OVER (ORDER BY k DESC) r FROM t) o WHERE r BETWEEN 21 AND 40";
+    let plan = server.psql(&format!("SET redoubt.datafusion_above_cost = 100; EXPLAIN {page}"));
+    assert!(plan.contains("Index Scan Backward"), "{plan}");
+}
+
+#[test]
+fn a_query_samples_only_a_part_of_a_large_catalog() {
+    let server =
+        Server::start_with(&scratch_dir("plans").join("data"), unused_port(), &["-c", "autovacuum=off"]);
+    server.psql(
+        "DO $$ BEGIN FOR n IN 1..6000 LOOP PERFORM lo_from_bytea(0, repeat('x', 1800)::bytea); END LOOP; END $$",
+    );
+    let output = server.psql("EXPLAIN (BUFFERS, FORMAT json) SELECT FROM pg_largeobject WHERE pageno = 0");
+    let plans: serde_json::Value = serde_json::from_str(&output).unwrap();
+    assert!((500..1000).contains(&plans[0]["Planning"]["Shared Hit Blocks"].as_u64().unwrap()), "{output}");
+    assert!((5000..7000).contains(&plans[0]["Plan"]["Plan Rows"].as_u64().unwrap()), "{output}");
 }

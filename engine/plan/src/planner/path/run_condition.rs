@@ -3,13 +3,18 @@
 
 use crate::builder::Builder;
 use crate::facts::operator_call;
+use crate::planner::level::LevelPlanner;
 use crate::planner::prep::pushdown::target_of;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
-use redoubt_functions::Oid;
+use redoubt_functions::{Datum, Oid};
 
-/// `row_number`, `rank`, `dense_rank`.
-const RANKS: [Oid; 3] = [3100, 3101, 3102];
+const ROW_NUMBER: Oid = 3100;
+const RANK: Oid = 3101;
+const DENSE_RANK: Oid = 3102;
+const RANKS: [Oid; 3] = [ROW_NUMBER, RANK, DENSE_RANK];
+/// `percent_rank`, `cume_dist`, `ntile`: they need the size of the partition.
+const SHARES: [Oid; 3] = [3103, 3104, 3105];
 /// `count(*)`, `count("any")`.
 const COUNTS: [Oid; 2] = [2803, 2147];
 const INTEGER_OPS: Oid = 1976;
@@ -51,6 +56,61 @@ impl Builder<'_> {
             window.run_conditions.extend(bound.map(|bound| (target, bound)));
         }
         Ok(false)
+    }
+}
+
+/// A bound on a rank, at which a query stops reading as it does at a LIMIT. It is used only for estimates.
+#[derive(Clone, Copy)]
+pub(crate) struct RankLimit {
+    function: Oid,
+    /// The highest rank that is wanted; none for a parameter.
+    pub rank: Option<f64>,
+}
+
+impl RankLimit {
+    /// The share of the rows that a parameter is taken to ask for.
+    pub(crate) const GUESSED_SHARE: f64 = 0.1;
+
+    /// The share of `rows` that is read, if they form so many groups of peers.
+    pub(crate) fn share(self, rows: f64, groups: f64) -> f64 {
+        let share = match (self.rank, self.function) {
+            (None, _) => Self::GUESSED_SHARE,
+            (Some(rank), DENSE_RANK) => rank / groups,
+            (Some(rank), RANK) => rank / rows + 1.0 / groups,
+            (Some(rank), _) => rank / rows,
+        };
+        share.min(1.0)
+    }
+}
+
+impl LevelPlanner<'_, '_> {
+    /// The lowest one, if the level has a single window with a single partition, whose end no function needs.
+    pub(crate) fn rank_limit(&self) -> Option<RankLimit> {
+        let [window] = &self.query.windows[..] else { return None };
+        let reads_all = |call: &WindowFunc| {
+            SHARES.contains(&call.proc_oid)
+                || !RANKS.contains(&call.proc_oid)
+                    && (window.order_by.is_empty() || window.frame.end == FrameBound::UnboundedFollowing)
+        };
+        if !window.partition_by.is_empty() || self.window_calls(0).iter().any(reads_all) {
+            return None;
+        }
+        let limits = window.run_conditions.iter().filter_map(|(target, condition)| {
+            let (Expr::WindowFunc(function), Expr::Call(call)) =
+                (&self.query.target_list[*target].expr, condition)
+            else {
+                return None;
+            };
+            let rank = call.args.iter().find_map(|arg| match arg {
+                Expr::Const { value: Datum::Int2(rank), .. } => Some(f64::from(*rank)),
+                Expr::Const { value: Datum::Int4(rank), .. } => Some(f64::from(*rank)),
+                Expr::Const { value: Datum::Int8(rank), .. } => Some(*rank as f64),
+                _ => None,
+            });
+            let limit = RankLimit { function: function.proc_oid, rank: rank.map(|rank| rank.max(1.0)) };
+            RANKS.contains(&function.proc_oid).then_some(limit)
+        });
+        limits.min_by_key(|limit| limit.rank.map_or(u64::MAX, |rank| rank as u64))
     }
 }
 

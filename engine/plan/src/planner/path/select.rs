@@ -1,6 +1,7 @@
 //! A SELECT level from its FROM list to its paths.
 
 use super::base::empty_query;
+use super::run_condition::RankLimit;
 use crate::builder::Builder;
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, Level, LevelPlanner, PlannedLevel};
@@ -110,7 +111,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         }))
     }
 
-    /// Narrows the expected fraction of rows by LIMIT (`preprocess_limit`).
+    /// Narrows the expected fraction of rows by LIMIT (`preprocess_limit`), or by a bound on a rank.
     pub(crate) fn limit_fraction(&mut self) {
         let number = |expr: &Option<Expr>| match expr {
             None => Some(None),
@@ -118,6 +119,9 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             Some(Expr::Const { value: Datum::Null, .. }) => Some(None),
             Some(_) => None,
         };
+        if let Some(limit) = self.rank_limit() {
+            self.fraction = combine_fractions(self.fraction, limit.rank.unwrap_or(RankLimit::GUESSED_SHARE));
+        }
         let query = &self.query;
         if query.limit_count.is_none() && query.limit_offset.is_none() {
             return;

@@ -108,6 +108,7 @@ impl LevelPlanner<'_, '_> {
         );
         let by: Vec<Expr> = partition.iter().map(|key| key.expr.clone()).collect();
         let partitions = self.estimate_groups(&by, paths.first().map_or(1.0, |path| path.rows))?;
+        let share = self.share_read(&paths, &ordering)?;
         let range = self.new_computed_range(outputs.clone())?;
         for at in 0..self.query.target_list.len() {
             let mut expr = self.query.target_list[at].expr.clone();
@@ -141,9 +142,16 @@ impl LevelPlanner<'_, '_> {
                 }
                 None => continue,
             };
-            self.add(&mut result, self.window_path(&sorted, &spec)?);
+            self.add(&mut result, self.window_path(&sorted, &spec, share)?);
         }
         Ok(result)
+    }
+
+    /// The share of its input that a window in this order reads.
+    fn share_read(&self, paths: &[Rc<Path>], order: &[SortItem]) -> PgResult<f64> {
+        let (Some(limit), Some(input)) = (self.rank_limit(), paths.first()) else { return Ok(1.0) };
+        let keys = Vec::from_iter(order.iter().map(|key| key.expr.clone()));
+        Ok(limit.share(input.rows.max(1.0), self.estimate_groups(&keys, input.rows)?))
     }
 
     /// Windows without a name are numbered in the order in which they are computed.
@@ -166,7 +174,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// The functions over one window, each once.
-    fn window_calls(&self, window: usize) -> Vec<WindowFunc> {
+    pub(super) fn window_calls(&self, window: usize) -> Vec<WindowFunc> {
         let mut calls: Vec<WindowFunc> = Vec::new();
         for entry in &self.query.target_list {
             visit::visit(&entry.expr, 0, &mut |node, depth| {
@@ -184,7 +192,7 @@ impl LevelPlanner<'_, '_> {
         calls
     }
 
-    fn window_path(&self, sub: &Rc<Path>, spec: &Rc<WindowSpec>) -> PgResult<Path> {
+    fn window_path(&self, sub: &Rc<Path>, spec: &Rc<WindowSpec>, share: f64) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
         let mut per_row = settings.cpu_operator_cost * (spec.partition.len() + spec.order.len()) as f64;
         for call in &spec.calls {
@@ -196,9 +204,9 @@ impl LevelPlanner<'_, '_> {
         Ok(Path {
             relids: sub.relids.union(&RelSet::single(spec.range)),
             outer: sub.outer.clone(),
-            rows: sub.rows,
+            rows: cost::clamp_rows(sub.rows * share).min(sub.rows),
             startup: sub.startup,
-            total: sub.total + per_row * sub.rows,
+            total: sub.startup + (sub.total - sub.startup + per_row * sub.rows) * share,
             width: sub.width + width,
             order: sub.order.clone(),
             kind: PathKind::Window { sub: sub.clone(), spec: spec.clone() },

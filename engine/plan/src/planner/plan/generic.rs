@@ -76,7 +76,8 @@ impl LevelPlanner<'_, '_> {
 
     /// A LIMIT that is a parameter is taken for a tenth of the rows.
     pub(crate) fn note_open_limit(&mut self, paths: &[Rc<Path>]) {
-        let is_open = self.query.limit_count.iter().chain(&self.query.limit_offset).any(has_parameter);
+        let is_open = self.query.limit_count.iter().chain(&self.query.limit_offset).any(has_parameter)
+            || self.rank_limit().is_some_and(|limit| limit.rank.is_none());
         self.builder.guesses_values |=
             is_open && path::cheapest_total(paths).is_some_and(|path| path.rows > FEW_ROWS);
     }
