@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use redoubt_page::{Lsn, MAX_MTR_BYTES, Page, PageId, PgId, records};
@@ -22,8 +22,11 @@ use crate::throttle::Throttle;
 pub const STRETCH_BYTES: usize = 4 << 20;
 /// Asked of a group at a time: its part of any one mini-transaction fits.
 const FETCH_BYTES: u32 = 2 * MAX_MTR_BYTES as u32;
-/// How long one segment is waited for.
+/// How long one segment is waited for at first. A silence doubles it, and an answer sets it to twice the time that it took.
 const PATIENCE: Duration = Duration::from_secs(10);
+const MAX_PATIENCE: Duration = Duration::from_secs(320);
+/// How often a waiting follower looks whether an answer can still come.
+const LOOK: Duration = Duration::from_millis(250);
 
 /// Numbers followers and their requests.
 static NEXT: AtomicU64 = AtomicU64::new(1);
@@ -44,6 +47,7 @@ pub struct Stretch {
 pub struct Follower {
     core: Arc<Core>,
     id: u64,
+    patience: Mutex<Duration>,
 }
 
 impl Follower {
@@ -54,7 +58,7 @@ impl Follower {
             .tail
             .followers
             .insert(id, Wants { after: Lsn::ZERO, limit_bytes, floor: Lsn::MAX, throttle: None, bell });
-        Self { core, id }
+        Self { core, id, patience: Mutex::new(PATIENCE) }
     }
 
     /// The records between two consistency points, or the first of them; nothing when the nodes have them no more. Blocks
@@ -215,7 +219,20 @@ impl Follower {
         let (answer, answered) = mpsc::channel();
         self.core.fetches.lock().insert(fetch.request, answer);
         self.core.transport.send(node, Message::FetchRecords(fetch));
-        let answer = answered.recv_timeout(PATIENCE).ok();
+        let (begun, patience) = (Instant::now(), *self.patience.lock());
+        let may_come =
+            || self.core.waiters.ended().is_none() && !self.core.writing.lock().unreachable.contains(&node);
+        let answer = loop {
+            match answered.recv_timeout(LOOK) {
+                Err(mpsc::RecvTimeoutError::Timeout) if begun.elapsed() < patience && may_come() => {}
+                answer => break answer.ok(),
+            }
+        };
+        if begun.elapsed() >= patience
+            || matches!(answer, Some(Message::Records(Records { batch: Some(_), .. })))
+        {
+            *self.patience.lock() = (2 * begun.elapsed()).clamp(PATIENCE, MAX_PATIENCE);
+        }
         self.core.fetches.lock().remove(&fetch.request);
         self.core.waiters.ended().map_or(Ok(answer), Err)
     }

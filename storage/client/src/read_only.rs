@@ -95,12 +95,7 @@ impl ReadOnlyVolume {
                     if begun.elapsed() < GIVE_UP_AFTER =>
                 {
                     std::thread::park_timeout(RETRY_AFTER.max(begun.elapsed() / 8));
-                    // Without the metadata store the layout cannot have changed.
-                    if let Ok(layout) = Layout::read(&*self.metadata)
-                        && !layout.is_behind(&self.layout.read())
-                    {
-                        *self.layout.write() = layout;
-                    }
+                    self.refresh_layout();
                 }
                 read => return read,
             }
@@ -154,8 +149,14 @@ impl ReadOnlyVolume {
 }
 
 impl Source for ReadOnlyVolume {
-    /// Short: one silent node must not hide for long that the others want a newer epoch.
-    const PATIENCE: Duration = Duration::from_secs(1);
+    fn refresh_layout(&self) {
+        // Without the metadata store the layout cannot have changed.
+        if let Ok(layout) = Layout::read(&*self.metadata)
+            && !layout.is_behind(&self.layout.read())
+        {
+            *self.layout.write() = layout;
+        }
+    }
 
     fn reads(&self) -> &Reads {
         &self.reads

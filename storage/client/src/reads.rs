@@ -24,7 +24,7 @@ const HEDGE_AT_MOST: Duration = Duration::from_secs(1);
 pub(crate) const STRIPE_PAGES: u64 = 4096;
 /// Stripes are shorter where a segment would have fewer than these.
 const LEAST_STRIPES: u64 = 64;
-/// All are asked once more after so long a silence: a request is lost with its connection.
+/// All are asked once more after so long a silence, and then less and less often: a request is lost with its connection.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 /// When nobody has answered for so long, the volume is not available.
 pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
@@ -183,14 +183,14 @@ pub(crate) struct Asking {
 
 /// A volume that pages are read from: the writer's, or a reader's.
 pub(crate) trait Source {
-    /// How long the last segment that can be asked is waited for.
-    const PATIENCE: Duration;
-
     fn reads(&self) -> &Reads;
     fn transport(&self) -> &dyn Transport;
     fn segment_pages(&self) -> u64;
     fn ended(&self) -> Option<VolumeError>;
     fn question(&self, page: PageId, at: Lsn, stripe: u64) -> Result<Question, VolumeError>;
+
+    /// Looks for newer epochs and memberships, before all segments are asked once more.
+    fn refresh_layout(&self) {}
 
     /// The page as of `at`. Blocks.
     fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
@@ -281,7 +281,7 @@ pub(crate) trait Source {
         mut asked_at: Instant,
         check: Check<'_, T>,
     ) -> Result<T, VolumeError> {
-        let (mut give_up_at, mut repeat_at) = (None, None);
+        let (mut all_asked_at, mut repeat_at) = (None, None);
         while !asking.requests.is_empty() {
             // Who ends the reads may have done so before this one was entered.
             if let Some(error) = self.ended() {
@@ -292,13 +292,13 @@ pub(crate) trait Source {
             }
             asked_at = Instant::now();
             if asking.requests.len() == asking.question.targets.len() {
-                if asked_at >= *give_up_at.get_or_insert(asked_at + Self::PATIENCE)
-                    || !self.has_hope(asking)?
-                {
+                let waited = asked_at - *all_asked_at.get_or_insert(asked_at);
+                if waited >= GIVE_UP_AFTER || !self.has_hope(asking)? {
                     break;
                 }
-                if asked_at >= *repeat_at.get_or_insert(asked_at + REPEAT_AFTER) {
+                if asked_at >= *repeat_at.get_or_insert(asked_at + REPEAT_AFTER.max(waited / 3)) {
                     repeat_at = None;
+                    self.refresh_layout();
                     asking.question.targets.extend(self.question(asking.page, asking.at, 0)?.targets);
                 }
             }
@@ -333,8 +333,6 @@ pub(crate) trait Source {
 }
 
 impl Source for Core {
-    const PATIENCE: Duration = GIVE_UP_AFTER;
-
     /// A writer brings the epochs of its segments and its own into step.
     fn will_pass(reason: Refusal) -> bool {
         use Refusal::{Behind, NeedHistory, NeedMembership, StaleMembership};

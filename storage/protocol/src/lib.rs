@@ -10,6 +10,7 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+mod backoff;
 mod batch;
 mod bytes;
 mod codec;
@@ -44,6 +45,7 @@ mod wall_clock;
 mod wire;
 mod writer;
 
+pub use backoff::Backoff;
 pub use batch::{BatchBuilder, BatchError, BatchSummary, LsnRun, MAX_BATCH_BYTES, RecordBatch};
 pub use bytes::SharedBytes;
 pub use codec::DecodeError;

@@ -118,6 +118,10 @@ pub struct MembershipCore {
     epoch: VolumeEpoch,
     new: NewSegment,
     patience_ms: u64,
+    /// How long the making of a segment is waited for. It doubles when one is made after it was given up (rule 30).
+    creation_ms: u64,
+    /// The last such segment of each node.
+    overdue: BTreeMap<NodeId, SegmentId>,
     now_ms: u64,
     /// Unknown until `set_pool`. Until then segments stay on their nodes.
     pool: Option<NodePool>,
@@ -157,6 +161,8 @@ impl MembershipCore {
             epoch,
             new,
             patience_ms,
+            creation_ms: patience_ms,
+            overdue: BTreeMap::new(),
             now_ms: 0,
             pool: None,
             away_since_ms: BTreeMap::new(),
@@ -228,6 +234,10 @@ impl MembershipCore {
             }
             Message::SealReport(_) => _ = self.lost.remove(&from),
             Message::Status(status) => {
+                if self.overdue.values().any(|segment| *segment == from.segment) {
+                    self.overdue.clear();
+                    self.creation_ms = self.creation_ms.saturating_mul(2);
+                }
                 self.found.extend(self.lost.take(&from));
                 let before = self.reported.insert(from, status.membership_epoch);
                 if before.unwrap_or(MembershipEpoch::new(1)) != status.membership_epoch {
@@ -366,8 +376,9 @@ impl MembershipCore {
             return self.step_writer_repair(writer, pg, change);
         };
         let Some(&(_, joining)) = change.swaps.first() else { return false };
-        let is_late =
-            change.step == ChangeStep::Creating && self.now_ms >= change.begun_ms + self.patience_ms;
+        let is_late = change.step == ChangeStep::Creating
+            && self.now_ms >= change.begun_ms.saturating_add(self.creation_ms);
+        self.overdue.extend(is_late.then_some((joining.node, joining.segment)));
         let is_lost = change.step != ChangeStep::Creating && self.is_lost(pg, &joining);
         let is_drained = change.step == ChangeStep::Filling && self.is_drained(joining.node);
         if is_late || is_lost || is_drained || self.is_away_for(joining.node, self.patience_ms) {

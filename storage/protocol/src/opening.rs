@@ -5,11 +5,12 @@
 //! sent again by `on_tick` until it is answered.
 
 mod checking;
+mod copying;
 mod early_reads;
 mod progress;
 mod sealing;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
@@ -23,12 +24,7 @@ use crate::planted::Planted;
 use crate::recovery::{Decision, GroupReports, Promises, Undecided, decide_with, live_scl};
 use crate::refusal::Refusal;
 use crate::writer::{GroupStart, WriterStart};
-
-/// The most bytes of records asked for at once.
-const COPY_BYTES: u32 = 1024 * 1024;
-
-/// How many ticks an unfinished copy of images is waited for.
-const IMAGE_TICKS: u32 = 4;
+use copying::Transfer;
 
 /// Where an opening stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,10 +55,7 @@ struct Candidate {
     clean: bool,
     /// Whether it holds a history from this opener.
     serves_reads: bool,
-    /// Whether a copy to it is under way since the last tick.
-    busy: bool,
-    /// For how many ticks it is left alone, because it is being given images.
-    patience: u32,
+    transfer: Transfer,
     /// The tick at which it was last sent a seal.
     sealed_at: Option<usize>,
 }
@@ -89,8 +82,6 @@ pub struct OpeningCore {
     /// The decision is final, sealed or not.
     reads_early: bool,
     is_history_held: bool,
-    /// Which segment the records asked for with a request are to be sent to.
-    copies: BTreeMap<RequestId, Address>,
     next_request: u64,
     ticks: usize,
     outputs: VecDeque<(Address, Message)>,
@@ -132,7 +123,6 @@ impl OpeningCore {
             wants_early_reads: false,
             reads_early: false,
             is_history_held: false,
-            copies: BTreeMap::new(),
             next_request: 1,
             ticks: 0,
             outputs: VecDeque::new(),
@@ -179,10 +169,8 @@ impl OpeningCore {
             self.go_on_copying();
         }
         for candidate in self.groups.iter_mut().flat_map(|g| &mut g.candidates) {
-            candidate.patience = candidate.patience.saturating_sub(1);
-            candidate.busy = candidate.patience > 0;
+            candidate.transfer.on_tick();
         }
-        self.copies.clear();
         self.send_missing();
     }
 
@@ -215,15 +203,15 @@ impl OpeningCore {
 
     /// The source's log does not reach back to what a place to copy to lacks: that one gets pages instead.
     fn ask_for_images(&mut self, refused: &Refused) {
-        let Some(to) = self.copies.remove(&refused.request) else { return };
-        let Some(group) = self.groups.get_mut(to.pg.get() as usize) else { return };
+        let Some(group) = self.groups.get_mut(refused.from.pg.get() as usize) else { return };
         let membership = group.reports.membership.epoch();
-        let Some(candidate) = group.candidate(to.segment) else { return };
-        let Some(above) = candidate.scl else { return };
-        candidate.patience = IMAGE_TICKS;
+        // The request stays open: another source may have the records, and be slower.
+        let Some(candidate) = group.awaiting(refused.request) else { return };
+        let Some(above) = candidate.scl.filter(|_| self.state == OpeningState::Copying) else { return };
+        candidate.transfer.expect_images();
         let ask = AskImages {
             to: refused.from,
-            from: to.segment,
+            from: candidate.segment,
             epochs: Epochs { volume: self.epoch, membership },
             source: FillSource::Recovery,
             at: Lsn::ZERO,
@@ -243,7 +231,7 @@ impl OpeningCore {
         let Some(group) = self.groups.get_mut(to.pg.get() as usize) else { return };
         let Some(candidate) = group.candidate(to.segment) else { return };
         if matches!(message, Message::Images(_)) {
-            candidate.patience = IMAGE_TICKS;
+            candidate.transfer.on_images();
         }
         self.outputs.push_back((to, message.clone()));
     }
@@ -311,7 +299,6 @@ impl OpeningCore {
         let copied = self.groups.iter().zip(&decision.tails).all(|(g, tail)| g.is_copied(*tail));
         if self.state == OpeningState::Copying && copied {
             self.state = OpeningState::Voiding;
-            self.copies.clear();
         }
         self.send_missing();
     }
@@ -356,13 +343,13 @@ impl OpeningCore {
         let may_get = |g: &Group, segment| {
             g.reports.reports.iter().any(|r| r.from.segment == segment && (r.joined || self.is_sealed))
         };
-        for to in self.addresses(|g, c| may_get(g, c.segment) && !c.busy && c.clean) {
+        for to in self.addresses(|g, c| may_get(g, c.segment) && !c.transfer.is_busy && c.clean) {
             let group = &self.groups[to.pg.get() as usize];
             let tail = decision.tails[to.pg.get() as usize];
-            let source = group.source(tail, base, self.ticks);
             let Some(candidate) = group.candidates.iter().find(|c| c.segment == to.segment) else {
                 continue;
             };
+            let Transfer { request: mut open_request, max_bytes, repetitions, .. } = candidate.transfer;
             let message = match candidate.scl {
                 scl if candidate.history_epoch < base
                     || self.reads_early && !candidate.serves_reads
@@ -376,16 +363,23 @@ impl OpeningCore {
                     (to, Message::WriteHistory(WriteHistory { to, request, volume_epoch, history }))
                 }
                 Some(scl) if scl < tail => {
-                    let Some(source) = source else { continue };
+                    let Some(source) = group.source(tail, base, repetitions) else { continue };
                     let from = Address { pg: to.pg, segment: source };
-                    let request = self.take_request();
-                    self.copies.insert(request, to);
-                    (from, Message::FetchRecords(self.fetch(from, request, scl, tail)))
+                    let request = *open_request.get_or_insert_with(|| self.take_request());
+                    let fetch = FetchRecords {
+                        to: from,
+                        request,
+                        volume_epoch: self.epoch,
+                        after: scl,
+                        upto: tail,
+                        max_bytes,
+                    };
+                    (from, Message::FetchRecords(fetch))
                 }
                 _ => continue,
             };
             if let Some(candidate) = self.groups[to.pg.get() as usize].candidate(to.segment) {
-                candidate.busy = true;
+                (candidate.transfer.is_busy, candidate.transfer.request) = (true, open_request);
             }
             self.outputs.push_back(message);
         }
@@ -396,10 +390,6 @@ impl OpeningCore {
         if self.ticks > 0 {
             self.send_seals();
         }
-    }
-
-    fn fetch(&self, to: Address, request: RequestId, after: Lsn, upto: Lsn) -> FetchRecords {
-        FetchRecords { to, request, volume_epoch: self.epoch, after, upto, max_bytes: COPY_BYTES }
     }
 
     /// Step 6, rule 11.
@@ -424,9 +414,13 @@ impl OpeningCore {
     }
 
     fn on_records(&mut self, records: &Records) {
-        let Some(to) = self.copies.remove(&records.request) else { return };
-        let Some(batch) = records.batch.clone() else { return };
-        let Some(group) = self.groups.get(to.pg.get() as usize) else { return };
+        let Some(batch) = records.batch.clone().filter(|_| self.state == OpeningState::Copying) else {
+            return;
+        };
+        let Some(group) = self.groups.get_mut(records.from.pg.get() as usize) else { return };
+        let Some(candidate) = group.awaiting(records.request) else { return };
+        candidate.transfer.request = None;
+        let to = Address { segment: candidate.segment, ..records.from };
         let Some(decision) = &self.decision else { return };
         let membership = group.reports.membership.epoch();
         let fill = Fill {
@@ -456,8 +450,7 @@ impl OpeningCore {
         // in circles until the flush under way is done.
         if candidate.scl < Some(ack.scl) {
             candidate.scl = Some(ack.scl);
-            candidate.busy = false;
-            candidate.patience = 0;
+            candidate.transfer.on_progress();
             self.has_news = true;
         }
     }
@@ -470,13 +463,13 @@ impl OpeningCore {
         }
         let Some(candidate) = group.candidate(written.from.segment) else { return };
         if !core::mem::replace(&mut candidate.serves_reads, true) && self.reads_early {
-            candidate.busy = false;
+            candidate.transfer.is_busy = false;
         }
         // Once it holds this recovery's history, an answer about the base one is an old answer.
         if written.history_epoch != candidate.history_epoch && candidate.history_epoch < epoch {
             candidate.history_epoch = written.history_epoch;
             candidate.scl = Some(written.scl);
-            candidate.busy = false;
+            candidate.transfer.on_progress();
         }
         self.has_news = true;
     }
@@ -534,8 +527,7 @@ impl Candidate {
             membership_epoch: MembershipEpoch::default(),
             clean: false,
             serves_reads: false,
-            busy: false,
-            patience: 0,
+            transfer: Transfer::new(),
             sealed_at: None,
         }
     }
@@ -544,6 +536,11 @@ impl Candidate {
 impl Group {
     fn candidate(&mut self, segment: SegmentId) -> Option<&mut Candidate> {
         self.candidates.iter_mut().find(|c| c.segment == segment)
+    }
+
+    /// The segment for which records were asked with this request.
+    fn awaiting(&mut self, request: RequestId) -> Option<&mut Candidate> {
+        self.candidates.iter_mut().find(|c| c.transfer.request == Some(request))
     }
 
     fn has_reported(&self, segment: SegmentId) -> bool {

@@ -78,6 +78,7 @@ pub struct SegmentCore {
     writer: Option<Origin>,
     /// Images that this segment is being given in place of records.
     receiving: Option<images::Receiving>,
+    image_patience: sources::Patience,
     /// The point as of which a peer is being given images.
     image_pin: Option<Lsn>,
     tail: tail::Tail,
@@ -118,6 +119,7 @@ impl SegmentCore {
             collected: point.collected.min(point.linked),
             writer: None,
             receiving: None,
+            image_patience: sources::Patience::default(),
             image_pin: None,
             tail: tail::Tail::default(),
             health: Health::Running,

@@ -6,7 +6,7 @@ use redoubt_protocol::{Address, AskGaps, AskStatus, Message, RequestId, SegmentI
 use crate::party::Party;
 use crate::world::{Event, World};
 
-/// How long a healed world may take.
+/// How long a healed world may take. One that is a hundred times slower gets ten times as long.
 const PATIENCE_US: u64 = 20_000_000;
 
 impl World {
@@ -78,7 +78,7 @@ impl World {
             self.start_host(host);
         }
         self.computes.iter_mut().for_each(|c| c.is_alive = false);
-        let end_us = self.now_us + PATIENCE_US;
+        let end_us = self.now_us + PATIENCE_US * self.plan.slowdown.isqrt();
         while !self.is_open() {
             assert!(
                 self.now_us < end_us,

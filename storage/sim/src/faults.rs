@@ -97,6 +97,8 @@ pub struct FaultPlan {
     pub shares_work: bool,
     /// Whether writers keep several batches under way.
     pub pipelines: bool,
+    /// So many times slower are all links and disks, for the whole run. Timers keep their pace.
+    pub slowdown: u64,
     /// Groups begin on the first so many nodes. Where each has a host, they are rebalanced over the others of their zones.
     pub copies: Copies,
 }
@@ -147,6 +149,7 @@ impl FaultPlan {
             has_discards: false,
             shares_work: false,
             pipelines: false,
+            slowdown: 1,
             copies: Copies::Six,
         }
     }
@@ -172,6 +175,7 @@ impl FaultPlan {
             has_discards: false,
             shares_work: false,
             pipelines: false,
+            slowdown: 1,
             copies: Copies::Six,
         }
     }

@@ -9,6 +9,9 @@ use crate::faults::{Coverage, Fault, FaultPlan};
 use crate::party::Party;
 use crate::rng::Rng;
 
+/// What a link carries, before it is slowed down.
+const BYTES_PER_US: u64 = 1000;
+
 /// One direction that nothing passes.
 #[derive(Clone, Copy, Debug)]
 pub struct Block {
@@ -30,6 +33,9 @@ pub struct Network {
     duplicate_permille: u64,
     delay_permille: u64,
     latency_us: u64,
+    slowdown: u64,
+    /// Until when each direction of a slow network is busy with copies.
+    busy_until_us: BTreeMap<(Party, Party), u64>,
     blocks: Vec<Block>,
     next_block: u64,
     /// Positions without records do not arrive.
@@ -44,13 +50,15 @@ impl Network {
     /// A network with a seed's faults.
     pub fn new(seed: u64, plan: &FaultPlan) -> Network {
         let mut rng = Rng::new(seed, 2);
-        let latency_us = [60, 150, 400][rng.below(3)];
+        let latency_us = [60, 150, 400][rng.below(3)] * plan.slowdown;
         Network {
             rng,
             loss_permille: [0, 5, 30, 120][plan.strength(Fault::Loss) as usize],
             duplicate_permille: [0, 5, 30, 100][plan.strength(Fault::Duplicate) as usize],
             delay_permille: [0, 5, 20, 60][plan.strength(Fault::Delay) as usize],
             latency_us,
+            slowdown: plan.slowdown,
+            busy_until_us: BTreeMap::new(),
             blocks: Vec::new(),
             next_block: 1,
             loses_notices: false,
@@ -71,6 +79,16 @@ impl Network {
             coverage.hit("message duplicated");
         }
         (Some(first), again.then(|| self.latency()))
+    }
+
+    /// How long a copy of records or pages takes to pass a slow link, behind those before it. A writer's batches have their own limit.
+    pub fn queue_us(&mut self, from: Party, to: Party, message: &Message, now_us: u64) -> u64 {
+        if self.slowdown == 1 || !is_long(message) || matches!(message, Message::Append(_)) {
+            return 0;
+        }
+        let until_us = self.busy_until_us.entry((from, to)).or_default();
+        *until_us = now_us.max(*until_us) + message.to_bytes().len() as u64 * self.slowdown / BYTES_PER_US;
+        *until_us - now_us
     }
 
     fn latency(&mut self) -> u64 {

@@ -100,6 +100,9 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     if options.script.is_some_and(|script| Script::WITH_SPARES.contains(&script)) {
         (plan.has_spares, plan.has_tails) = (true, plan.has_tails || !seed.is_multiple_of(3));
     }
+    if options.script == Some(Script::SlowLinksAndDisks) {
+        plan.slowdown = 100;
+    }
     plan.has_discards = options.has_discards;
     plan.pipelines = options.pipelines;
     plan.shares_work = options.shares_work;

@@ -36,6 +36,8 @@ pub enum Script {
     TooManyGivenUp,
     /// Up to three nodes stay away and spares replace them. Then they return and take their share.
     SparesTakeOver,
+    /// Links and disks are a hundred times slower. A recovery must copy to two nodes that were away, and then a disk is lost.
+    SlowLinksAndDisks,
 }
 
 impl Script {
@@ -52,6 +54,7 @@ impl Script {
         Script::GivenUpComeBack,
         Script::TooManyGivenUp,
         Script::SparesTakeOver,
+        Script::SlowLinksAndDisks,
     ];
 
     /// Those with twelve hosts. Two of three of their seeds have tails.
@@ -72,6 +75,7 @@ impl Script {
             Script::GivenUpComeBack => "given-up-come-back",
             Script::TooManyGivenUp => "too-many-given-up",
             Script::SparesTakeOver => "spares-take-over",
+            Script::SlowLinksAndDisks => "slow-links-and-disks",
         }
     }
 }
@@ -93,6 +97,9 @@ impl World {
             self.shape.straggler_bytes = u64::MAX;
         }
         self.run_until(100_000);
+        while self.writer_epoch().is_none() && self.now_us < 100_000 * self.plan.slowdown {
+            self.go_on_for(100_000);
+        }
         assert!(self.writer_epoch().is_some(), "nothing is wrong, and the volume does not open");
         match script {
             Script::WipedWhileTwoLag => self.wiped_while_two_lag(),
@@ -106,6 +113,7 @@ impl World {
             Script::GivenUpComeBack => self.given_up_come_back(),
             Script::TooManyGivenUp => self.too_many_given_up(),
             Script::SparesTakeOver => self.spares_take_over(),
+            Script::SlowLinksAndDisks => self.slow_links_and_disks(),
         }
     }
 
@@ -255,6 +263,23 @@ impl World {
             self.expect_commit(3_000_000);
         }
         self.wipe(last);
+    }
+
+    fn slow_links_and_disks(&mut self) {
+        const WITHIN_US: u64 = 60_000_000;
+        self.shape.work_us *= 4;
+        self.expect_commit(WITHIN_US);
+        LAGGING.into_iter().for_each(|host| self.kill_host(host));
+        for _ in 0..self.strikes.between(2, 12) {
+            self.expect_commit(WITHIN_US);
+        }
+        self.computes.iter_mut().for_each(|compute| compute.is_alive = false);
+        let [lost @ .., _] = AHEAD;
+        lost.into_iter().for_each(|host| self.kill_host(host));
+        LAGGING.into_iter().for_each(|host| self.start_host(host));
+        self.start_compute();
+        self.expect_commit(WITHIN_US);
+        self.wipe(WIPED);
     }
 
     fn leaders_fall_silent(&mut self) {

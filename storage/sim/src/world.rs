@@ -89,7 +89,7 @@ impl Shape {
             },
             padding: if is_busy { 3500 } else { [20, 400][rng.below(2)] },
             work_us: if is_busy { 400 } else { [500, 1000, 3000][rng.below(3)] },
-            flush_us: [100, 300, 1000][rng.below(3)],
+            flush_us: [100, 300, 1000][rng.below(3)] * plan.slowdown,
             keep_points: [2, 6, 20][rng.below(3)],
             straggler_bytes: [2_000, 200_000, 64 << 20][rng.below(3)],
         }
@@ -475,10 +475,11 @@ impl World {
         if first.is_none() && self.trace.is_on() {
             self.note(&from, format_args!("-> {to}: {} LOST", Brief(&message)));
         }
+        let queue_us = self.network.queue_us(from, to, &message, self.now_us);
         for delay_us in [first, again].into_iter().flatten() {
             let number = self.take_number();
             let message = Box::new(message.clone());
-            self.at(delay_us, Event::Deliver { from, to, number, message });
+            self.at(queue_us + delay_us, Event::Deliver { from, to, number, message });
         }
     }
 

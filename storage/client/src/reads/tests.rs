@@ -33,8 +33,6 @@ impl Transport for Segments {
 }
 
 impl Source for Segments {
-    const PATIENCE: Duration = GIVE_UP_AFTER;
-
     fn reads(&self) -> &Reads {
         &self.reads
     }

@@ -12,7 +12,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{
-    Address, Epochs, Images, Message, Origin, PageImages, SegmentCore, SegmentId, StoredPage,
+    Address, Backoff, Epochs, Images, Message, Origin, PageImages, SegmentCore, SegmentId, StoredPage,
 };
 
 use super::Shard;
@@ -47,6 +47,12 @@ pub(super) struct Giving {
     above: Lsn,
     /// The look at which it asked last.
     asked_at: u64,
+    /// The page that it asked for first. It may have had no use for that answer yet.
+    first_page: PageId,
+    /// Where the last message went, and with which page it began.
+    sent: Option<(Origin, PageId)>,
+    /// Counts the questions for that message, which may still be on its way.
+    resend: Backoff,
     /// A message is being made.
     is_making: bool,
     /// What was asked last meanwhile.
@@ -72,6 +78,11 @@ impl<S: Storage> Shard<S> {
             *giving = Giving { is_making: giving.is_making, ..Giving::to(&offer) };
         }
         giving.asked_at = looks;
+        if giving.sent.take_if(|sent| *sent != (to, offer.first_page)).is_some() {
+            giving.resend.on_answer();
+        } else if giving.sent.is_some() && offer.first_page > giving.first_page && !giving.resend.on_tick() {
+            return;
+        }
         if std::mem::replace(&mut giving.is_making, true) {
             giving.waiting = Some((to, offer));
         } else {
@@ -120,6 +131,7 @@ impl<S: Storage> Shard<S> {
         let mut ahead = None;
         if let Some(message) = made.filter(|_| !self.is_bare(offer.to.pg)) {
             let next_page = message.next_page;
+            self.with_giving(&offer, |giving| giving.sent = Some((to, offer.first_page)));
             self.outgoing.borrow_mut().push(to, Message::Images(message));
             self.deliver();
             if let Some(first_page) = next_page {
@@ -312,6 +324,9 @@ impl Giving {
             at: offer.at,
             above: offer.above,
             asked_at: 0,
+            first_page: offer.first_page,
+            sent: None,
+            resend: Backoff::default(),
             is_making: false,
             waiting: None,
             ahead: None,

@@ -6,7 +6,7 @@
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PgId};
-use redoubt_protocol::{Address, FillSource, Message, Origin, RequestId, SegmentCore};
+use redoubt_protocol::{Address, Backoff, FillSource, Message, Origin, RequestId, SegmentCore};
 
 use super::{PEERS, Shard};
 
@@ -14,8 +14,8 @@ use super::{PEERS, Shard};
 const LOOKS_PER_GUESS: u64 = 8;
 /// A segment that is being given images asks again at every so many looks. Making a message takes a while.
 const LOOKS_PER_IMAGES: u64 = 10;
-/// The same question is repeated after one look, then after two, and so on up to this: its answer may be on its way.
-const MAX_LOOKS_PER_REPEAT: u64 = 5;
+/// A question to which no records are expected is repeated after so many looks at the latest.
+const MAX_LOOKS_PER_REPEAT: u32 = 5;
 /// For so many looks after its last change a group is not idle.
 const LOOKS_AWAKE: u64 = 3 * LOOKS_PER_GUESS;
 /// Idle groups that guess together.
@@ -27,9 +27,9 @@ const PUBLISHED_GROUPS: u64 = 512;
 #[derive(Default)]
 pub(super) struct Asked {
     scl: Lsn,
-    repeats: u64,
-    /// The look from which on it may be repeated.
-    due: u64,
+    backoff: Backoff,
+    /// The last look at which the segment wanted to ask.
+    round: u64,
     /// Questions so far: peers take turns.
     turn: u64,
 }
@@ -37,17 +37,19 @@ pub(super) struct Asked {
 impl Asked {
     /// Whose turn it is, if the segment is to ask for what follows `scl` now.
     fn turn(&mut self, scl: Lsn, round: u64) -> Option<u64> {
-        if scl == self.scl && round < self.due {
+        let looks = round - std::mem::replace(&mut self.round, round);
+        let is_answered = std::mem::replace(&mut self.scl, scl) != scl;
+        if looks > LOOKS_AWAKE {
+            self.backoff = Backoff::default();
+        }
+        if is_answered {
+            // A peer that answers is asked again.
+            self.backoff.on_answer();
+        } else if (0..looks).any(|_| self.backoff.on_tick()) {
+            self.turn += 1;
+        } else {
             return None;
         }
-        let repeats = if scl == self.scl { self.repeats + 1 } else { 0 };
-        // A peer that answers is asked again.
-        *self = Self {
-            scl,
-            repeats,
-            due: round + MAX_LOOKS_PER_REPEAT.min(repeats + 1),
-            turn: self.turn + repeats.min(1),
-        };
         Some(self.turn)
     }
 }
@@ -89,9 +91,16 @@ impl<S: Storage> Shard<S> {
                     continue;
                 }
                 let segment = core.control().address.segment;
-                let turn = self.asked.borrow_mut().entry(segment).or_default().turn(core.scl(), round);
-                let Some((to, peer)) = turn.and_then(|turn| self.peer_of(core, turn)) else { continue };
-                if let Some(question) = core.gap_question(peer).or_else(|| core.membership_question(peer)) {
+                let mut asked = self.asked.borrow_mut();
+                let asked = asked.entry(segment).or_default();
+                let Some(turn) = asked.turn(core.scl(), round) else { continue };
+                let peer = self.peer_of(core, turn);
+                let for_gap = peer.and_then(|(_, peer)| core.gap_question(peer));
+                if for_gap.is_none() || !is_behind(core) {
+                    asked.backoff.limit(MAX_LOOKS_PER_REPEAT);
+                }
+                let Some((to, peer)) = peer else { continue };
+                if let Some(question) = for_gap.or_else(|| core.membership_question(peer)) {
                     self.outgoing.borrow_mut().push(to, Message::AskGaps(question));
                 }
             }
@@ -208,8 +217,8 @@ mod tests {
         let mut asked = Asked::default();
         let turns: Vec<_> =
             (0..21).filter_map(|round| Some((round, asked.turn(Lsn::new(7), round)?))).collect();
-        assert_eq!(turns, [(0, 0), (1, 1), (3, 2), (6, 3), (10, 4), (15, 5), (20, 6)]);
+        assert_eq!(turns, [(0, 0), (1, 1), (3, 2), (6, 3), (10, 4), (16, 5)]);
         assert_eq!(asked.turn(Lsn::new(7), 20), None, "records for another segment are no reason");
-        assert_eq!(asked.turn(Lsn::new(8), 20), Some(6), "an answer is followed by the next question");
+        assert_eq!(asked.turn(Lsn::new(8), 20), Some(5), "an answer is followed by the next question");
     }
 }

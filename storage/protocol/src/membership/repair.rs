@@ -190,7 +190,8 @@ impl MembershipCore {
             change.step = ChangeStep::Naming;
             return Progress::Waiting;
         }
-        if self.now_ms >= change.begun_ms + self.patience_ms {
+        if self.now_ms >= change.begun_ms.saturating_add(self.creation_ms) {
+            self.overdue.extend(repair.uncreated.iter().map(|new| (new.node, new.segment)));
             self.failed_at_ms.extend(repair.uncreated.iter().map(|new| (new.node, self.now_ms)));
             return Progress::Abandoned;
         }

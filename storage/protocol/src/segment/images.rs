@@ -6,7 +6,7 @@
 
 use super::*;
 
-use super::sources::{Source, Sources};
+use super::sources::{Patience, Source, Sources};
 use crate::history::History;
 use crate::ids::SegmentId;
 use crate::stored_page::{PageImages, StoredPage};
@@ -126,7 +126,9 @@ impl SegmentCore {
             return self.refuse(from, RequestId::new(0), Refusal::OutOfSpace);
         }
         let is_first = message.first_page.get() == self.durable.pages().start;
-        if is_first && self.take_other_offer(from, &message) {
+        if !is_first {
+            self.image_patience.on_answer(message.from);
+        } else if self.take_other_offer(from, &message) {
             return self.ask_for_next_images();
         }
         match self.receiving.as_ref().filter(|r| r.goes_on_with(&message)) {
@@ -159,7 +161,9 @@ impl SegmentCore {
     /// point. From a source they say that it cannot serve the point any more. Returns whether the transfer goes on.
     fn take_other_offer(&mut self, from: Origin, offer: &Images) -> bool {
         let is_shared = |r: &&mut Receiving| {
-            r.has_invited && (r.behalf, r.above) == (offer.source, offer.above) && !r.sources.are_silent()
+            r.has_invited
+                && (r.behalf, r.above) == (offer.source, offer.above)
+                && !r.sources.are_silent(self.image_patience)
         };
         let Some(receiving) = self.receiving.as_mut().filter(is_shared) else { return false };
         let sources = &mut receiving.sources;
@@ -222,10 +226,9 @@ impl SegmentCore {
     /// Whether images would bring this segment forward, and their source would not replace a better one.
     fn wants(&self, message: &Images) -> bool {
         let scl = self.links.scl();
-        let is_better = self
-            .receiving
-            .as_ref()
-            .is_none_or(|r| r.committing.is_none() && (message.at > r.at || r.sources.are_silent()));
+        let is_better = self.receiving.as_ref().is_none_or(|r| {
+            r.committing.is_none() && (message.at > r.at || r.sources.are_silent(self.image_patience))
+        });
         if self.is_tail() {
             // It cannot build on images that it may shed at any time.
             return self.must_stand_in()
@@ -276,7 +279,10 @@ impl SegmentCore {
     /// images are on their way: to their sources, or, when a recovery passes them on, to the origin given with each.
     /// After some without an answer another source may take over.
     pub fn image_questions(&mut self) -> Vec<(Option<Origin>, AskImages)> {
-        self.receiving.iter_mut().filter(|r| r.has_room()).for_each(|r| r.sources.on_tick());
+        self.receiving
+            .iter_mut()
+            .filter(|r| r.has_room())
+            .for_each(|r| r.sources.on_tick(&mut self.image_patience));
         self.receiving.take_if(|r| r.sources.all().is_empty());
         let routed = |(origin, ask): (Origin, AskImages)| {
             ((ask.source == FillSource::Recovery).then_some(origin), ask)
@@ -336,6 +342,7 @@ impl SegmentCore {
                 positions.pg_tail = done.pg_tail;
             }
         }
+        self.image_patience = Patience::default();
         self.links.jump_to(done.pg_tail, self.persisted.vdl);
         self.coalesced = self.coalesced.max(done.pg_tail);
         self.collected = self.collected.max(done.pg_tail);

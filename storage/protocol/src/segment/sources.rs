@@ -9,8 +9,30 @@ use crate::ids::{Origin, SegmentId};
 const PATIENCE: u32 = 4;
 /// The same for one of several. The others keep the point's versions only while they are asked.
 const SHARED_PATIENCE: u32 = 1;
+const MAX_DOUBLINGS: u32 = 16;
 /// No range is split into parts smaller than this, or than a sixteenth of a small segment.
 const LEAST_PAGES: u64 = 256;
+
+/// How many unanswered questions a segment allows its sources. It outlasts a transfer, and doubles whenever a source answers
+/// after it has run out (rule 30).
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Patience {
+    doublings: u32,
+    /// The source with which it last ran out.
+    overdue: Option<SegmentId>,
+}
+
+impl Patience {
+    pub(super) fn on_answer(&mut self, from: SegmentId) {
+        if self.overdue.take_if(|overdue| *overdue == from).is_some() {
+            self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
+        }
+    }
+
+    fn questions(self) -> u32 {
+        PATIENCE << self.doublings
+    }
+}
 
 #[derive(Clone, Debug)]
 pub(super) struct Source {
@@ -91,19 +113,22 @@ impl Sources {
     }
 
     /// Makes every question due again, and gives up a source that stays silent.
-    pub(super) fn on_tick(&mut self) {
+    pub(super) fn on_tick(&mut self, patience: &mut Patience) {
         for source in &mut self.sources {
             source.unanswered += u32::from(core::mem::take(&mut source.is_asked));
         }
-        let patience = if self.sources.len() > 1 { SHARED_PATIENCE } else { PATIENCE };
-        if let Some(silent) = self.sources.iter().rfind(|source| source.unanswered > patience) {
+        if self.are_silent(*patience) {
+            patience.overdue = self.sources.first().map(|source| source.segment);
+        }
+        let limit = if self.sources.len() > 1 { SHARED_PATIENCE } else { patience.questions() };
+        if let Some(silent) = self.sources.iter().rfind(|source| source.unanswered > limit) {
             self.remove(silent.segment);
         }
     }
 
     /// Whether another peer may begin anew.
-    pub(super) fn are_silent(&self) -> bool {
-        self.sources.iter().all(|source| source.unanswered >= PATIENCE)
+    pub(super) fn are_silent(&self, patience: Patience) -> bool {
+        self.sources.iter().all(|source| source.unanswered >= patience.questions())
     }
 
     fn split_largest(&mut self) -> Option<Range<u64>> {

@@ -161,3 +161,16 @@ fn an_older_point_is_served_for_as_long_as_no_image_passes_it() {
     ask(&mut core);
     check(&mut core, "images@2 0..9 at 9 from 0");
 }
+
+#[test]
+fn a_source_that_answers_late_is_given_more_time() {
+    let mut core = segment();
+    let is_committed = |_: &u32| {
+        core.on_message(OTHER, images_of(0, Some(1)));
+        core.on_images_staged();
+        (0..25).for_each(|_| drop(core.image_questions()));
+        core.on_message(OTHER, images_of(1, None));
+        said(&mut core).contains("commit")
+    };
+    assert_eq!((1..10).find(is_committed), Some(4));
+}

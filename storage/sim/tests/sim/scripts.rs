@@ -84,6 +84,11 @@ fn too_many_given_up() {
 }
 
 #[test]
+fn slow_links_and_disks() {
+    assert_eq!(first_failure(Script::SlowLinksAndDisks, 0..20), None);
+}
+
+#[test]
 fn spares_take_over() {
     assert_eq!(first_failure(Script::SparesTakeOver, 0..6), None);
 }

@@ -1,0 +1,63 @@
+//! When a request is repeated whose answer is long (rule 30). Each repetition is answered too, so on a slow link a fixed interval
+//! fills the link with duplicates.
+
+/// The longest interval.
+const MAX_TICKS: u32 = 64;
+
+/// The timer of a series of requests, of which one is open at a time. The interval grows with each repetition, and the next
+/// request begins with twice the time that the last one took.
+#[derive(Clone, Copy, Debug)]
+pub struct Backoff {
+    interval_ticks: u32,
+    /// Since the request was first sent.
+    open_ticks: u32,
+    /// Since it was last sent.
+    waited_ticks: u32,
+}
+
+impl Default for Backoff {
+    fn default() -> Self {
+        Self { interval_ticks: 1, open_ticks: 0, waited_ticks: 0 }
+    }
+}
+
+impl Backoff {
+    /// A tick has passed without an answer. Returns whether to repeat the request now.
+    pub fn on_tick(&mut self) -> bool {
+        self.open_ticks = self.open_ticks.saturating_add(1);
+        self.waited_ticks += 1;
+        let is_due = self.waited_ticks >= self.interval_ticks;
+        if is_due {
+            self.waited_ticks = 0;
+            self.interval_ticks = MAX_TICKS.min(self.interval_ticks + 1 + self.interval_ticks / 4);
+        }
+        is_due
+    }
+
+    /// The request has been answered. Returns how many ticks that took.
+    pub fn on_answer(&mut self) -> u32 {
+        let interval_ticks = (2 * self.open_ticks.min(self.interval_ticks)).clamp(1, MAX_TICKS);
+        core::mem::replace(self, Self { interval_ticks, ..Self::default() }).open_ticks
+    }
+
+    /// Shortens the interval, for a request whose silence says nothing about the link.
+    pub fn limit(&mut self, ticks: u32) {
+        self.interval_ticks = self.interval_ticks.min(ticks);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_interval_follows_the_time_that_answers_take() {
+        let mut backoff = Backoff::default();
+        let repetitions = [40, 40, 40, 40, 0, 1].map(|ticks| {
+            let count = (0..ticks).filter(|_| backoff.on_tick()).count();
+            assert_eq!(backoff.on_answer(), ticks);
+            count
+        });
+        assert_eq!(repetitions, [7, 1, 0, 0, 0, 1]);
+    }
+}
