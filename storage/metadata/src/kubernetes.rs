@@ -26,6 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// How long a write is repeated while other keys' writes come first, or answers are lost.
 const WRITE_LIMIT: Duration = Duration::from_secs(10);
 const MAX_RETRY_PAUSE_MS: u64 = 200;
+/// How long a request is repeated while the API sheds load.
+const THROTTLE_LIMIT: Duration = Duration::from_secs(20);
 
 /// How the API is reached.
 #[derive(Clone, Debug)]
@@ -123,7 +125,7 @@ impl Kubernetes {
         })?;
         let exchange = || -> Result<_, ureq::Error> {
             let request = Request::builder()
-                .method(method)
+                .method(&method)
                 .uri(format!("{}{query}", self.address))
                 .header("Authorization", format!("Bearer {}", token.trim()))
                 .header("Content-Type", "application/json")
@@ -135,11 +137,21 @@ impl Kubernetes {
                 _ => agent
                     .run(agent.configure_request(request.body(body)?).timeout_global(Some(patience)).build()),
             }?;
-            Ok((response.status().as_u16(), response.body_mut().read_to_vec()?))
+            let retry_after_s =
+                response.headers().get("Retry-After").and_then(|value| value.to_str().ok()?.parse().ok());
+            Ok((response.status().as_u16(), retry_after_s, response.body_mut().read_to_vec()?))
         };
         let place = format!("Kubernetes' API at {}", self.account.server);
-        let (status, body) =
-            exchange().map_err(|error| MetadataError::Failed(format!("{place}: {error}")))?;
+        let begun = Instant::now();
+        let (status, body) = loop {
+            let (status, retry_after_s, body) =
+                exchange().map_err(|error| MetadataError::Failed(format!("{place}: {error}")))?;
+            // A request that is refused with 429 has had no effect.
+            let Some(left) = THROTTLE_LIMIT.checked_sub(begun.elapsed()).filter(|_| status == 429) else {
+                break (status, body);
+            };
+            std::thread::park_timeout(left.min(Duration::from_secs(retry_after_s.unwrap_or(1_u64).max(1))));
+        };
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
         // Without a version, the next write would be unconditional.
         let is_secret =

@@ -76,6 +76,8 @@ struct Model {
     token: Mutex<&'static str>,
     secret: Mutex<Value>,
     loss: Mutex<Option<Loss>>,
+    /// So many of the next requests are refused with 429.
+    throttled: Mutex<std::ops::Range<u32>>,
 }
 
 impl Model {
@@ -98,6 +100,7 @@ impl Model {
             token: Mutex::new("first"),
             secret: Mutex::new(json!({ "metadata": { "resourceVersion": "v" } })),
             loss: Mutex::default(),
+            throttled: Mutex::default(),
         });
         let (served, tls) = (model.clone(), Arc::new(tls.expect("valid")));
         thread::spawn(move || {
@@ -122,6 +125,11 @@ impl Model {
             vec![0; header("content-length: ").map_or(0, |bytes| bytes.parse().expect("a number"))];
         stream.read_exact(&mut body)?;
         let is_write = head.first().ok_or(io::ErrorKind::UnexpectedEof)?.starts_with("PUT");
+        if self.throttled.lock().next().is_some() {
+            return stream
+                .get_mut()
+                .write_all(b"HTTP/1.1 429 \r\nretry-after: 1\r\ncontent-length: 0\r\n\r\n");
+        }
         let loss = self.loss.lock().take_if(|_| is_write);
         let status = match header("authorization: Bearer ") == Some(*self.token.lock()) {
             true if is_write && loss.as_ref().is_none_or(|loss| loss.is_stored) => {
@@ -179,6 +187,13 @@ fn a_write_whose_answer_is_lost_learns_what_became_of_it() {
     assert_eq!([outcome(true, 0), outcome(false, 0), outcome(true, 31)], [Ok(1), Ok(1), Ok(1)]);
     assert_eq!(outcome(false, 1), Err(MetadataError::Conflict));
     assert_eq!(outcome(true, 32), Err(MetadataError::Failed("it is not known whether a was written".into())));
+}
+
+#[test]
+fn an_api_that_sheds_load_is_waited_for() {
+    let (model, _folder) = Model::start();
+    *model.throttled.lock() = 0..2;
+    assert_eq!(model.connect().compare_and_set("a", None, b"value"), Ok(1));
 }
 
 #[test]
