@@ -37,6 +37,20 @@ fn what_the_volume_still_has_is_replaced_in_the_archive_and_its_snapshots() {
     assert_eq!(ask_restored(&home.0, &["--snapshot", "s"], "SELECT count(*) FROM t"), "5000");
 }
 
+#[test]
+fn lost_log_of_a_snapshot_is_put_back() {
+    let (home, port) = (Home::new("snapshot-log"), unused_port());
+    let server = start_unscrubbed(&home, port);
+    let log = archive_commit(&server, "CREATE TABLE t AS SELECT 7");
+    server.psql("SELECT redoubt_snapshot('s')");
+    fs::remove_file(folder(&home.0).join("snapshots/s/log").join(log.file_name().expect("a name")))
+        .expect("removed");
+    set(&server, "redoubt.archive_scrub_rate", "8MB");
+    let counters = ["redoubt_archive_damaged_total", "redoubt_archive_repaired_total"];
+    wait_until("it is replaced", || metrics(port, counters).expect("metrics") == [1.0, 1.0]);
+    assert_eq!(ask_restored(&home.0, &["--snapshot", "s"], "TABLE t"), "7");
+}
+
 /// Nodes keep their log while writes go on. If they have dropped it all the same, the next object is tried.
 #[test]
 fn log_is_fetched_from_the_nodes_again() {

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::{Shift, review_interval};
 use crate::base::{pages_of, read_images};
+use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result};
 use crate::name::{Kind, Name};
 use crate::origin::head;
@@ -111,17 +112,37 @@ impl Shift<'_> {
         let catalog = match folder {
             Folder::Archive => self.folder.catalog.clone(),
             Folder::Head(_) => store.list_kinds(&head::KINDS)?,
-            Folder::Snapshot(_) => {
-                let mut catalog = store.list_by_manifests()?;
-                catalog.absorb(store.list_kinds(&[Kind::Log])?);
-                catalog
-            }
+            Folder::Snapshot(_) => self.list_snapshot(&store)?,
         };
         scrub.unrepaired.entry(folder.clone()).or_default().retain(|name| catalog.contains(name));
         scrub.objects =
             from_random_start(catalog.names().map(|name| (*name, catalog.bytes_of(name))).collect());
         scrub.folder = folder;
         Ok(())
+    }
+
+    /// What a snapshot should have. No manifest names its log, so a hole there stands for the archive's objects that would fill it.
+    fn list_snapshot(&self, store: &Store) -> Result<Catalog> {
+        let mut catalog = store.list_by_manifests()?;
+        catalog.absorb(store.list_kinds(&[Kind::Log])?);
+        let Some(base) = catalog.of(Kind::Base).next().copied() else { return Ok(catalog) };
+        for (after, upto) in catalog.holes() {
+            let log = self.folder.catalog.log_from(after).filter(|log| log.upto > after && log.after < upto);
+            let cut = |log: &Name| match log.level() {
+                0 => *log,
+                _ => Name {
+                    after: after.max(log.after),
+                    upto: upto.min(log.upto),
+                    part: 0,
+                    time: base.time,
+                    ..*log
+                },
+            };
+            catalog.extend(log.map(cut).filter(|log| log.upto <= upto).map(|log| (log, 0)));
+        }
+        let lost = |(after, upto)| (Name { kind: Kind::Log, after, upto, part: 0, ..base }, 0);
+        catalog.extend(catalog.holes().into_iter().map(lost));
+        Ok(catalog)
     }
 
     fn scrub_object(&mut self, scrub: &mut Scrub, name: Name) -> Result<()> {
@@ -140,7 +161,7 @@ impl Shift<'_> {
         if !is_snapshot {
             // Where the disk is away, every object seems to be missing.
             self.folder.confirm()?;
-        } else if !store.has(&name)? && !store.list_by_manifests()?.contains(&name) {
+        } else if !store.has(&name)? && !self.list_snapshot(&store)?.contains(&name) {
             // It was dropped, or made anew, since it was listed.
             return Ok(());
         }
