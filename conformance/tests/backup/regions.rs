@@ -175,3 +175,35 @@ fn a_standby_never_skips_log() {
     promote().expect("promoted");
     assert_eq!(standby.psql("SELECT count(*) FROM t"), "2");
 }
+
+#[test]
+fn what_was_read_during_a_transaction_changes_with_its_commit() {
+    let home = Home::new("in-doubt");
+    let primary = start(&home.0, &[OFTEN, "--copies=1", "autovacuum=off", "max_prepared_transactions=1"]);
+    primary.psql("CREATE TABLE t AS SELECT n FROM generate_series(1, 40000) n; ANALYZE t; COMMIT; SELECT pg_switch_wal()");
+    let (_there, standby) = standby_of(&home.0, &["--copies=1"]);
+    let compare = |xid: &str| {
+        // A commit makes the open transaction's records durable.
+        primary.psql("CREATE TABLE mark (); DROP TABLE mark");
+        catch_up(&primary, &standby);
+        for executor in ["datafusion", "datafusion", "datafusion", "row"] {
+            let sums = format!("SET redoubt.executor = {executor}; SELECT count(*), sum(n) FROM t");
+            assert_eq!(standby.psql(&sums), primary.psql(&sums), "{executor}");
+        }
+        standby.psql(&format!("SELECT pg_xact_status('{xid}')"))
+    };
+    let (mut session, mut statuses) = (OpenSession::start(&primary), Vec::new());
+    for (change, end) in [
+        ("DELETE FROM t WHERE n <= 1000;", "COMMIT;"),
+        ("INSERT INTO t SELECT generate_series(1, 1000); SET LOCAL synchronous_commit = off;", "COMMIT;"),
+        ("UPDATE t SET n = 0 WHERE n % 5000 = 0; PREPARE TRANSACTION 'p';", "COMMIT PREPARED 'p';"),
+    ] {
+        session.run("BEGIN; SELECT pg_current_xact_id();");
+        let xid = session.printed.concat();
+        statuses.push([change, end].map(|sql| {
+            assert_eq!(session.run(sql), "00000");
+            compare(&xid)
+        }));
+    }
+    assert_eq!(statuses, [["in progress", "committed"]; 3]);
+}

@@ -1,14 +1,14 @@
 //! Transactions on a standby. Its writer does not know of it, keeps no row versions for it and tells it of no locks. So records
 //! are applied only while no session has a snapshot or a table, and the status pages alone say what has committed.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_buffer::{Ceiling, Lsn, blocking};
 
 use crate::backend::Backend;
-use crate::manager::TxnManager;
+use crate::manager::{Inner, TxnManager};
 use crate::xid::Xid;
 
 const OPEN: u8 = 0;
@@ -22,6 +22,7 @@ const FIRST_LOOK: Duration = Duration::from_micros(100);
 /// Keeps new snapshots back. It is always open on a writer and on its readers.
 #[derive(Default)]
 pub(crate) struct Gate {
+    is_standby: AtomicBool,
     state: AtomicU8,
     /// Held unless it is open.
     bar: Mutex<()>,
@@ -43,7 +44,25 @@ impl Gate {
     }
 }
 
+impl Inner {
+    /// From this transaction on, the lack of a commit on the status pages does not mean a failure. Failures are not logged, so
+    /// a standby knows of them only where its primary has cut the pages.
+    pub(crate) fn first_in_doubt(&self) -> Option<Xid> {
+        self.gate.is_standby.load(Ordering::Relaxed).then(|| self.status.first_uncut())
+    }
+}
+
 impl TxnManager {
+    /// Makes these a standby's transactions, before the first snapshot.
+    pub fn begin_standby(&self) {
+        self.inner.gate.is_standby.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a transaction that counts as failed here may still be running on a primary.
+    pub fn is_in_doubt(&self, xid: Xid) -> bool {
+        self.inner.first_in_doubt().is_some_and(|first| xid >= first)
+    }
+
     /// Runs `apply` when the running transactions have ended. New ones wait meanwhile.
     ///
     /// # Errors

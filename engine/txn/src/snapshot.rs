@@ -92,7 +92,7 @@ impl Snapshot {
 
     /// All transactions below were settled when it was taken.
     pub fn xmin(&self) -> Xid {
-        self.shared.xmin
+        self.shared.txns.first_in_doubt().unwrap_or(self.shared.xmin)
     }
 
     /// No transaction from here on had been given out.

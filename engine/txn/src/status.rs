@@ -65,6 +65,11 @@ impl StatusLog {
         Ok(())
     }
 
+    /// All transactions below have ended.
+    pub(crate) fn first_uncut(&self) -> Xid {
+        Xid::new((u64::from(self.relation.first_block()) * PAGE_XIDS).max(1))
+    }
+
     /// Whether `xid`, which is not running, has committed. Never blocks.
     pub(crate) fn has_committed(&self, space: &Space, xid: Xid) -> Result<bool, StatusMissing> {
         let missing = StatusMissing { xid };

@@ -43,6 +43,7 @@ pub(super) fn assemble(
     let (pages, catalog) = (front.settings.int(Parameter::SharedBuffers) as usize, Catalog::new());
     let by_status_pages = Outcomes { settled: u64::MAX, ..Outcomes::default() };
     let engine = Engine::open_reader(following.clone(), pages, &by_status_pages)?;
+    engine.txns().begin_standby();
     let server = front.assemble(
         start,
         &start.directory,

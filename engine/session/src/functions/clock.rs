@@ -75,6 +75,7 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
             env.tx.txn().depend_on(xid);
             "committed"
         }
+        redoubt_txn::XidState::Aborted if txns.is_in_doubt(xid) => "in progress",
         redoubt_txn::XidState::Aborted => "aborted",
     }))
 }
