@@ -43,7 +43,7 @@ fn text(Report { checked, damaged, unchecked, skipped }: &Report) -> String {
         for finding in findings {
             text += &printable(&format!("{verdict}: {}: {}", subject(finding), finding.problem));
             text += &match &finding.repair {
-                // Not indented, because a line may end within a literal or a name.
+                // Not indented, because a line may end within a name.
                 Some(repair) => format!("\n{repair}\n\n"),
                 None if verdict == "DAMAGED" => "\nNo statement mends this. Restore a backup.\n\n".into(),
                 None => "\n".into(),

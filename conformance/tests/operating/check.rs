@@ -103,6 +103,32 @@ fn every_index_method_is_compared_in_both_directions() {
 }
 
 #[test]
+fn a_repair_means_the_same_under_any_settings() {
+    let server = start(&[]);
+    server.psql("CREATE SCHEMA other; CREATE FUNCTION other.cardinality(int[]) RETURNS int RETURN 0");
+    for (condition, setting) in [
+        (r"n::text ~ '^\d+$'", "standard_conforming_strings=off"),
+        (r"length('\x00'::bytea) = 1", "standard_conforming_strings=off"),
+        ("length('é''\"\t😀') = 5", "client_encoding=LATIN1"),
+        ("('{NULL}'::text[])[1] IS NULL", "array_nulls=off"),
+        ("cardinality(ARRAY[n]) = 1", "search_path=other"),
+        ("to_timestamp(n)::date = '1970-01-01'", "TimeZone=America/Lima"),
+        ("to_timestamp(n)::text LIKE '1970%'", "DateStyle=German"),
+    ] {
+        define_f(&server, "n");
+        server.psql(&format!(
+r#"DROP TABLE IF EXISTS t; CREATE TABLE t (n int, "it's" int, CHECK ("it's" IS NULL AND f(n) > 0 AND {condition}));
+            INSERT INTO t SELECT generate_series(1, 5)"#));
+        define_f(&server, "n - 1");
+        let found = report(&server, &["-t", "t"], 16);
+        let repair = found["damaged"][0]["repair"].as_str().expect("a statement");
+        let set = format!("SET {}'", setting.replace('=', " = '"));
+        let output = server.psql_command().args(["-c", &set, "-c", repair]).output();
+        assert_eq!(server.psql("SELECT count(*) FROM t"), "4", "{setting}: {repair}: {output:?}");
+    }
+}
+
+#[test]
 fn stale_values_and_nulls_are_found() {
     let server = start_as("18");
     define_f(&server, "1");

@@ -15,11 +15,33 @@ const READS_ALL_ROWS: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable
                               SET LOCAL constraint_exclusion = off; SET LOCAL row_security = off;";
 /// For rows whose key stays in the table: what refers to it must not be deleted with them.
 const NO_CASCADES: &str = "SET LOCAL session_replication_role = replica;";
+/// What the names and constants of a printed expression take for granted.
+const READS_AS_PRINTED: &str =
+    "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL array_nulls = on; SET LOCAL xmloption = content;";
+/// The settings that casts depend on. A repair has those of the check that found the rows.
+const CAST_SETTINGS: [&str; 6] = [
+    "TimeZone",
+    "DateStyle",
+    "IntervalStyle",
+    "extra_float_digits",
+    "bytea_output",
+    "default_text_search_config",
+];
 /// The strategy of equality in a B-tree.
 const EQUAL: i16 = 3;
 
 pub(super) fn transaction(statement: &str) -> String {
-    format!("BEGIN; {READS_ALL_ROWS}\n{statement};\nCOMMIT;")
+    format!("BEGIN; {READS_ALL_ROWS}\n{};\nCOMMIT;", escape_literals(statement))
+}
+
+/// A transaction whose statement has a table's expressions.
+fn evaluating(rows: &Rows<'_>, statement: &str) -> PgResult<String> {
+    let mut settings = Vec::new();
+    for name in CAST_SETTINGS {
+        let value = rows.scope.tx.settings.show(name)?;
+        settings.push(format!("SET LOCAL {name} = '{}';", value.replace('\'', "''")));
+    }
+    Ok(transaction(&format!("{READS_AS_PRINTED}\n{}\n{statement}", settings.join(" "))))
 }
 
 /// A table's own rows, as an item of FROM.
@@ -28,14 +50,24 @@ pub(super) fn rows_of(scope: &StatementScope<'_>, table: &Relation) -> PgResult<
     Ok(if table.kind == 'r' { format!("ONLY {name}") } else { name })
 }
 
-pub(super) fn is_false(rows: &Rows<'_>, condition: &Expr) -> PgResult<String> {
+fn is_false(rows: &Rows<'_>, condition: &Expr) -> PgResult<String> {
     Ok(format!("({}) IS FALSE", sql(rows, condition)?))
 }
 
+pub(super) fn delete_nulls(rows: &Rows<'_>, column: &str) -> PgResult<Option<String>> {
+    Ok(delete(rows, &format!("pg_catalog.num_nulls({column}) OPERATOR(pg_catalog.=) 1"))?
+        .as_deref()
+        .map(transaction))
+}
+
+pub(super) fn delete_violations(rows: &Rows<'_>, condition: &Expr) -> PgResult<Option<String>> {
+    delete(rows, &is_false(rows, condition)?)?.map(|statement| evaluating(rows, &statement)).transpose()
+}
+
 /// Nobody is told to delete from a system catalog.
-pub(super) fn delete(rows: &Rows<'_>, condition: &str) -> PgResult<Option<String>> {
+fn delete(rows: &Rows<'_>, condition: &str) -> PgResult<Option<String>> {
     let statement = format!("DELETE FROM {} WHERE {condition}", rows_of(rows.scope, rows.table)?);
-    Ok((!rows.table.is_built_in()).then(|| transaction(&statement)))
+    Ok((!rows.table.is_built_in()).then_some(statement))
 }
 
 /// Sends the rows outside a partition's bounds through the root of its tree.
@@ -46,13 +78,16 @@ pub(super) fn move_rows(rows: &Rows<'_>, bounds: &Expr) -> PgResult<String> {
     }
     let stored = rows.table.desc.attrs.iter().filter(|column| !column.dropped && column.generated == 0);
     let columns = Vec::from_iter(stored.map(|column| quote_identifier(&column.name))).join(", ");
-    Ok(transaction(&format!(
-        "{NO_CASCADES}\nWITH moved AS (DELETE FROM {} WHERE {} RETURNING {columns})\n\
+    evaluating(
+        rows,
+        &format!(
+            "{NO_CASCADES}\nWITH moved AS (DELETE FROM {} WHERE {} RETURNING {columns})\n\
          INSERT INTO {} ({columns}) OVERRIDING SYSTEM VALUE SELECT * FROM moved",
-        rows_of(scope, rows.table)?,
-        is_false(rows, bounds)?,
-        rows_of(scope, &root)?
-    )))
+            rows_of(scope, rows.table)?,
+            is_false(rows, bounds)?,
+            rows_of(scope, &root)?
+        ),
+    )
 }
 
 pub(super) fn reindex(rows: &Rows<'_>, index: &IndexFacts) -> PgResult<String> {
@@ -90,16 +125,46 @@ pub(super) fn delete_conflicts(rows: &Rows<'_>, index: &IndexFacts) -> PgResult<
         });
     }
     let predicate = index.predicate.as_ref().map(|predicate| sql(rows, predicate)).transpose()?;
-    Ok(Some(transaction(&format!(
-        "{NO_CASCADES}\nWITH keys AS MATERIALIZED (SELECT ctid AS place, {} FROM {table}{})\n\
+    evaluating(
+        rows,
+        &format!(
+            "{NO_CASCADES}\nWITH keys AS MATERIALIZED (SELECT ctid AS place, {} FROM {table}{})\n\
          DELETE FROM {table} WHERE ctid IN (SELECT later.place FROM keys earlier, keys later \
          WHERE earlier.place < later.place AND {})",
-        keys.join(", "),
-        predicate.map_or_else(String::new, |predicate| format!(" WHERE {predicate}")),
-        tests.join(" AND ")
-    ))))
+            keys.join(", "),
+            predicate.map_or_else(String::new, |predicate| format!(" WHERE {predicate}")),
+            tests.join(" AND ")
+        ),
+    )
+    .map(Some)
 }
 
 fn sql(rows: &Rows<'_>, expr: &Expr) -> PgResult<std::sync::Arc<str>> {
     canonical(rows.scope, expr, Some(&shape_of(rows.table)))
+}
+
+/// Writes the literals of printed SQL in printable ASCII, with `E` where they need escapes. They then mean the same under any
+/// `standard_conforming_strings` and `client_encoding`, which a SET in the same query string would change too late.
+fn escape_literals(sql: &str) -> String {
+    let (mut out, mut chars) = (String::new(), sql.chars().peekable());
+    let mut is_in_name = false;
+    while let Some(c) = chars.next() {
+        is_in_name ^= c == '"';
+        if is_in_name || c != '\'' {
+            out.push(c);
+            continue;
+        }
+        let mut body = String::new();
+        while let Some(c) = chars.next() {
+            match c {
+                '\'' if chars.next_if_eq(&'\'').is_none() => break,
+                '\'' | '\\' => body.extend([c, c]),
+                ' '..='~' => body.push(c),
+                '\u{10000}'.. => body += &format!("\\U{:08X}", u32::from(c)),
+                _ => body += &format!("\\u{:04X}", u32::from(c)),
+            }
+        }
+        out.extend([if body.contains('\\') { "E'" } else { "'" }, &body, "'"]);
+    }
+    out
 }

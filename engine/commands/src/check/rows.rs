@@ -67,7 +67,7 @@ pub(super) fn check_not_null(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> Pg
     for (at, _, nulls) in columns {
         let column = quote_identifier(&table.desc.attrs[at].name);
         if let Some(problem) = rows.describe(&format!("rows with NULL in column {column}"), &nulls)? {
-            let repair = repair::delete(rows, &format!("pg_catalog.num_nulls({column}) = 1"))?;
+            let repair = repair::delete_nulls(rows, &column)?;
             findings.push(Finding::Damaged { problem, repair });
         }
     }
@@ -90,7 +90,7 @@ pub(super) fn check_constraint(
             findings.push(Finding::Skipped("rows violate it now, but it is not immutable"));
             return Ok(());
         }
-        let repair = repair::delete(rows, &repair::is_false(rows, &condition)?)?;
+        let repair = repair::delete_violations(rows, &condition)?;
         findings.push(Finding::Damaged { problem, repair });
     }
     Ok(())
