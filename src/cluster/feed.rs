@@ -81,7 +81,8 @@ struct Outlet {
     queue: mpsc::Sender<Arc<Vec<u8>>>,
     unsent: Option<mpsc::Receiver<Arc<Vec<u8>>>>,
     socket: Option<Arc<UnixStream>>,
-    question: Option<u64>,
+    /// The last open question for each position that must be durable before the answer.
+    questions: BTreeMap<Lsn, u64>,
     /// It has followed the writer before, and this one has kept everything for it.
     is_inherited: bool,
 }
@@ -89,7 +90,7 @@ struct Outlet {
 impl Outlet {
     fn new(is_inherited: bool) -> Self {
         let (queue, unsent) = mpsc::channel();
-        Self { queue, unsent: Some(unsent), socket: None, question: None, is_inherited }
+        Self { queue, unsent: Some(unsent), socket: None, questions: BTreeMap::new(), is_inherited }
     }
 }
 
@@ -189,7 +190,8 @@ impl Feed {
             if let Some(error) = volume.ended() {
                 return Err(error.into());
             }
-            if Instant::now() >= due || self.outlets.values().any(|outlet| outlet.question.is_some()) {
+            let can_answer = |outlet: &Outlet| outlet.questions.range(..=volume.vdl()).next().is_some();
+            if Instant::now() >= due || self.outlets.values().any(can_answer) {
                 self.ship()?;
             }
             self.hold_vacuum();
@@ -226,9 +228,16 @@ impl Feed {
                 self.state.update(|status| status.senders.get_mut(&reader).into_iter().for_each(report));
             }
             Event::Said(reader, ToWriter::Question(question)) => {
-                self.outlets
-                    .entry(reader)
-                    .and_modify(|outlet| outlet.question = outlet.question.max(Some(question)));
+                let needed = self
+                    .state
+                    .server
+                    .get()
+                    .map_or(Lsn::ZERO, |(instance, _)| instance.last_asynchronous_commit());
+                self.log.volume.send_up_to(needed);
+                if let Some(outlet) = self.outlets.get_mut(&reader) {
+                    let last = outlet.questions.entry(needed).or_default();
+                    *last = question.max(*last);
+                }
             }
             Event::Closed(reader) => self.evict(reader),
             Event::Released(reader) => {
@@ -326,8 +335,10 @@ impl Feed {
         let frame = Arc::new(stream::encode(&frame, &records));
         for outlet in self.outlets.values_mut() {
             let answer = outlet
-                .question
-                .take_if(|_| may_answer)
+                .questions
+                .extract_if(..=vdl, |_, _| may_answer)
+                .map(|(_, question)| question)
+                .max()
                 .map(|question| stream::encode(&ToReader::Answer(question), &[]));
             let _reader_has_gone = [frame.clone()]
                 .into_iter()

@@ -238,3 +238,14 @@ fn a_reader_s_column_cache_follows_the_writer() {
     }
     reader.check("RESET redoubt.executor; SELECT blks_hit > 0 FROM redoubt_column_cache()", "t");
 }
+
+#[test]
+fn session_consistency_includes_asynchronous_commits() {
+    let cluster = Cluster::start(1, &[]);
+    let mut writer = cluster.writer().after("CREATE TABLE t (n int)").after("SET synchronous_commit = off");
+    let mut reader = cluster.reader();
+    for n in 1..=50 {
+        writer.run(&format!("INSERT INTO t VALUES ({n})"));
+        reader.check("SELECT max(n) FROM t", &n.to_string());
+    }
+}

@@ -52,6 +52,13 @@ impl AsynchronousCommits {
     }
 }
 
+impl crate::Instance {
+    /// The last commit that was answered without waiting for it to be durable.
+    pub fn last_asynchronous_commit(&self) -> Lsn {
+        Lsn::new(self.asynchronous_commits.last.load(Ordering::Acquire))
+    }
+}
+
 /// The values of `synchronous_commit` that differ here.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SynchronousCommit {
@@ -166,7 +173,7 @@ impl Session {
     /// Makes the next snapshot include every commit that has been answered.
     pub(crate) fn observe_asynchronous_commits(&self) {
         let commits = &self.instance.asynchronous_commits;
-        let last = Lsn::new(commits.last.load(Ordering::Acquire));
+        let last = self.instance.last_asynchronous_commit();
         if last > self.facts.backend.dependency() && last > self.instance.durable_end() {
             self.facts.backend.depend_on(last);
             let until_us = self.facts.statement_timestamp_us + SYNCHRONOUS_FOR_US;
