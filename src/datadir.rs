@@ -8,6 +8,7 @@ pub(crate) mod copies;
 pub(crate) mod credentials;
 pub(crate) mod directory;
 pub(crate) mod encryption;
+pub(crate) mod endpoints;
 pub(crate) mod join_token;
 pub(crate) mod joining;
 pub(crate) mod members;

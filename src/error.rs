@@ -26,6 +26,8 @@ pub(crate) enum Error {
     InUse(PathBuf),
     #[error("{member} is running already{}", .pid.map(|pid| format!(" (PID {pid})")).unwrap_or_default())]
     Running { member: String, pid: Option<u32> },
+    #[error("{member} is running already at {address}; this directory or that one is a copy")]
+    Duplicate { member: String, address: std::net::SocketAddr },
     #[error("{0} was removed from the cluster; join with a new directory")]
     Removed(String),
     #[error("the token has expired; redoubt cluster token prints a new one")]
@@ -138,9 +140,10 @@ impl Error {
             | Self::Metadata(MetadataError::Failed(_))
             | Self::Open(OpenError::Unavailable(_)) => Class::Unavailable,
             Self::NoCluster(_) => Class::NoCluster,
-            Self::InUse(_) | Self::Running { .. } | Self::Lock(redoubt_io::LockError::Held { .. }) => {
-                Class::InUse
-            }
+            Self::InUse(_)
+            | Self::Duplicate { .. }
+            | Self::Running { .. }
+            | Self::Lock(redoubt_io::LockError::Held { .. }) => Class::InUse,
             Self::Removed(_)
             | Self::TokenExpired
             | Self::TokenRevoked

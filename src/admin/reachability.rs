@@ -1,6 +1,7 @@
 //! Which storage nodes answer this machine now. It needs no writer.
 
-use crate::datadir::members::{Cluster, Endpoints};
+use crate::datadir::endpoints::Endpoints;
+use crate::datadir::members::Cluster;
 use crate::error::Result;
 use redoubt_client::Receiver;
 use redoubt_protocol::NodeId;
@@ -18,7 +19,7 @@ pub(crate) fn unreachable_nodes(dir: &Path) -> Result<Vec<NodeId>> {
     let own_node = cluster.machine.as_ref().filter(|machine| machine.is_node);
     let name = own_node.map_or(MemberName::Writer, |node| MemberName::Node(NodeId::new(node.id)));
     let endpoints = cluster.endpoints()?;
-    let identity = cluster.dialling_identity(name, &endpoints.0)?;
+    let identity = cluster.dialling_identity(name, &endpoints.store)?;
     let mut silent = cluster.node_ids();
     let transport =
         QuicTransport::start(&identity, &silent, Arc::new(FromAnywhere(endpoints)), &Receiver::new())?;

@@ -14,7 +14,6 @@ use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, OnFailure};
 use redoubt_io::DirectoryLock;
 use redoubt_page::Lsn;
 use redoubt_session::settings::Settings;
-use std::fs;
 use std::path::Path;
 
 /// What a volume that is still to be made is like.
@@ -50,7 +49,8 @@ pub(crate) fn with_volume<T>(
         return Ok(done);
     }
     let has_joined = Machine::read(dir)?.is_some();
-    let _locks = if has_joined { Vec::new() } else { lock_members(dir)? };
+    let _locks =
+        if has_joined { None } else { Some((DirectoryLock::acquire(dir)?, directory::lock_members(dir)?)) };
     let (cluster, found) = match new {
         Some(_) if !has_joined => (Cluster::make(dir)?, Found::Unfinished),
         _ => (Cluster::read(dir)?, Found::Cluster),
@@ -75,18 +75,4 @@ pub(crate) fn archive_clean_stop(dir: &Path, settings: &Settings) -> Result<()> 
         let is_done = archiving::resume(volume, dir)?.stop(Stop::Final);
         if is_done { Ok(()) } else { Err("its store did not answer in time".into()) }
     })
-}
-
-/// Keeps out the cluster's owner, and every member that has ever run.
-fn lock_members(dir: &Path) -> Result<Vec<DirectoryLock>> {
-    let mut locks = vec![DirectoryLock::acquire(dir)?];
-    for entry in fs::read_dir(dir)? {
-        let name = entry?.file_name();
-        if ["node-", "writer", "instance"].iter().any(|kind| name.to_string_lossy().starts_with(kind))
-            && dir.join(&name).is_dir()
-        {
-            locks.push(DirectoryLock::acquire(&dir.join(name))?);
-        }
-    }
-    Ok(locks)
 }

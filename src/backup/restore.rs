@@ -185,7 +185,7 @@ fn metadata_of(joining: &Joining) -> Result<Box<dyn redoubt_client::MetadataStor
 }
 
 fn begin(dir: &Path, joining: Option<&Joining>) -> Result<()> {
-    let Some(joining) = joining else { return Ok(directory::begin(dir)?) };
+    let Some(joining) = joining else { return directory::begin(dir).map(drop) };
     joining.enter(dir, Part::Instance)?;
     Reservation::take(&*Cluster::read(dir)?.metadata()?, Purpose::Restore).map(drop)
 }

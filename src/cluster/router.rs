@@ -182,6 +182,9 @@ impl BoundRouter {
             (id, admission.is_alone) = (machine.id, true);
             admission.segment_pages = machine.registry(&*metadata)?.segment_pages;
             let address = (machine.address, admission.port + 3).into();
+            if left.is_none() {
+                remote::refuse_duplicate(machine, address)?;
+            }
             let (peers, runtime) = Peers::start(cluster, address, admission.lease_ms, inbox.sender())?;
             store::keep_registered(metadata.clone(), id, &peers).map_err(Error::Threads)?;
             network = Some((peers, runtime));

@@ -131,10 +131,10 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
     let sessions = restart::inherit()?;
     let front = Front::bind(start, &directory::examine(dir, mode)?, name, 0, services)?;
     let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN));
+    let _lock = DirectoryLock::acquire(&folder)?;
     let source = fs::read_to_string(dir.join(PRIMARY_FILE))?;
     let source = Location::parse(source.trim_end(), dir).context(PRIMARY_FILE)?;
     check_branch(dir, &source)?;
-    let _lock = DirectoryLock::acquire(&folder)?;
     directory::upgrade(dir)?;
     let origin = Arc::new(Origin::open(&folder)?);
     let mirror = Mirror::open(origin.clone(), source.clone())?;

@@ -18,7 +18,8 @@
 
 use crate::datadir::encryption;
 use crate::datadir::options::Start;
-use crate::error::{Context, Result};
+use crate::error::{Context, Error, Result};
+use redoubt_io::{DirectoryLock, LockError};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
@@ -132,10 +133,52 @@ fn check_version(dir: &Path, text: &str, wanted: Mode) -> Result<()> {
 /// Present from the first moment of an initialisation to its end.
 const UNFINISHED_FILE: &str = "REDOUBT_UNFINISHED";
 
-/// Makes the directory and marks it as being initialised. What an unfinished initialisation left
-/// is removed first.
-pub fn begin(dir: &Path) -> io::Result<()> {
-    super::permissions::create(dir)?;
+/// Locks `folder`, which is the data directory `dir` or a part of it.
+pub(crate) fn lock(dir: &Path, folder: &Path) -> Result<DirectoryLock> {
+    DirectoryLock::acquire(folder).map_err(|error| match error {
+        LockError::Held { .. } => Error::InUse(dir.into()),
+        other => other.into(),
+    })
+}
+
+/// Keeps out every member that has ever run in a directory.
+pub(crate) fn lock_members(dir: &Path) -> Result<Vec<DirectoryLock>> {
+    let mut locks = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name();
+        if ["node-", "writer", "instance", "volume"]
+            .iter()
+            .any(|kind| name.to_string_lossy().starts_with(kind))
+            && dir.join(&name).is_dir()
+        {
+            locks.push(DirectoryLock::acquire(&dir.join(name))?);
+        }
+    }
+    Ok(locks)
+}
+
+/// Makes the directory, locks it and marks it as being initialised. What an unfinished initialisation left is removed.
+/// It refuses if another process is making the directory, or has made it since the caller looked.
+pub fn begin(dir: &Path) -> Result<DirectoryLock> {
+    let failed = format!("could not make directory \"{}\"", dir.display());
+    // A restore takes this lock too. It needs no file, which would make an empty directory a stranger's.
+    let making = super::permissions::create(dir).and_then(|()| File::open(dir)).context(&failed)?;
+    let is_finished = || dir.join(VERSION_FILE).exists();
+    if matches!(making.try_lock(), Err(fs::TryLockError::WouldBlock)) || is_finished() {
+        return Err(Error::InUse(dir.into()));
+    }
+    if examine(dir, Mode::default())? == Found::Empty {
+        File::create(dir.join(UNFINISHED_FILE)).and_then(|_| making.sync_all()).context(&failed)?;
+    }
+    let (lock, _members) = (lock(dir, dir)?, lock_members(dir)?);
+    if is_finished() {
+        return Err(Error::InUse(dir.into()));
+    }
+    initialise(dir).context(&failed)?;
+    Ok(lock)
+}
+
+fn initialise(dir: &Path) -> io::Result<()> {
     // Its own entry, and those of the directories that were made for it. One that may not be read was not made here.
     for parent in dir.canonicalize()?.ancestors().skip(1).flat_map(File::open) {
         if parent.metadata()?.dev() == dir.metadata()?.dev() {
@@ -155,15 +198,15 @@ pub fn begin(dir: &Path) -> io::Result<()> {
 const ARCHIVE_LINE: &str = "archive_mode = on\n";
 
 /// As [`begin`], for a server that makes its own directory.
-pub(crate) fn begin_for(start: &Start) -> io::Result<()> {
-    begin(&start.directory)?;
+pub(crate) fn begin_for(start: &Start) -> Result<DirectoryLock> {
+    let lock = begin(&start.directory)?;
     if start.init_archive {
         write_durably(
             &start.directory.join("postgresql.conf"),
             &[DEFAULT_CONFIGURATION, ARCHIVE_LINE].concat(),
         )?;
     }
-    Ok(())
+    Ok(lock)
 }
 
 /// Whether a directory that is not finished will archive. The process that has begun it may be another.
@@ -260,12 +303,15 @@ mod tests {
     fn a_directory_is_made_found_and_kept_from_strangers() {
         let dir = scratch("made");
         assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(Found::Empty));
-        begin(&dir).expect("made");
+        let first = begin(&dir).expect("made");
         assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(Found::Unfinished));
         fs::create_dir(volume_dir(&dir)).expect("made");
+        assert!(matches!(begin(&dir), Err(Error::InUse(_))) && volume_dir(&dir).exists());
+        drop(first);
         begin(&dir).expect("made again");
         assert!(!volume_dir(&dir).exists(), "remains of an unfinished start are removed");
         finish(&dir, Mode::Embedded).expect("finished");
+        assert!(matches!(begin(&dir), Err(Error::InUse(_))));
         assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(Found::Cluster));
         fs::write(dir.join(VERSION_FILE), "1\n").expect("written");
         assert!(

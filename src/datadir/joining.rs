@@ -101,6 +101,10 @@ impl Machine {
         if (address, &advertise) != (self.address, &self.advertise)
             && let Some(stored) = Self::read_stored(&self.directory)?
         {
+            // The member may be running, at the address that it has.
+            let lock =
+                |dir| directory::lock(dir, dir).and_then(|own| Ok((own, directory::lock_members(dir)?)));
+            let _locks = (!crate::program::is_restarted()).then(|| lock(&self.directory)).transpose()?;
             tracing::info!(before = %self.address, %address, "the member's address is set anew");
             Self { address, advertise: advertise.clone(), ..stored }.write()?;
         }
@@ -221,7 +225,7 @@ impl Joining {
             advertise: self.advertise.clone(),
         };
         shared_config::admit(&token.store()?)?;
-        directory::begin(dir)?;
+        let _lock = directory::begin(dir)?;
         shared_config::deny_access(dir)?;
         let _no_earlier_attempt = fs::remove_dir_all(dir.join(COPY_FOLDER));
         Registry::change(&machine.store()?, |registry| machine.register(registry, token, zone))?;

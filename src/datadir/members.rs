@@ -15,6 +15,7 @@
 use crate::datadir::admission;
 use crate::datadir::copies;
 use crate::datadir::directory;
+use crate::datadir::endpoints::Endpoints;
 use crate::datadir::joining::Machine;
 use crate::datadir::metadata::{self, COPY_FOLDER, STORE_FOLDER};
 use crate::datadir::registry::Registry;
@@ -22,17 +23,13 @@ use crate::error::{Context, Error, Result};
 use redoubt_client::MetadataStore;
 use redoubt_io::{DirectoryLock, LockError};
 use redoubt_protocol::{Copies, NodeId, Zone};
-use redoubt_quic::{Addresses, Identity, MemberName, NodeAddress, tls};
+use redoubt_quic::{Identity, MemberName, tls};
 use serde::{Deserialize, Serialize};
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 const CLUSTER_FILE: &str = "cluster.json";
-/// How often a node looks whether the store still has its address.
-const REPUBLISH: Duration = Duration::from_secs(1);
 
 /// A storage node, as the cluster's description names it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,59 +146,12 @@ impl Cluster {
 
     /// Where the nodes listen.
     pub fn endpoints(&self) -> Result<Arc<Endpoints>> {
-        let source = self.machine.as_ref().map_or(Ipv4Addr::UNSPECIFIED.into(), |machine| machine.address);
-        Ok(Arc::new(Endpoints(self.metadata()?, source)))
+        Endpoints::of(self).map(Arc::new)
     }
 
     /// The metadata store.
     pub fn metadata(&self) -> Result<Arc<dyn MetadataStore>> {
         Ok(Arc::new(metadata::open(&self.directory)?))
-    }
-}
-
-/// Where nodes listen, as they said when they started.
-pub struct Endpoints(pub Arc<dyn MetadataStore>, IpAddr);
-
-fn endpoint_key(node: NodeId) -> String {
-    format!("endpoint-{}", node.get())
-}
-
-impl Endpoints {
-    /// A node says where it listens, and says it again whenever the store has lost it, until this is dropped.
-    pub fn publish(self: &Arc<Self>, node: NodeId, address: &NodeAddress) -> Result<()> {
-        let (key, value, watched) = (endpoint_key(node), address.to_string(), Arc::downgrade(self));
-        if let Err(error) = self.ensure(&key, &value) {
-            tracing::warn!(%error, "the node's address is not published yet");
-        }
-        let repeat = move || loop {
-            std::thread::park_timeout(REPUBLISH);
-            let Some(endpoints) = watched.upgrade() else { return };
-            let _tried_again = endpoints.ensure(&key, &value);
-        };
-        std::thread::Builder::new()
-            .name("redoubt-address".into())
-            .spawn(repeat)
-            .map(drop)
-            .map_err(Error::Threads)
-    }
-
-    fn ensure(&self, key: &str, value: &str) -> Result<()> {
-        let stored = self.0.read(key)?;
-        if stored.as_ref().is_none_or(|stored| stored.value != value.as_bytes()) {
-            self.0.compare_and_set(key, stored.map(|stored| stored.revision), value.as_bytes())?;
-        }
-        Ok(())
-    }
-}
-
-impl Addresses for Endpoints {
-    fn source(&self) -> IpAddr {
-        self.1
-    }
-
-    fn address(&self, node: NodeId) -> Option<NodeAddress> {
-        let stored = self.0.read(&endpoint_key(node)).ok()??;
-        NodeAddress::parse(std::str::from_utf8(&stored.value).ok()?)
     }
 }
 

@@ -41,12 +41,13 @@ pub(crate) fn start(
     if is_alone {
         settings::size_node_caches(&mut options, executors);
     }
+    let endpoints = cluster.endpoints()?;
+    let claim = endpoints.claim(node)?;
     let storage =
         DiskStorage::open(&home.join("data"), device.device, PortableOptions::for_shards(executors))
             .context(&name)?;
     // New, or its disk was lost: whatever it held before, it holds no segment now, and gets new ones.
     let is_new = block_on(ShardIdentity::read(&storage)).context(&name)?.is_none();
-    let endpoints = cluster.endpoints()?;
     let mut server = NodeServer::new(
         cluster.serving_identity(member)?,
         listen,
@@ -59,7 +60,7 @@ pub(crate) fn start(
         |shard| Ok(Box::new(server.add_shard(shard).map_err(std::io::Error::other)?) as Connect);
     let shards = Shards::start_on_disk(&storage, &plan, &mut connect, stop_when_failed).context(&name)?;
     let address = server.into_address(shards.placement());
-    endpoints.publish(node, &address)?;
+    endpoints.publish(claim, address.clone())?;
     Ok(Running { shards, listen: address.shards[0], is_new, executors, reader: storage.reader_for_peers() })
 }
 

@@ -39,10 +39,12 @@ pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -
     let dir = &start.directory;
     let device = settings::device(settings)?;
     let mut options = settings::embedded_options(start.segment_pages, settings, &device)?;
-    directory::upgrade(dir)?;
     let volume = directory::volume_dir(dir);
-    if *found != Found::Cluster {
-        directory::begin_for(start).context(format!("could not make directory \"{}\"", dir.display()))?;
+    let lock = (*found != Found::Cluster).then(|| directory::begin_for(start)).transpose()?;
+    if *found == Found::Cluster {
+        let _stopped = directory::lock(dir, &volume)?;
+        directory::upgrade(dir)?;
+    } else {
         copies::choose(dir, start.copies)?;
         options.copies = copies::chosen(dir)?;
     }
@@ -52,6 +54,8 @@ pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -
         Err(redoubt_embedded::ClusterError::Lock(_)) => return Err(Error::InUse(dir.into())),
         other => other.context(format!("directory \"{}\"", dir.display()))?,
     };
+    // From here on the lock of the volume keeps others out.
+    drop(lock);
     tracing::info!(shards = options.shards, %device, "storage nodes are open");
     let zones = EmbeddedCluster::nodes(volume.status().copies)
         .map(|(node, zone)| (node, char::from(b'a' + zone.get())))
@@ -75,7 +79,7 @@ impl Nodes {
     /// Every instance has the writer's certificate, for any may become the writer.
     pub(crate) fn dial(cluster: &Cluster) -> Result<Self> {
         let (addresses, receiver) = (cluster.endpoints()?, Receiver::new());
-        let metadata = addresses.0.clone();
+        let metadata = addresses.store.clone();
         let identity = cluster.dialling_identity(MemberName::Writer, &metadata)?;
         let transport = QuicTransport::start(&identity, &cluster.node_ids(), addresses, &receiver)?;
         Ok(Self { cluster: cluster.clone(), metadata, transport, receiver, early_reads: None })

@@ -22,7 +22,7 @@ use crate::instance::{rehearsal, server};
 use crate::launch::owner::Owner;
 use crate::{program, signals};
 use child::Child;
-use redoubt_io::{DirectoryLock, LockError};
+use redoubt_io::DirectoryLock;
 use redoubt_quic::MemberName;
 use redoubt_session::settings::{Parameter, Settings};
 use rustix::process::{Signal, WaitOptions};
@@ -106,14 +106,10 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
 /// Takes the directory, and initialises it when it is new: certificates and description here, the volume by the writer.
 fn prepare(start: &Start, found: &Found) -> Result<(Cluster, DirectoryLock)> {
     let directory = start.directory.as_path();
-    if *found != Found::Cluster {
-        directory::begin_for(start)
-            .context(format!("could not make directory \"{}\"", directory.display()))?;
-    }
-    let lock = DirectoryLock::acquire(directory).map_err(|error| match error {
-        LockError::Held { .. } => Error::InUse(directory.into()),
-        other => other.into(),
-    })?;
+    let lock = match found {
+        Found::Cluster => directory::lock(directory, directory)?,
+        Found::Empty | Found::Unfinished => directory::begin_for(start)?,
+    };
     let cluster = match found {
         Found::Cluster => Cluster::read(directory)?,
         Found::Empty | Found::Unfinished => {

@@ -3,6 +3,7 @@
 
 mod copies;
 mod declared;
+mod duplicates;
 mod joining;
 mod loopback;
 mod metadata;

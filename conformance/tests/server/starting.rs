@@ -22,6 +22,21 @@ fn a_second_start_on_a_live_directory_is_refused() {
 }
 
 #[test]
+fn a_start_leaves_alone_what_another_is_making() {
+    let dir = scratch_dir("making").join("data");
+    let server = Server::start_with(&dir, unused_port(), &["--copies=1"]);
+    server.psql("CREATE TABLE t AS SELECT 1");
+    // So it looks until the first start has made its catalogs.
+    let (finished, unfinished) = (dir.join("REDOUBT_VERSION"), dir.join("REDOUBT_UNFINISHED"));
+    fs::rename(&finished, &unfinished).expect("renamed");
+    for arguments in [&[][..], &["--processes"]] {
+        check(Server::start_that_fails(&dir, unused_port(), arguments), "is in use by another");
+    }
+    fs::rename(&unfinished, &finished).expect("renamed");
+    assert_eq!(Server::start(&server.kill()).psql("TABLE t"), "1");
+}
+
+#[test]
 fn a_taken_port_is_refused_before_anything_is_made() {
     let dir = scratch_dir("port").join("data");
     let taken = TcpListener::bind(("127.0.0.1", 0)).expect("a port");

@@ -5,6 +5,7 @@ use super::delivery::Call;
 use super::store;
 use crate::cluster::link::Link;
 use crate::cluster::{self, Overview, Recipient, stream};
+use crate::datadir::endpoints::PROBE_LIMIT;
 use crate::datadir::joining::Machine;
 use crate::datadir::registry::Registry;
 use crate::error::{Error, Failure, Result};
@@ -64,18 +65,8 @@ impl Command {
     }
 
     fn send(self, router: SocketAddr, identity: &Identity, limit: Option<Duration>) -> Result<Value> {
-        let config = Arc::new(identity.tls_client_config()?);
         let exchange = || -> io::Result<Result<Value, Failure>> {
-            let mut socket = TcpStream::connect_timeout(&router, PATIENCE)?;
-            socket.set_nodelay(true)?;
-            socket.set_read_timeout(Some(2 * PATIENCE))?;
-            redoubt_wire::Keepalive([5, 2, 5, 15_000]).apply(&socket)?;
-            let name = MemberName::Writer.to_string().try_into().map_err(io::Error::other)?;
-            let mut tls = ClientConnection::new(config, name).map_err(io::Error::other)?;
-            tls.complete_io(&mut socket)?;
-            if !identity.admitted().contains(tls.peer_certificates().unwrap_or_default()) {
-                return Err(io::ErrorKind::PermissionDenied.into());
-            }
+            let (tls, socket) = connect(router, identity, PATIENCE)?;
             socket.set_read_timeout(limit)?;
             let request = stream::encode(&(socket.local_addr()?, Call::Command(self)), &[]);
             let mut connection = StreamOwned::new(tls, socket);
@@ -86,6 +77,37 @@ impl Command {
             Error::Unavailable(format!("the router at {router} did not answer: {error}"))
         })??)
     }
+}
+
+/// For an instance that is about to listen at `own`. Refuses if a router with its certificate answers where it listened last.
+pub(super) fn refuse_duplicate(machine: &Machine, own: SocketAddr) -> Result<()> {
+    let last = store::routers(&machine.connect()?)?.1.remove(&machine.id);
+    let Some(address) = last.filter(|last| *last != own) else { return Ok(()) };
+    let (identity, only_itself) = (machine.identity()?, Admitted::default());
+    only_itself.set([identity.fingerprint()].into(), thread::current());
+    match connect(address, &identity.admitting(only_itself), PROBE_LIMIT) {
+        Ok(_) => Err(Error::Duplicate { member: format!("instance-{}", machine.id), address }),
+        Err(_) => Ok(()),
+    }
+}
+
+fn connect(
+    router: SocketAddr,
+    identity: &Identity,
+    patience: Duration,
+) -> io::Result<(ClientConnection, TcpStream)> {
+    let config = Arc::new(identity.tls_client_config().map_err(io::Error::other)?);
+    let mut socket = TcpStream::connect_timeout(&router, patience)?;
+    socket.set_nodelay(true)?;
+    socket.set_read_timeout(Some(2 * patience))?;
+    redoubt_wire::Keepalive([5, 2, 5, 15_000]).apply(&socket)?;
+    let name = MemberName::Writer.to_string().try_into().map_err(io::Error::other)?;
+    let mut tls = ClientConnection::new(config, name).map_err(io::Error::other)?;
+    tls.complete_io(&mut socket)?;
+    if !identity.admitted().contains(tls.peer_certificates().unwrap_or_default()) {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
+    Ok((tls, socket))
 }
 
 /// Asks all at once, for some may be gone. One that is cut off knows no writer, and is taken only if no other does.

@@ -1,0 +1,184 @@
+//! Where storage nodes listen, as each has told the metadata store.
+//!
+//! A copy of a directory has the original's certificates, so a handshake does not tell the two apart. On one machine the store is
+//! copied too, and its addresses count only in the directory in which they were published. On several machines copy and
+//! original share the store, and a node's entry belongs to whoever answers at it.
+
+use crate::datadir::members::Cluster;
+use crate::datadir::metadata::STORE_FOLDER;
+use crate::error::{Error, Result};
+use redoubt_client::{MetadataError, MetadataStore, Receiver, Revised};
+use redoubt_protocol::NodeId;
+use redoubt_quic::{Addresses, MemberName, NodeAddress, QuicTransport};
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+/// On one machine: the directory in which the addresses were published.
+const HOME_KEY: &str = "endpoints-home";
+/// How often a node looks whether the store still has its address.
+const REPUBLISH: Duration = Duration::from_secs(1);
+/// How long a member waits for an answer from the address that it is about to replace.
+pub(crate) const PROBE_LIMIT: Duration = Duration::from_secs(2);
+
+/// See the module.
+pub struct Endpoints {
+    pub(crate) store: Arc<dyn MetadataStore>,
+    cluster: Cluster,
+    /// The store is known to have no addresses of another directory's cluster.
+    is_own: AtomicBool,
+}
+
+/// A node's right to its entry in the store.
+pub(crate) struct Claim {
+    node: NodeId,
+    /// The address that was found there at the start, and at which nobody answered.
+    abandoned: Option<NodeAddress>,
+}
+
+impl Endpoints {
+    pub(super) fn of(cluster: &Cluster) -> Result<Self> {
+        Ok(Self {
+            store: cluster.metadata()?,
+            cluster: cluster.clone(),
+            is_own: cluster.machine.is_some().into(),
+        })
+    }
+
+    /// For a node that has locked its directory and opened nothing yet. Refuses if it runs elsewhere.
+    pub(crate) fn claim(&self, node: NodeId) -> Result<Claim> {
+        let abandoned = self.address(node);
+        abandoned.iter().try_for_each(|address| self.check_abandoned(node, address))?;
+        Ok(Claim { node, abandoned })
+    }
+
+    /// A node says where it listens, and says it again whenever the store has lost it, until this is dropped. The process ends
+    /// if a duplicate has taken its place while it did not answer.
+    pub(crate) fn publish(self: &Arc<Self>, mut claim: Claim, address: NodeAddress) -> Result<()> {
+        match self.ensure(&mut claim, &address) {
+            Err(error @ Error::Duplicate { .. }) => return Err(error),
+            Err(error) => tracing::warn!(%error, "the node's address is not published yet"),
+            Ok(()) => {}
+        }
+        let watched = Arc::downgrade(self);
+        let repeat = move || loop {
+            std::thread::park_timeout(REPUBLISH);
+            let Some(endpoints) = watched.upgrade() else { return };
+            if let Err(error @ Error::Duplicate { .. }) = endpoints.ensure(&mut claim, &address) {
+                tracing::error!("stopping: {error}");
+                std::process::exit(1);
+            }
+        };
+        std::thread::Builder::new()
+            .name("redoubt-address".into())
+            .spawn(repeat)
+            .map(drop)
+            .map_err(Error::Threads)
+    }
+
+    fn ensure(&self, claim: &mut Claim, own: &NodeAddress) -> Result<()> {
+        let (abandoned, stored) = (claim.abandoned.take(), self.read(claim.node)?);
+        match stored.as_ref().and_then(parse) {
+            Some(found) if found == *own => return Ok(()),
+            // With a fixed port, this very node would answer for its earlier starts.
+            Some(found)
+                if abandoned.as_ref() != Some(&found) && found.shards.first() != own.shards.first() =>
+            {
+                self.check_abandoned(claim.node, &found)?;
+            }
+            _ => {}
+        }
+        let revision = stored.map(|stored| stored.revision);
+        self.store.compare_and_set(&key(claim.node), revision, own.to_string().as_bytes())?;
+        Ok(())
+    }
+
+    /// Fails if a process with the node's certificate answers at the address.
+    fn check_abandoned(&self, node: NodeId, address: &NodeAddress) -> Result<()> {
+        // On one machine the node's lock has shown that nobody does. So does a port that is free here.
+        let is_suspect =
+            |first: &SocketAddr| self.cluster.machine.is_some() && UdpSocket::bind(first).is_err();
+        let Some(first) = address.shards.first().copied().filter(is_suspect) else { return Ok(()) };
+        let (member, only) = (MemberName::Node(node), Arc::new(OneAddress(address.clone(), self.source())));
+        let transport =
+            QuicTransport::start(&self.cluster.identity(member)?, &[node], only, &Receiver::new())?;
+        let (begun, mut answers) = (Instant::now(), false);
+        while !answers && begun.elapsed() < PROBE_LIMIT {
+            std::thread::park_timeout(PROBE_LIMIT / 200);
+            answers = transport.is_connected(node);
+        }
+        transport.stop();
+        if answers { Err(Error::Duplicate { member: member.to_string(), address: first }) } else { Ok(()) }
+    }
+
+    fn read(&self, node: NodeId) -> Result<Option<Revised>> {
+        if !self.is_own.load(Ordering::Acquire) {
+            self.erase_foreign()?;
+            self.is_own.store(true, Ordering::Release);
+        }
+        Ok(self.store.read(&key(node))?)
+    }
+
+    /// Erases the addresses unless they were published in this directory. A node that does run here publishes again.
+    fn erase_foreign(&self) -> Result<()> {
+        let folder = self.cluster.directory.join(STORE_FOLDER).metadata()?;
+        // A copy of a whole machine has the same device and inode. A chroot may have no /proc.
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        let home = format!("{} {} {}", folder.dev(), folder.ino(), boot.trim_end());
+        // Members do this side by side. Revisions from before the look at the home spare what they publish meanwhile.
+        let mut writes = Vec::new();
+        for key in self.cluster.node_ids().into_iter().map(key) {
+            match self.store.read(&key) {
+                // Nobody dials it, and it must not keep the other nodes away.
+                Err(MetadataError::Damaged(_)) => {}
+                stored => writes.extend(stored?.map(|stored| (key, Some(stored.revision), "none"))),
+            }
+        }
+        match self.store.read(HOME_KEY) {
+            Ok(Some(stored)) if stored.value == home.as_bytes() => return Ok(()),
+            Err(MetadataError::Damaged(_)) => {}
+            stored => writes.push((HOME_KEY.into(), stored?.map(|stored| stored.revision), &home)),
+        }
+        for (key, revision, value) in writes {
+            match self.store.compare_and_set(&key, revision, value.as_bytes()) {
+                Ok(_) | Err(MetadataError::Conflict) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Addresses for Endpoints {
+    fn source(&self) -> IpAddr {
+        self.cluster.machine.as_ref().map_or(Ipv4Addr::UNSPECIFIED.into(), |machine| machine.address)
+    }
+
+    fn address(&self, node: NodeId) -> Option<NodeAddress> {
+        parse(&self.read(node).ok()??)
+    }
+}
+
+/// With the address to send from.
+struct OneAddress(NodeAddress, IpAddr);
+
+impl Addresses for OneAddress {
+    fn source(&self) -> IpAddr {
+        self.1
+    }
+
+    fn address(&self, _: NodeId) -> Option<NodeAddress> {
+        Some(self.0.clone())
+    }
+}
+
+fn key(node: NodeId) -> String {
+    format!("endpoint-{}", node.get())
+}
+
+fn parse(stored: &Revised) -> Option<NodeAddress> {
+    NodeAddress::parse(std::str::from_utf8(&stored.value).ok()?)
+}
