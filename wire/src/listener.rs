@@ -3,20 +3,26 @@
 use crate::bind::{INHERITED, SocketFile, bind_sockets};
 use crate::connection::Connection;
 use crate::door::Door;
+use crate::encode::{message, put_report};
 use crate::entry::serve;
 use crate::handover::{Handover, Luggage};
 use crate::hba::Origin;
 use crate::proof::Visitor;
 use crate::socket::Socket;
 use crate::workers::{Spawner, Workers};
+use redoubt_error::{PgError, Severity, code};
 use redoubt_session::{Instance, Session};
+use rustix::process::{Resource, getrlimit};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+
+/// Connections leave a quarter of the file descriptors, up to so many, to storage. A log that cannot open a file ends the server.
+const MAX_RESERVED_DESCRIPTORS: u64 = 4096;
 
 /// The sockets of one server, bound but not served yet.
 pub struct Listeners {
@@ -138,6 +144,9 @@ impl Host {
 
     /// Serves a socket on the workers. `carried` is the connection that it stands for, if another machine has accepted that.
     pub fn receive(&self, accepted: io::Result<OwnedFd>, carried: Option<Ends>) {
+        if let Some(socket) = accepted.as_ref().ok().filter(|socket| is_reserved(socket)) {
+            return refuse(socket);
+        }
         if !self.diverted.is_empty()
             && let Some(ends) = carried.or_else(|| ends_of(accepted.as_ref().ok()?).ok()?)
             && let Some((_, serve)) = self.diverted.iter().find(|(port, _)| *port == ends.1.port())
@@ -158,6 +167,25 @@ impl Host {
             Err(error) => tracing::warn!(%error, "a connection could not be served"),
         }
     }
+}
+
+/// The kernel gives out the lowest free number, so the highest ones can be kept without counting.
+fn is_reserved(socket: &OwnedFd) -> bool {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    socket.as_raw_fd() as u64 >= limit - MAX_RESERVED_DESCRIPTORS.min(limit / 4)
+}
+
+/// Does not wait for the client's first message, which would keep the descriptor.
+fn refuse(socket: &OwnedFd) {
+    tracing::warn!("a connection was refused: the limit on open files is nearly reached");
+    let error = PgError::report(
+        Severity::Fatal,
+        code::TOO_MANY_CONNECTIONS,
+        "too many connections for the limit on open files",
+    );
+    let mut answer = bytes::BytesMut::new();
+    message(&mut answer, b'E', |body| put_report(body, &error, "", redoubt_functions::Encoding::UTF8));
+    let _client_has_gone = rustix::net::send(socket, &answer, rustix::net::SendFlags::DONTWAIT);
 }
 
 /// The client's and the server's address of a TCP connection.
