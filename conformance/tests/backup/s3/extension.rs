@@ -30,6 +30,29 @@ fn tables_go_to_s3_and_back() {
     }
 }
 
+#[test]
+fn transfers_outlast_throttling_broken_connections_and_object_lock() {
+    let Some(store) = &Store::start() else { return };
+    let (home, (url, set_link)) = (Home::new("aws_s3-trouble"), store.location(""));
+    let server = &start(&home.0, &["--copies=1"]);
+    only_an_administrator_opens_the_way(
+        server,
+        url.to_string_lossy().split_once("endpoint=").expect("it has one").1,
+    );
+    for link in [Link::Throttling(6), Link::Locking] {
+        set_link(link);
+        server.psql(&export("SELECT generate_series(1, 6000)", "numbers", ""));
+    }
+    assert_eq!(
+        server.psql(&export("SELECT repeat('x', 99999) FROM generate_series(1, 200)", "parts", "")),
+        "200|1|20000000"
+    );
+    assert_eq!(store.read("parts").map(|object| object.len()), Some(20_000_000));
+    set_link(Link::Breaking);
+    server.psql(&import("'t', 'id', ''", "numbers"));
+    assert_eq!(server.psql("SELECT count(*), sum(id) FROM t WHERE v IS NULL"), "6000|18003000");
+}
+
 fn import(into: &str, path: &str) -> String {
     format!(
         "SET ROLE app; SELECT aws_s3.table_import_from_s3({into}, aws_commons.create_s3_uri('backups', '{path}', 'us-east-1'))"

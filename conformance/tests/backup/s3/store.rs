@@ -47,6 +47,10 @@ pub(super) enum Link {
     Crawling,
     /// A download of images stands still after its first bytes, until the client gives up. One of a range goes through.
     Stalling,
+    /// So many more requests get 503.
+    Throttling(u32),
+    /// Each answer breaks off after 4 kB.
+    Breaking,
     /// Conditional writes are not implemented.
     Unconditional,
     /// The next upload of the owner's object waits, and the link is `Holding` until it is set again.
@@ -196,6 +200,10 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
             thread::park_timeout(Duration::from_millis(10));
         }
     }
+    if let Link::Throttling(left @ 1..) = &mut *state() {
+        *left -= 1;
+        return write!(client, "HTTP/1.1 503 Slow Down\r\nConnection: close\r\n\r\n").map(|()| 0);
+    }
     let (link, is_upload) = (*link.lock().expect("no panic"), head.starts_with("PUT"));
     match link {
         Link::Far => thread::park_timeout(Duration::from_millis(50)),
@@ -235,6 +243,7 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
     match link {
         Link::Tearing if is_upload => server.shutdown(Shutdown::Both).map(|()| 0),
         Link::Unanswered if is_upload => io::copy(&mut server, &mut io::sink()),
+        Link::Breaking => io::copy(&mut server.take(4096), &mut client),
         Link::Stalling if request.contains("/images/") && !head.contains("\nrange:") => {
             io::copy(&mut server.take(4096), &mut client)?;
             io::copy(&mut client, &mut io::sink())

@@ -6,7 +6,7 @@
 use super::{malformed, required};
 use crate::options::check_foreign_names;
 use crate::postgres_fdw::connections::mapping_of;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::Path;
 use object_store::{ClientOptions, RetryConfig};
 use redoubt_catalog::ddl::class;
@@ -29,6 +29,7 @@ const MAX_HEADER_BYTES: usize = 8192;
 pub(super) struct Object {
     pub store: AmazonS3,
     pub path: Path,
+    builder: Arc<AmazonS3Builder>,
 }
 
 impl Object {
@@ -73,10 +74,17 @@ impl Object {
             .with_retry(RetryConfig { max_retries: RETRIES, ..RetryConfig::default() });
         let builder = token.into_iter().fold(builder, AmazonS3Builder::with_token);
         let builder = kms_key.into_iter().fold(builder, AmazonS3Builder::with_sse_kms_encryption);
-        Ok(Object {
-            store: redoubt_buffer::blocking(|| builder.build()).map_err(super::transfer::failure)?,
-            path,
-        })
+        Self::build(builder, path)
+    }
+
+    /// The same object, for uploads that carry a checksum.
+    pub(super) fn with_checksums(&self) -> PgResult<Object> {
+        Self::build((*self.builder).clone().with_checksum_algorithm(Checksum::SHA256), self.path.clone())
+    }
+
+    fn build(builder: AmazonS3Builder, path: Path) -> PgResult<Object> {
+        let store = redoubt_buffer::blocking(|| builder.clone().build()).map_err(super::transfer::failure)?;
+        Ok(Object { store, path, builder: Arc::new(builder) })
     }
 }
 
