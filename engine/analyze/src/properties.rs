@@ -67,7 +67,7 @@ pub fn is_immutable(expr: &Expr) -> bool {
         match node {
             // Text input and output may look at settings; only the types that do not are few.
             Expr::CoerceViaIo { arg, ty, .. } => {
-                immutable &= io_is_immutable(arg.ty().type_oid) && io_is_immutable(ty.type_oid);
+                immutable &= output_is_immutable(arg.ty().type_oid) && io_is_immutable(ty.type_oid);
             }
             Expr::SqlValue { .. } => immutable = false,
             _ => {}
@@ -82,7 +82,16 @@ fn is_fixed_concatenation(call: &Call) -> bool {
     const TEXTANYCAT: Oid = 2003;
     const ANYTEXTCAT: Oid = 2004;
     matches!(call.proc_oid, TEXTANYCAT | ANYTEXTCAT)
-        && call.args.iter().map(|arg| arg.ty().type_oid).all(|oid| is_built_in(oid) && io_is_immutable(oid))
+        && call
+            .args
+            .iter()
+            .map(|arg| arg.ty().type_oid)
+            .all(|oid| is_built_in(oid) && output_is_immutable(oid))
+}
+
+/// A time of day reads `now`, but prints alike under all settings.
+fn output_is_immutable(type_oid: Oid) -> bool {
+    matches!(type_oid, types::TIME | types::TIMETZ) || io_is_immutable(type_oid)
 }
 
 /// Whether a type's text input and output functions are immutable.
