@@ -142,6 +142,7 @@ differential: build
 	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-conformance --bin differential -- \
 	    $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS)) $(if $(QUERIES),--queries $(QUERIES)) \
 	    $(if $(EXECUTOR),--executor $(EXECUTOR)) $(if $(ONLY),--only $(ONLY)) \
+	    $(if $(REPLAY),--replay $(REPLAY)) $(if $(DIRECTORY),--directory $(DIRECTORY)) \
 	    $(if $(filter-out file,$(origin MINUTES)),--minutes $(MINUTES))
 
 # A process for each seed: the servers that a test kills within its process keep their memory.

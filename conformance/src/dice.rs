@@ -1,6 +1,7 @@
 //! Seeded random choices.
 
 /// A small generator (xorshift).
+#[derive(Clone)]
 pub struct Dice(u64);
 
 impl Dice {
@@ -29,6 +30,18 @@ impl Dice {
     /// From `low` to `high`, both included.
     pub fn between(&mut self, low: i32, high: i32) -> i32 {
         low + self.roll((high - low + 1) as usize) as i32
+    }
+
+    /// Replaces each `{a|b}` by one alternative. Between blanks, `||` is SQL's operator.
+    pub fn choose(&mut self, text: &str) -> String {
+        let mut text = text.replace(" || ", "\0");
+        while let Some(start) = text.rfind('{') {
+            let end = start + text[start..].find('}').expect("a template closes its braces");
+            let alternatives: Vec<&str> = text[start + 1..end].split('|').collect();
+            let chosen = self.pick(&alternatives).to_string();
+            text.replace_range(start..=end, &chosen);
+        }
+        text.replace('\0', " || ")
     }
 
     /// One of these.

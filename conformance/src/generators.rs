@@ -1,8 +1,10 @@
 //! Generators of random work that Redoubt has to answer as PostgreSQL does. Each covers one dimension; see `README.md`.
 
+mod ageing;
 mod changes;
 mod interleavings;
 mod migrations;
+mod old_tables;
 mod partitions;
 mod rephrased;
 mod schemas;
@@ -11,19 +13,26 @@ mod shapes;
 mod switches;
 mod types;
 
-use crate::side_by_side::{Rows, SideBySide, rows, sorted_rows};
+use crate::random_queries::{HIDING_TABLES, NESTED_TABLES};
+use crate::side_by_side::{Answers, Rows, SideBySide, rows, sorted_rows};
 use crate::{RandomQueries, Suite, TABLES, Tally};
+use ageing::Ageing;
+use std::process::Command;
 use switches::Switches;
 
 pub use migrations::replay;
+pub use old_tables::OLD_DIRECTORIES;
 pub use schemas::SchemaHistory;
 pub use switches::SWITCHES_QUERY;
+
+/// What Redoubt has to be started with, for the subscriber.
+pub const OUR_SETTINGS: &[&str] = &["wal_level=logical"];
 
 /// Every generator.
 pub const ALL: &[Generator] = &[
     Generator { name: "queries", cases: 400, run: queries },
     Generator { name: "ordered", cases: 3000, run: ordered },
-    Generator { name: "views", cases: 600, run: views },
+    Generator { name: "views", cases: 750, run: views },
     partitions::GENERATOR,
     types::GENERATOR,
     changes::GENERATOR,
@@ -40,19 +49,25 @@ pub struct Generator {
     pub name: &'static str,
     /// How many cases of a seed run by default, and in `make test-all`.
     pub cases: usize,
-    run: fn(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String>,
+    run: fn(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String>,
 }
 
 impl Generator {
-    /// Runs the first cases of a seed, and checks what they leave. An error when the run cannot go on.
-    pub fn run_and_check(&self, servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
-        let mut tally = (self.run)(servers, seed, cases)?;
-        servers.record_damage(&mut tally, "after the last case", &[]);
-        Ok(tally)
+    /// Writes to the tables that Redoubt's directory has, runs the first cases of a seed, and checks what they leave.
+    /// Whatever ends the run early counts as a difference.
+    pub fn run_and_check(&self, servers: &Servers, seed: u64, cases: usize) -> Tally {
+        let mut tally = Tally::default();
+        match old_tables::write(servers, seed, &mut tally)
+            .and_then(|()| (self.run)(servers, seed, cases, &mut tally))
+        {
+            Ok(()) => servers.record_damage(&mut tally, "after the last case", &[]),
+            Err(error) => tally.record("the seed ends here", Answers::Different(error)),
+        }
+        tally
     }
 }
 
-/// Two new servers on 127.0.0.1.
+/// Two servers on 127.0.0.1. PostgreSQL is new; Redoubt is new or has the directory of an earlier release.
 pub struct Servers<'a> {
     /// Where Redoubt listens.
     pub our_port: u16,
@@ -73,7 +88,28 @@ impl Servers<'_> {
 
     /// Counts damage as a difference. `case` is what has led to it.
     fn record_damage(&self, tally: &mut Tally, case: &str, tables: &[&str]) {
-        tally.different.extend(self.check_tables(tables).err().map(|report| (case.into(), report)));
+        if let Err(report) = self.check_tables(tables) {
+            tally.record(case, Answers::Different(report));
+        }
+    }
+
+    /// One of PostgreSQL's clients, for the database `postgres` at a port.
+    fn client(&self, program: &str, port: u16) -> Command {
+        let mut command = self.suite.program(program);
+        command.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-U", "postgres", "-d", "postgres"]);
+        command
+    }
+
+    fn dump(&self, port: u16, options: &[&str]) -> Result<String, String> {
+        let output = self
+            .client("pg_dump", port)
+            .args(options)
+            .output()
+            .map_err(|error| format!("pg_dump: {error}"))?;
+        if !output.status.success() {
+            return Err(format!("pg_dump of port {port}: {}", String::from_utf8_lossy(&output.stderr)));
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into())
     }
 }
 
@@ -85,36 +121,72 @@ pub fn named(name: &str) -> Result<&'static Generator, String> {
     })
 }
 
-fn queries(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
-    ask_each(servers, seed, RandomQueries::new(seed).take(cases), sorted_rows)
+fn queries(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
+    let tables = [NESTED_TABLES, &["t1", "t2", "t3", "documents", "scratch", "scratch_parts"]].concat();
+    Questions { set_up: TABLES, tables: &tables, rows: sorted_rows }.ask(
+        servers,
+        seed,
+        RandomQueries::new(seed).take(cases),
+        tally,
+    )
 }
 
-fn ordered(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+fn ordered(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut queries = RandomQueries::new(seed);
-    ask_each(servers, seed, (0..cases).map(|_| queries.ordered()), rows)
+    let tables = [NESTED_TABLES, &["t1", "t2"]].concat();
+    Questions { set_up: TABLES, tables: &tables, rows }.ask(
+        servers,
+        seed,
+        (0..cases).map(|_| queries.ordered()),
+        tally,
+    )
 }
 
-fn views(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+fn views(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut queries = RandomQueries::new(seed);
-    ask_each(servers, seed, (0..cases).map(|_| queries.over_views()), sorted_rows)
+    let queries = (0..cases)
+        .map(|number| if number % 5 == 4 { queries.over_hidden_rows() } else { queries.over_views() });
+    let tables = [NESTED_TABLES, &["t1", "t3", "scratch", "entries", "sought"]].concat();
+    Questions { set_up: &[TABLES, HIDING_TABLES].concat(), tables: &tables, rows: sorted_rows }
+        .ask(servers, seed, queries, tally)
 }
 
-fn ask_each(
-    servers: &Servers,
-    seed: u64,
-    queries: impl Iterator<Item = String>,
+/// What a run of [`RandomQueries`] reads and compares.
+struct Questions<'a> {
+    set_up: &'a str,
+    /// Those that age.
+    tables: &'a [&'a str],
     rows: Rows,
-) -> Result<Tally, String> {
-    /// A SET discards cached plans, which some runs of queries are meant to reuse.
-    const QUERIES_PER_DRAW: usize = 10;
-    let (mut both, mut switches) = (SideBySide::new(servers, TABLES)?, Switches::new(servers, seed));
-    let (mut tally, mut settings) = (Tally::default(), String::new());
-    for (number, query) in queries.enumerate() {
-        if number % QUERIES_PER_DRAW == 0 {
-            settings = switches.draw();
-            both.execute(&(switches.reset() + &settings))?;
+}
+
+impl Questions<'_> {
+    fn ask(
+        &self,
+        servers: &Servers,
+        seed: u64,
+        queries: impl Iterator<Item = String>,
+        tally: &mut Tally,
+    ) -> Result<(), String> {
+        /// A SET discards cached plans, which some runs of queries are meant to reuse.
+        const QUERIES_PER_DRAW: usize = 10;
+        const QUERIES_PER_AGEING: usize = 15;
+        /// Whether a change of these meets a subquery with too many rows is up to the plan, so they may differ.
+        const REFILL: &str = "DELETE FROM scratch; INSERT INTO scratch SELECT a, b FROM s2; \
+        DELETE FROM scratch_parts; INSERT INTO scratch_parts SELECT a, b FROM s2";
+        let (mut both, mut switches) = (SideBySide::new(servers, self.set_up)?, Switches::new(servers, seed));
+        let (mut ageing, mut settings) = (Ageing::new(servers, seed, &[])?, String::new());
+        ageing.age_each(self.tables, tally)?;
+        for (number, query) in queries.enumerate() {
+            if number % QUERIES_PER_DRAW == 0 {
+                settings = format!("{}SET ROLE {}; ", switches.draw(), ageing.role());
+                both.execute(&(switches.reset() + &settings))?;
+            }
+            if number % QUERIES_PER_AGEING == 0 {
+                ageing.both.execute(REFILL)?;
+                ageing.age_one_of(self.tables, tally)?;
+            }
+            tally.record(&format!("{settings}{query}"), both.ask(&query, self.rows)?);
         }
-        tally.record(&format!("{settings}{query}"), both.ask(&query, rows)?);
+        ageing.unsubscribe(tally)
     }
-    Ok(tally)
 }

@@ -5,6 +5,7 @@
 mod conditions;
 mod documents;
 mod expressions;
+mod hiding;
 mod nesting;
 mod ordered;
 mod queries;
@@ -14,9 +15,14 @@ mod views;
 
 use crate::dice::Dice;
 
+pub use hiding::HIDING_TABLES;
+
 /// Makes the tables that the queries read, in an empty database.
 pub const TABLES: &str =
     concat!(include_str!("random_queries/tables.sql"), include_str!("random_queries/documents.sql"));
+
+/// The tables under nested queries.
+pub const NESTED_TABLES: &[&str] = &["s1", "s2", "s3", "parts", "elder"];
 
 /// Stands before the parentheses of a condition that tries the planner's reasoning about NULL.
 pub const NULL_TEST: &str = "/* null test */";

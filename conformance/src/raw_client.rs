@@ -67,8 +67,13 @@ impl RawClient {
 
     /// A session of the superuser, ready for a query.
     pub fn session(port: u16) -> RawClient {
+        RawClient::session_in(port, "postgres")
+    }
+
+    /// The same in another database.
+    pub fn session_in(port: u16, database: &str) -> RawClient {
         let mut client = RawClient::connect(port);
-        client.send_bytes(&startup(b"user\0postgres\0database\0postgres\0\0"));
+        client.send_bytes(&startup(format!("user\0postgres\0database\0{database}\0\0").as_bytes()));
         let greeting = client.until_ready();
         assert!(greeting.iter().all(|message| message.kind != b'E'), "{greeting:?}");
         client

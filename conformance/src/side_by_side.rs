@@ -2,6 +2,7 @@
 
 use crate::generators::Servers;
 use crate::raw_client::{Message, RawClient};
+use std::collections::BTreeMap;
 
 /// Settings of both sessions: no query may hold the run up.
 const SETTINGS: &str = "SET statement_timeout = '5s'; SET client_min_messages = error; SET jit = off";
@@ -9,6 +10,9 @@ const SETTINGS: &str = "SET statement_timeout = '5s'; SET client_min_messages = 
 const QUERY_CANCELED: &str = "57014";
 /// What a subquery says that has too many rows for a value.
 const CARDINALITY_VIOLATION: &str = "21000";
+
+/// How much of a row a report shows.
+const SHOWN_BYTES: usize = 300;
 
 /// What is compared of an answer.
 pub type Rows = fn(&[Message]) -> Vec<String>;
@@ -64,6 +68,10 @@ pub struct Tally {
     pub unordered: usize,
     /// The others, each with what differs.
     pub different: Vec<(String, String)>,
+    /// How many steps of each kind have aged the tables.
+    pub aged: BTreeMap<&'static str, usize>,
+    /// The steps that have aged the current tables since the last difference, which has the earlier ones.
+    pub(crate) past: Vec<String>,
 }
 
 impl Tally {
@@ -78,7 +86,10 @@ impl Tally {
                 self.timed_out += 1;
             }
             Answers::Unordered => self.unordered += 1,
-            Answers::Different(what) => self.different.push((case.into(), what)),
+            Answers::Different(what) => {
+                let past = String::from_iter(self.past.drain(..).map(|step| format!("\n  aged by: {step};")));
+                self.different.push((format!("{case}{past}"), what));
+            }
         }
     }
 
@@ -147,6 +158,17 @@ pub fn compare(theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
     }
 }
 
+/// The SQLSTATE and message of an answer's error.
+pub fn error_of(answer: &[Message]) -> Option<String> {
+    answer.iter().find(|message| message.kind == b'E').map(Message::error)
+}
+
+/// The sorted rows of statements that must succeed.
+pub fn ask_rows(client: &mut RawClient, query: &str) -> Result<Vec<String>, String> {
+    let answer = client.query(query);
+    error_of(&answer).map_or_else(|| Ok(sorted_rows(&answer)), |error| Err(format!("{query}: {error}")))
+}
+
 /// The rows as text.
 pub fn rows(messages: &[Message]) -> Vec<String> {
     messages
@@ -185,17 +207,23 @@ pub fn plain_number(text: &str) -> &str {
 }
 
 fn difference(theirs: &[String], ours: &[String]) -> String {
+    let cut = |row: &String| {
+        if row.len() > SHOWN_BYTES {
+            format!("{row:.SHOWN_BYTES$}... ({} bytes)", row.len())
+        } else {
+            row.clone()
+        }
+    };
     let only = |these: &[String], others: &[String]| {
-        let found: Vec<&str> =
-            these.iter().filter(|row| !others.contains(row)).map(String::as_str).take(3).collect();
+        let found: Vec<String> = these.iter().filter(|row| !others.contains(row)).map(cut).take(3).collect();
         found.join(" / ")
     };
     let at = theirs.iter().zip(ours).take_while(|(a, b)| a == b).count();
     format!(
         "row {}: {:?} against {:?}; PostgreSQL: {} rows, only there: {}; Redoubt: {} rows, only there: {}",
         at + 1,
-        theirs.get(at),
-        ours.get(at),
+        theirs.get(at).map(cut),
+        ours.get(at).map(cut),
         theirs.len(),
         only(theirs, ours),
         ours.len(),

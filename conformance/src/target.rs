@@ -73,11 +73,7 @@ impl Target {
 
     /// Makes a fresh data directory and starts on it.
     pub fn start_fresh(&mut self) -> Result<(), String> {
-        self.kill();
-        let data = self.data();
-        if data.exists() {
-            fs::remove_dir_all(&data).map_err(|error| format!("{}: {error}", data.display()))?;
-        }
+        let data = self.remove_data()?;
         fs::create_dir_all(&self.home).map_err(|error| format!("{}: {error}", self.home.display()))?;
         if let Kind::Postgres(reset) = self.kind {
             if is_root() {
@@ -95,6 +91,22 @@ impl Target {
             }
         }
         self.start()
+    }
+
+    /// Starts on a copy of a packed data directory.
+    pub fn start_from(&mut self, packed: &Path) -> Result<(), String> {
+        crate::unpack(packed, &self.remove_data()?, &["--strip-components=1"])
+            .map_err(|error| format!("{}: {error}", packed.display()))?;
+        self.start()
+    }
+
+    fn remove_data(&mut self) -> Result<PathBuf, String> {
+        self.kill();
+        let data = self.data();
+        if data.exists() {
+            fs::remove_dir_all(&data).map_err(|error| format!("{}: {error}", data.display()))?;
+        }
+        Ok(data)
     }
 
     /// Starts on the directory that is there.

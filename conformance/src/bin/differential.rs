@@ -4,13 +4,17 @@
 //! go on to further seeds for that long. Every seed gets new servers. Every difference is printed with its statements
 //! and fails the run. `--executor datafusion` also asks each query in both of Redoubt's executors.
 //! `--replay file` plays and shortens a script that the generator `migrations` has printed.
+//!
+//! On version 15, every third seed starts Redoubt on a directory of an earlier release. With `--directory file.tar.zst`,
+//! every seed starts on that one.
 
-use redoubt_conformance::generators::{self, Generator, Servers};
+use redoubt_conformance::generators::{self, Generator, OLD_DIRECTORIES, OUR_SETTINGS, Servers};
 use redoubt_conformance::{
-    BothExecutors, COUNTING_WORK, Suite, Tally, Target, compare_work, readable_copy, redoubt_binary,
-    scratch_dir, unused_port,
+    BothExecutors, COUNTING_WORK, Suite, Tally, Target, compare_work, old_directory, readable_copy,
+    redoubt_binary, scratch_dir, unused_port,
 };
 use std::ops::Range;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -24,6 +28,7 @@ struct Options {
     at_least: Duration,
     in_both_executors: bool,
     script: Option<String>,
+    directory: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
@@ -45,6 +50,7 @@ fn options() -> Result<Options, String> {
         at_least: Duration::ZERO,
         in_both_executors: false,
         script: None,
+        directory: None,
     };
     let mut arguments = std::env::args().skip(1);
     while let Some(option) = arguments.next() {
@@ -60,6 +66,7 @@ fn options() -> Result<Options, String> {
             }
             "--queries" => options.cases = Some(number(&value)? as usize),
             "--minutes" => options.at_least = Duration::from_secs(number(&value)?.saturating_mul(60)),
+            "--directory" => options.directory = Some(value.into()),
             "--replay" => {
                 options.script =
                     Some(std::fs::read_to_string(&value).map_err(|error| format!("{value}: {error}"))?)
@@ -77,7 +84,7 @@ fn run(options: &Options) -> Result<bool, String> {
     let mut theirs =
         Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
     let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
-    (ours.settings, theirs.settings) = (COUNTING_WORK, COUNTING_WORK);
+    (ours.settings, theirs.settings) = ([COUNTING_WORK, OUR_SETTINGS].concat().leak(), COUNTING_WORK);
     let proxy = options
         .in_both_executors
         .then(|| BothExecutors::start(ours.port))
@@ -85,26 +92,39 @@ fn run(options: &Options) -> Result<bool, String> {
         .map_err(|error| format!("the proxy: {error}"))?;
     let our_port = proxy.as_ref().map_or(ours.port, |proxy| proxy.port);
     let mut clean = true;
-    let mut on_new_servers = |name: &str, work: &dyn Fn(&Servers) -> Result<Tally, String>| {
+    let mut on_new_servers = |name: &str,
+                              directory: Option<PathBuf>,
+                              work: &dyn Fn(&Servers) -> Result<Tally, String>| {
         theirs.start_fresh()?;
-        ours.start_fresh()?;
+        match directory {
+            Some(packed) => {
+                println!("{name}: on {}", packed.display());
+                ours.start_from(&packed)?;
+            }
+            None => ours.start_fresh()?,
+        }
         proxy.iter().for_each(|proxy| proxy.begin(name));
         let check_integrity = &|options: &[String]| ours.check_integrity(options);
         let tally = work(&Servers { our_port, their_port: theirs.port, suite: &suite, check_integrity });
         tally
-            .and_then(|tally| compare_work(&ours, &theirs).map(|work| print!("{work}")).map(|()| tally))
             .map(|tally| report(name, &tally))
+            .and_then(|is_clean| compare_work(&ours, &theirs).map(|work| print!("{work}")).map(|()| is_clean))
             .map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))
     };
     if let Some(script) = &options.script {
-        clean = on_new_servers("replay", &|servers| generators::replay(servers, script))?;
+        clean = on_new_servers("replay", options.directory.clone(), &|servers| {
+            generators::replay(servers, script)
+        })?;
     } else {
         for generator in &options.generators {
             let (started, cases) = (Instant::now(), options.cases.unwrap_or(generator.cases));
             let is_due = |seed: &u64| *seed < options.seeds.end || started.elapsed() < options.at_least;
             for seed in (options.seeds.start..).take_while(is_due) {
                 let name = format!("{}, seed {seed}", generator.name);
-                clean &= on_new_servers(&name, &|servers| generator.run_and_check(servers, seed, cases))?;
+                let directory = options.directory.clone().or_else(|| directory_of(seed, &suite));
+                clean &= on_new_servers(&name, directory, &|servers| {
+                    Ok(generator.run_and_check(servers, seed, cases))
+                })?;
             }
         }
     }
@@ -120,6 +140,11 @@ fn run(options: &Options) -> Result<bool, String> {
     Ok(clean)
 }
 
+fn directory_of(seed: u64, suite: &Suite) -> Option<PathBuf> {
+    (seed % 3 == 2 && suite.major == 15)
+        .then(|| old_directory(OLD_DIRECTORIES[seed as usize / 3 % OLD_DIRECTORIES.len()]))
+}
+
 fn report(name: &str, tally: &Tally) -> bool {
     for (query, what) in &tally.different {
         println!("{name}: {what}\n  {query}");
@@ -133,5 +158,7 @@ fn report(name: &str, tally: &Tally) -> bool {
         tally.unordered,
         tally.different.len()
     );
+    let aged = Vec::from_iter(tally.aged.iter().map(|(kind, steps)| format!("{kind} {steps}")));
+    println!("ageing: {}", aged.join(", "));
     tally.different.is_empty()
 }

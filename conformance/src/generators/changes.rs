@@ -2,7 +2,9 @@
 //! rows, row counts and then all tables are compared. No statement's effect depends on the order of its rows: a target
 //! row joins one source row at most, and keys move to where no other key is.
 
-use super::{Generator, Servers, Switches};
+use super::ageing::steps::{STRICT_POLICIES, WIDER_INTEGERS};
+use super::ageing::{REPLAN, TRIGGER_LOG, are_both_violations};
+use super::{Ageing, Generator, Servers, Switches};
 use crate::Dice;
 use crate::raw_client::Message;
 use crate::side_by_side::{Answers, SideBySide, Tally, compare, sorted_rows};
@@ -11,6 +13,7 @@ pub const GENERATOR: Generator = Generator { name: "changes", cases: 1000, run }
 
 /// Statements after which the tables are filled anew.
 const ROUND: usize = 10;
+const STATEMENTS_PER_AGEING: usize = 5;
 /// Referenced tables come first.
 const TABLES: &[&str] = &[
     "plain",
@@ -23,28 +26,40 @@ const TABLES: &[&str] = &[
     "nulling",
     "grandchild",
     "ruled",
+    "spelled",
 ];
 const VIEWS: &[&str] = &["filtered", "checked", "barrier", "instead"];
 /// Targets in which `k` is unique.
-const KEYED: &[&str] = &["plain", "parted", "triggered", "filtered", "checked", "barrier"];
-const MERGED: &[&str] = &["plain", "parted", "listed", "base", "ONLY base", "triggered", "cascading"];
+const KEYED: &[&str] = &["plain", "parted", "triggered", "spelled", "filtered", "checked", "barrier"];
+const MERGED: &[&str] =
+    &["plain", "parted", "listed", "base", "ONLY base", "triggered", "spelled", "cascading"];
 /// PostgreSQL 15 omits or repeats rows in UPDATE's transition tables when MERGE moves them to another partition.
 const FORGET_MOVED_ROWS: &str = "DELETE FROM audit WHERE what ~ '^(updated|replaced) (parted|listed) '";
 const PLANNER_SWITCHES: &[&str] = &["seqscan", "hashjoin", "nestloop", "hashagg", "indexscan"];
 
-fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut both = SideBySide::new(servers, include_str!("changes/tables.sql"))?;
-    let (mut changes, mut tally) = (Changes { dice: Dice::new(seed), key_shift: 0 }, Tally::default());
-    let read = |table| format!("SELECT tableoid::regclass, x::text FROM {table} x; ");
-    let contents = TABLES.iter().map(read).collect::<String>() + "DELETE FROM audit RETURNING *";
+    let mut ageing = Ageing::new(servers, seed, &[&STRICT_POLICIES, &WIDER_INTEGERS])?;
+    let mut changes = Changes { dice: Dice::new(seed), key_shift: 0, aged: "" };
+    let read = |table| format!("SELECT tableoid::regclass, ageing.brief(x::text) FROM {table} x; ");
+    let contents =
+        TABLES.iter().map(read).collect::<String>() + "DELETE FROM audit RETURNING *; " + TRIGGER_LOG;
+    ageing.age_each(&["source"], tally)?;
     let mut switches = Switches::new(servers, seed);
     while tally.total() < cases {
         let mut history = switches.draw() + &changes.refill();
         both.execute(&switches.reset())?;
         both.execute(&history)?;
+        changes.aged = *changes.dice.pick(TABLES);
         for step in 0..ROUND {
+            if step % STATEMENTS_PER_AGEING == 0 {
+                let known = tally.past.len();
+                ageing.age_each(&[changes.aged], tally)?;
+                history.extend(tally.past[known..].iter().map(|step| format!(";\n  {step}")));
+                both.theirs.query(REPLAN);
+            }
             changes.key_shift = 100 << step;
-            let statement = changes.transaction();
+            let statement = format!("SET LOCAL ROLE {}; {}", ageing.role(), changes.transaction());
             history += &format!(";\n  {statement}");
             let answers = ask(&mut both, &statement);
             if statement.contains("MERGE") {
@@ -63,19 +78,12 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
             }
         }
     }
-    Ok(tally)
+    ageing.unsubscribe(tally)
 }
 
-/// Of several rows that violate different constraints, either may be met first.
 fn ask(both: &mut SideBySide, statement: &str) -> Answers {
     let (theirs, ours) = (both.theirs.query(statement), both.ours.query(statement));
-    let is_violation = |message: &Message| {
-        message.kind == b'E'
-            && message
-                .field(b'C')
-                .is_some_and(|code| ["22", "23", "44"].iter().any(|class| code.starts_with(class)))
-    };
-    if theirs.iter().any(is_violation) && ours.iter().any(is_violation) {
+    if are_both_violations(&theirs, &ours) {
         return Answers::Refused;
     }
     compare(&theirs, &ours, rows_and_tags)
@@ -91,6 +99,8 @@ struct Changes {
     dice: Dice,
     /// More than any key so far.
     key_shift: u32,
+    /// The table whose rows have aged since it was filled.
+    aged: &'static str,
 }
 
 impl Changes {
@@ -98,7 +108,7 @@ impl Changes {
         let (modulus, factor) = (self.dice.between(3, 9), self.dice.between(1, 6));
         let fill = |table| {
             format!(
-                "INSERT INTO {table} (k, a, t) SELECT i, nullif(i * {factor} % 7, 0), nullif(chr(97 + i % 5), 'e') \
+                "INSERT INTO {table} (k, a, t) SELECT round(i, i % 3), nullif(i * {factor} % 7, 0), nullif(chr(97 + i % 5), 'e') \
                  FROM generate_series(0, 24) i WHERE i % {modulus} > 0; "
             )
         };
@@ -130,6 +140,7 @@ impl Changes {
     fn change(&mut self) -> String {
         let target = match self.dice.roll(3) {
             0 => *self.dice.pick(VIEWS),
+            1 => self.aged,
             _ => *self.dice.pick(TABLES),
         };
         let (own, joined) = (&["x"], &["x", "s"]);
@@ -157,6 +168,14 @@ impl Changes {
         }
     }
 
+    fn target(&mut self, among: &[&'static str]) -> &'static str {
+        if among.contains(&self.aged) && self.dice.in_hundred(50) {
+            self.aged
+        } else {
+            among[self.dice.roll(among.len())]
+        }
+    }
+
     fn insert(&mut self, target: &str, shift: u32) -> String {
         let (k, a) = (self.dice.between(0, 28), self.dice.between(0, 7));
         let rows = match self.dice.roll(4) {
@@ -173,7 +192,7 @@ impl Changes {
     }
 
     fn upsert(&mut self) -> String {
-        let (target, rows) = (*self.dice.pick(KEYED), &["x", "excluded"]);
+        let (target, rows) = (self.target(KEYED), &["x", "excluded"]);
         let action = match self.dice.roll(4) {
             0 => "DO NOTHING".into(),
             1 => format!("(k) DO UPDATE SET {}", self.assignments(rows)),
@@ -183,7 +202,7 @@ impl Changes {
     }
 
     fn merge(&mut self) -> String {
-        let (target, rows) = (*self.dice.pick(MERGED), &["x", "s"]);
+        let (target, rows) = (self.target(MERGED), &["x", "s"]);
         let mut text = format!("MERGE INTO {target} x USING {} ON s.k = x.k", self.source());
         for _ in 0..=self.dice.roll(4) {
             text += &match self.dice.roll(6) {
@@ -219,7 +238,10 @@ impl Changes {
                 "(SELECT l.k, coalesce(r.a, 1) a, 'j'::text t FROM source l LEFT JOIN plain r ON r.k = l.a) s"
                     .into()
             }
-            5 => "(SELECT * FROM source WHERE k < 9 UNION ALL SELECT * FROM parted WHERE k > 15) s".into(),
+            5 => {
+                "(SELECT k, a, t FROM source WHERE k < 9 UNION ALL SELECT k, a, t FROM parted WHERE k > 15) s"
+                    .into()
+            }
             _ => "source s".into(),
         }
     }

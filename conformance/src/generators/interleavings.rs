@@ -5,11 +5,12 @@
 
 mod statements;
 
+use super::ageing::TRIGGER_LOG;
+use super::ageing::steps::WIDER_INTEGERS;
 use super::session::Session;
-use super::{Generator, Servers, Switches};
+use super::{Ageing, Generator, Servers, Switches};
 use crate::dice::Dice;
-use crate::raw_client::Message;
-use crate::side_by_side::{Answers, SideBySide, Tally, compare, rows_and_tags, sorted_rows};
+use crate::side_by_side::{Answers, SideBySide, Tally, compare, error_of, rows_and_tags, sorted_rows};
 use statements::Subject;
 
 pub const GENERATOR: Generator = Generator { name: "interleavings", cases: 400, run };
@@ -31,11 +32,12 @@ struct Run {
     verdict: Answers,
 }
 
-fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let observer = SideBySide::new(servers, TABLES)?;
     let sessions = [(); 2].map(|()| [servers.their_port, servers.our_port].map(Session::open));
     let mut run = Run { observer, sessions, script: Vec::new(), verdict: Answers::Same };
-    let (mut seeds, mut tally) = (Dice::new(seed), Tally::default());
+    let (mut seeds, mut ageing) = (Dice::new(seed), Ageing::new(servers, seed, &[&WIDER_INTEGERS])?);
+    ageing.age_each(&["member", "rate"], tally)?;
     let mut switches = Switches::new(servers, seed);
     // A recheck runs a subquery again but keeps a joined row, in PostgreSQL too.
     switches.names.retain(|name| name != "redoubt.enable_sublink_joins");
@@ -46,22 +48,25 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
             ours.answer()?;
         }
         run.script.extend((!settings.is_empty()).then(|| format!("both: {settings}")));
-        run.case(&mut Dice::new(seeds.roll(usize::MAX) as u64))?;
+        run.case(&mut Dice::new(seeds.roll(usize::MAX) as u64), &mut ageing, tally)?;
         let script = std::mem::take(&mut run.script).join("\n");
         tally.record(&script, std::mem::replace(&mut run.verdict, Answers::Same));
     }
-    Ok(tally)
+    ageing.unsubscribe(tally)
 }
 
 impl Run {
-    fn case(&mut self, dice: &mut Dice) -> Result<(), String> {
+    fn case(&mut self, dice: &mut Dice, ageing: &mut Ageing, tally: &mut Tally) -> Result<(), String> {
         let (subject, level) = (Subject::choose(dice), *dice.pick(LEVELS));
-        self.observer.execute(&subject.reset())?;
+        self.observer.execute(&format!("{}; {TRIGGER_LOG}", subject.reset()))?;
+        if dice.in_hundred(25) {
+            ageing.age_each(&subject.tables(), tally)?;
+        }
         let mut is_open = [false; 2];
         let mut who = 0;
         for _ in 0..dice.between(2, 6) {
             if !std::mem::replace(&mut is_open[who], true) {
-                self.step(who, &begin(dice, level), "COMMIT")?;
+                self.step(who, &begin(dice, level, ageing.role()), "COMMIT")?;
             }
             let ends = dice.in_hundred(12);
             let statement = if ends { "COMMIT".into() } else { subject.statement(dice) };
@@ -73,8 +78,9 @@ impl Run {
         for who in [who, 1 - who] {
             self.step(who, "COMMIT", "COMMIT")?;
         }
-        let tables = self.observer.ask(&subject.contents(), sorted_rows)?;
-        self.verdict.keep_first(&subject.contents(), tables);
+        let contents = format!("{}; {TRIGGER_LOG}", subject.contents());
+        let tables = self.observer.ask(&contents, sorted_rows)?;
+        self.verdict.keep_first(&contents, tables);
         Ok(())
     }
 
@@ -103,9 +109,7 @@ impl Run {
     fn compare_answers(&mut self, who: usize, statement: &str) -> Result<bool, String> {
         let [theirs, ours] = &mut self.sessions[who];
         let (theirs, ours) = (theirs.answer()?, ours.answer()?);
-        let error =
-            |answer: &[Message]| answer.iter().find(|message| message.kind == b'E').map(Message::error);
-        let errors = [error(&theirs), error(&ours)];
+        let errors = [error_of(&theirs), error_of(&ours)];
         let states = errors.each_ref().map(|error| error.as_ref().and_then(|text| text.split(' ').next()));
         let outcome = match states {
             [Some(one), Some(other)] if one == other => Answers::Same,
@@ -120,8 +124,8 @@ impl Run {
     }
 }
 
-fn begin(dice: &mut Dice, level: &str) -> String {
+fn begin(dice: &mut Dice, level: &str, role: &str) -> String {
     let disabled = METHODS.iter().filter(|_| dice.in_hundred(20));
     let settings: String = disabled.map(|method| format!("; SET LOCAL enable_{method} = off")).collect();
-    format!("BEGIN ISOLATION LEVEL {level}{settings}")
+    format!("BEGIN ISOLATION LEVEL {level}; SET LOCAL ROLE {role}{settings}")
 }

@@ -12,17 +12,23 @@ mod script;
 mod sessions;
 mod statements;
 
-use super::{Generator, Servers, Switches};
+use super::{Ageing, Generator, Servers, Switches};
 use crate::dice::Dice;
-use crate::side_by_side::{Answers, Tally};
-use player::Player;
+use crate::side_by_side::{Answers, Tally, ask_rows};
+use player::{NEW_SCHEMA, Player};
+use script::{Role, Step};
 
 pub const GENERATOR: Generator = Generator { name: "migrations", cases: 40, run };
+
+/// Steps of ageing before a case, and after some.
+const AGEING_STEPS: usize = 6;
 
 /// Plays a script that a failed case has printed. If it fails again, the tally has it without the steps that the failure
 /// does not need, and with waits and errors as comments.
 pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
     let (mut player, mut steps) = (Player::new(servers)?, script::parse(script)?);
+    // The script may name its role and functions.
+    Ageing::new(servers, 0, &[])?;
     let mut verdict = player.judge(&steps)?;
     let mut trace = player.trace.clone();
     for at in (0..steps.len()).rev() {
@@ -40,18 +46,47 @@ pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
     Ok(tally)
 }
 
-fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
-    let (mut player, mut dice, mut tally) = (Player::new(servers)?, Dice::new(seed), Tally::default());
-    let mut switches = Switches::new(servers, seed);
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
+    let (mut player, mut dice) = (Player::new(servers)?, Dice::new(seed));
+    let (mut switches, mut ageing) = (Switches::new(servers, seed), Ageing::new(servers, seed, &[])?);
+    ageing.both.execute("SET search_path = app, public")?;
     for number in 0..cases {
-        let (point, mut steps) = case::draw(&mut dice);
-        let settings = switches.draw();
-        if !settings.is_empty() {
-            steps.insert(0, script::Step::new(script::Role::Worker, &settings));
-        }
+        let case = case::draw(&mut dice);
+        let mut steps = aged(&mut ageing, case.tables, case.target, tally)?;
+        steps.push(Step::new(Role::Worker, &format!("{}SET ROLE {}", switches.draw(), ageing.role())));
+        steps.extend(case.rest);
         let verdict = player.judge(&steps);
-        let script = format!("-- case {number}, {point:?}\n  {}", player.trace.join("\n  "));
-        tally.record(&script, verdict.map_err(|error| format!("{error}\n  {script}"))?);
+        let script = format!("-- case {number}, {:?}\n  {}", case.point, player.trace.join("\n  "));
+        let verdict = verdict.map_err(|error| format!("{error}\n  {script}"))?;
+        let are_alike = verdict == Answers::Same && steps.iter().all(|step| step.alternative.is_none());
+        tally.record(&script, verdict);
+        if number % 4 == 3
+            && are_alike
+            && probes::tables(&mut ageing.both.theirs)?.contains(&format!("app.{}", case.target))
+        {
+            // Whether a case is compared to its end can depend on timing, and later cases must not.
+            let before = ageing.dice.clone();
+            tally.past.push(script);
+            ageing.age(case.target, AGEING_STEPS, tally)?;
+            ageing.unsubscribe(tally)?;
+            tally.past.clear();
+            ageing.dice = before;
+        }
     }
-    Ok(tally)
+    Ok(())
+}
+
+/// Appends a past of one table to the steps that make the tables. As a part of the script, it is replayed and shortened too.
+fn aged(
+    ageing: &mut Ageing,
+    mut steps: Vec<Step>,
+    table: &str,
+    tally: &mut Tally,
+) -> Result<Vec<Step>, String> {
+    let tables = Vec::from_iter(steps.iter().map(|step| step.sql.as_str())).join("; ");
+    ask_rows(&mut ageing.both.theirs, &format!("{NEW_SCHEMA}; {tables}"))?;
+    let past = ageing.rehearse(table, AGEING_STEPS, tally)?;
+    steps.push(Step::new(Role::Setup, "COMMIT"));
+    steps.extend(past.iter().map(|sql| Step::new(Role::Setup, &format!("{sql}; COMMIT"))));
+    Ok(steps)
 }

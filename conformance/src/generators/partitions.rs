@@ -1,6 +1,7 @@
 //! Joins, groupings and changes over tables with random bounds. Redoubt mostly works partition by partition; PostgreSQL never does.
 
-use super::{Generator, Servers};
+use super::ageing::steps::WIDER_INTEGERS;
+use super::{Ageing, Generator, Servers};
 use crate::Tally;
 use crate::dice::Dice;
 use crate::raw_client::RawClient;
@@ -9,6 +10,7 @@ use crate::side_by_side::{SideBySide, compare, rows};
 pub(super) const GENERATOR: Generator = Generator { name: "partitions", cases: 600, run };
 
 const QUERIES_PER_SCHEMA: usize = 40;
+const QUERIES_PER_AGEING: usize = 10;
 const TABLES: [&str; 3] = ["p", "q", "r"];
 /// Keys are below this.
 const KEYS: usize = 12;
@@ -23,39 +25,46 @@ const SETTINGS: [(&str, usize); 8] = [
     ("redoubt.datafusion_above_cost = 0", 15),
 ];
 
-fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let (mut both, dice) = (SideBySide::new(servers, "SELECT")?, &mut Dice::new(seed));
     let [mut theirs, mut ours] = [servers.their_port, servers.our_port].map(RawClient::session);
-    let (mut tally, mut schema, mut key) = (Tally::default(), String::new(), "");
+    let mut ageing = Ageing::new(servers, seed, &[&WIDER_INTEGERS])?;
+    let (mut schema, mut key) = (String::new(), "");
     for number in 0..cases {
         if number % QUERIES_PER_SCHEMA == 0 {
             let strategy = *dice.pick(&["RANGE", "RANGE", "LIST", "HASH"]);
             key = *dice.pick(&["@a", "@a", "@a", "abs(@a)", "coalesce(@a, 0)"]);
             let is_pair = strategy != "LIST" && dice.in_hundred(25);
-            schema = TABLES.map(|name| table(dice, name, strategy, key, is_pair)).concat();
+            let key_type = *dice.pick(&["int", "int", "numeric"]);
+            schema = TABLES.map(|name| table(dice, name, strategy, key, key_type, is_pair)).concat();
+            ageing.unsubscribe(tally)?;
+            tally.past.clear();
             both.execute(&schema)?;
+            ageing.age_each(&TABLES, tally)?;
+        } else if number % QUERIES_PER_AGEING == 0 {
+            ageing.age_one_of(&TABLES, tally)?;
         }
         let drawn = SETTINGS.iter().filter(|(_, percent)| dice.in_hundred(*percent));
         let settings = String::from_iter(drawn.map(|(setting, _)| format!("SET LOCAL {setting}; ")));
-        let query = statement(dice, key);
+        let query = format!("SET LOCAL ROLE {}; {}", ageing.role(), statement(dice, key));
         let answers = compare(&theirs.query(&query), &ours.query(&format!("{settings}{query}")), rows);
         tally.record(&format!("{schema}\n{settings}{query}"), answers);
     }
-    Ok(tally)
+    ageing.unsubscribe(tally)
 }
 
 /// Makes a table anew, with the rows for which it has a partition.
-fn table(dice: &mut Dice, name: &str, strategy: &str, key: &str, is_pair: bool) -> String {
+fn table(dice: &mut Dice, name: &str, strategy: &str, key: &str, key_type: &str, is_pair: bool) -> String {
     let key = key.replace('@', "") + if is_pair { ", b" } else { "" };
     let mut text = format!(
-        "DROP TABLE IF EXISTS {name}; CREATE TABLE {name} (a int, b int, c int) PARTITION BY {strategy} ({key}); "
+        "DROP TABLE IF EXISTS {name}; CREATE TABLE {name} (a {key_type}, b int, c int) PARTITION BY {strategy} ({key}); "
     );
     for (at, bound) in bounds(dice, strategy, is_pair).iter().enumerate() {
         let own = format!("{name}{at}");
         text += &match dice.roll(8) {
             0 => continue,
             1 => format!(
-                "CREATE TABLE {own} (c int, b int, a int); ALTER TABLE {name} ATTACH PARTITION {own} {bound}; "
+                "CREATE TABLE {own} (c int, b int, a {key_type}); ALTER TABLE {name} ATTACH PARTITION {own} {bound}; "
             ),
             2 => format!(
                 "CREATE TABLE {own} PARTITION OF {name} {bound} PARTITION BY LIST (b); \
@@ -67,7 +76,7 @@ fn table(dice: &mut Dice, name: &str, strategy: &str, key: &str, is_pair: bool) 
     let (salt, indexed) = (dice.roll(1000), dice.pick(&["a", "a, b", "c"]));
     text + &format!(
         "DO $$BEGIN FOR i IN 1..30 LOOP BEGIN \
-         INSERT INTO {name} VALUES (nullif(abs(hashint4(i + {salt})) % ({KEYS} + 1), {KEYS}), nullif(i % 4, 3), i); \
+         INSERT INTO {name} VALUES (round(nullif(abs(hashint4(i + {salt})) % ({KEYS} + 1), {KEYS}), i % 3), nullif(i % 4, 3), i); \
          EXCEPTION WHEN check_violation THEN END; END LOOP; END$$; CREATE INDEX ON {name} ({indexed}); ANALYZE {name}; "
     )
 }

@@ -1,13 +1,15 @@
 //! The same query another way. PostgreSQL answers it plainly, for three sets of values; Redoubt has to give those rows
 //! however it is asked.
 
-use super::{Generator, Servers, Switches};
+use super::{Ageing, Generator, Servers, Switches};
 use crate::dice::Dice;
-use crate::random_queries::{NULL_TEST, RandomQueries, TABLES};
+use crate::random_queries::{NESTED_TABLES, NULL_TEST, RandomQueries, TABLES};
 use crate::raw_client::{Message, RawClient};
 use crate::side_by_side::{Answers, SideBySide, Tally, compare, sorted_rows};
 
 pub const GENERATOR: Generator = Generator { name: "rephrased", cases: 200, run };
+
+const CASES_PER_AGEING: usize = 5;
 
 /// What `enable_` switches off.
 const METHODS: &[&str] = &[
@@ -51,11 +53,18 @@ struct Phrasing {
     statements: Vec<String>,
 }
 
-fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut both = SideBySide::new(servers, TABLES)?;
-    let (mut queries, mut dice, mut tally) = (RandomQueries::new(seed), Dice::new(seed), Tally::default());
+    let (mut queries, mut dice) = (RandomQueries::new(seed), Dice::new(seed));
     let mut switches = Switches::new(servers, seed);
-    for _ in 0..cases {
+    let mut ageing = Ageing::new(servers, seed, &[])?;
+    ageing.age_each(NESTED_TABLES, tally)?;
+    for number in 0..cases {
+        if number % CASES_PER_AGEING == 0 {
+            ageing.age_one_of(NESTED_TABLES, tally)?;
+        }
+        let role = format!("SET ROLE {}", ageing.role());
+        both.execute(&role)?;
         let (query, values) = (queries.parameterized(), [(); 3].map(|()| values(&mut dice)));
         let phrasings = phrasings(&query, &values, &mut switches, &mut dice);
         // PostgreSQL 15 takes `(x = ANY ('{}')) IS FALSE` to reject NULLs. It does not look into a COALESCE.
@@ -66,14 +75,18 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
         for phrasing in phrasings {
             answers = phrasing.check(&mut both.ours, &expected)?;
             if answers != Answers::Same {
-                case = format!("BEGIN; {}; {}; ROLLBACK", phrasing.set_up, phrasing.statements.join("; "));
+                case = format!(
+                    "{role}; BEGIN; {}; {}; ROLLBACK",
+                    phrasing.set_up,
+                    phrasing.statements.join("; ")
+                );
                 break;
             }
         }
         ask(&mut both.ours, "DEALLOCATE ALL")?;
         tally.record(&case, answers);
     }
-    Ok(tally)
+    ageing.unsubscribe(tally)
 }
 
 fn values(dice: &mut Dice) -> Values {

@@ -1,12 +1,14 @@
 //! Random histories of DDL. Definitions are made, then what they name is overloaded, replaced, renamed and reshaped; all
 //! of them are used after each change. At the end each server restores its own dump, and they are used once more.
 
-use super::{Generator, Servers, Switches};
+use super::{Ageing, Generator, Servers, Switches};
 use crate::Tally;
 use crate::dice::Dice;
 use crate::side_by_side::{Answers, SideBySide, compare, sorted_rows};
 
 pub const GENERATOR: Generator = Generator { name: "schemas", cases: 12, run };
+
+const STEPS_PER_AGEING: usize = 10;
 
 const CLEAR: &str =
     "RESET ALL; SET client_min_messages = error; DISCARD TEMP; DROP SCHEMA IF EXISTS app, lib CASCADE";
@@ -153,18 +155,19 @@ const PRINTED: &str = "SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
     UNION ALL SELECT indexdef FROM pg_indexes WHERE schemaname = 'app'
     UNION ALL SELECT pg_get_expr(relpartbound, oid) FROM pg_class WHERE relispartition";
 
-fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut history = History {
         both: SideBySide::new(servers, "CREATE EXTENSION IF NOT EXISTS citext")?,
         switches: Switches::new(servers, seed),
-        tally: Tally::default(),
+        ageing: Ageing::new(servers, seed, &[])?,
+        tally,
         script: String::new(),
     };
     let mut ddl = SchemaHistory::new(seed);
     for _ in 0..cases {
         history.case(servers, &mut ddl)?;
     }
-    Ok(history.tally)
+    Ok(())
 }
 
 /// The statements of random histories, for a database that has `citext`.
@@ -227,15 +230,16 @@ impl SchemaHistory {
     }
 }
 
-struct History {
+struct History<'a> {
     both: SideBySide,
     switches: Switches,
-    tally: Tally,
+    ageing: Ageing,
+    tally: &'a mut Tally,
     /// The DDL so far.
     script: String,
 }
 
-impl History {
+impl History<'_> {
     /// One history, up to the first step with a difference.
     fn case(&mut self, servers: &Servers, ddl: &mut SchemaHistory) -> Result<(), String> {
         self.script = self.switches.draw() + &ddl.begin();
@@ -243,6 +247,9 @@ impl History {
         self.both.execute(&self.script)?;
         let differences = self.tally.different.len();
         for step in 1..=SchemaHistory::STEPS {
+            if step % STEPS_PER_AGEING == 1 {
+                self.age(ddl)?;
+            }
             if ddl.step(step, |text| self.change(text))? {
                 self.use_all(ddl)?;
             }
@@ -261,6 +268,14 @@ impl History {
         if is_there { self.use_all(ddl) } else { Ok(()) }
     }
 
+    fn age(&mut self, ddl: &SchemaHistory) -> Result<(), String> {
+        let tables = [&ddl.filled("app.<one>", 0), "app.two"];
+        let aged =
+            self.ageing.age_each(&tables, self.tally).and_then(|()| self.ageing.unsubscribe(self.tally));
+        self.script.extend(self.tally.past.drain(..).map(|step| format!(";\n{step}")));
+        aged.map_err(|error| format!("{error}\n{}", self.script))
+    }
+
     fn change(&mut self, text: &str) -> Result<bool, String> {
         let is_done = self.ask(text)?;
         self.script += &format!(";\n{text}");
@@ -269,8 +284,8 @@ impl History {
 
     fn use_all(&mut self, ddl: &mut SchemaHistory) -> Result<(), String> {
         for (template, step) in ddl.uses.clone() {
-            let setting = *ddl.dice.pick(SETTINGS);
-            self.ask(&format!("BEGIN; SET {setting}; {}", ddl.filled(template, step)))?;
+            let (setting, role) = (*ddl.dice.pick(SETTINGS), self.ageing.role());
+            self.ask(&format!("BEGIN; SET ROLE {role}; SET {setting}; {}", ddl.filled(template, step)))?;
             self.both.execute("ROLLBACK")?;
         }
         Ok(())
@@ -288,24 +303,8 @@ impl History {
 /// The two schemas as SQL, without psql's commands and without emptying the search path: PostgreSQL's own dump
 /// cannot say which operator USING or NULLIF means.
 fn dump(servers: &Servers, port: u16) -> Result<String, String> {
-    let mut command = servers.suite.program("pg_dump");
-    command.args([
-        "-h",
-        "127.0.0.1",
-        "-p",
-        &port.to_string(),
-        "-U",
-        "postgres",
-        "--inserts",
-        "-n",
-        "app|lib",
-        "postgres",
-    ]);
-    let output = command.output().map_err(|error| format!("pg_dump: {error}"))?;
-    if !output.status.success() {
-        return Err(format!("pg_dump of port {port}: {}", String::from_utf8_lossy(&output.stderr)));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout)
+    Ok(servers
+        .dump(port, &["--inserts", "-n", "app|lib"])?
         .split_inclusive('\n')
         .filter(|line| !line.starts_with('\\') && !line.contains("set_config('search_path'"))
         .collect())

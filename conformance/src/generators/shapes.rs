@@ -6,7 +6,7 @@
 mod questions;
 mod random;
 
-use super::{Generator, Servers};
+use super::{Ageing, Generator, Servers};
 use crate::dice::Dice;
 use crate::side_by_side::{Answers, SideBySide, compare, rows};
 use crate::{Tally, Target, copy_with_postgis, scratch_dir, unused_port};
@@ -17,19 +17,25 @@ pub const GENERATOR: Generator = Generator { name: "shapes", cases: 200, run };
 
 /// Cases for each shape that the indexes are searched with.
 const CASES_PER_PROBE: usize = 10;
+const CASES_PER_AGEING: usize = 5;
 
-fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let home = scratch_dir("postgis");
     let mut postgis = Target::postgres(&copy_with_postgis(&home)?, &[], home.join("server"), unused_port());
     postgis.start_fresh()?;
-    let mut both = SideBySide::new(&Servers { their_port: postgis.port, ..*servers }, questions::SET_UP)?;
+    let servers = &Servers { their_port: postgis.port, ..*servers };
+    let mut both = SideBySide::new(servers, questions::SET_UP)?;
     if let Some(refusal) =
         both.theirs.query(questions::SET_UP_POSTGIS).iter().find(|message| message.kind == b'E')
     {
         return Err(format!("PostGIS: {}", refusal.error()));
     }
-    let mut run = Run { both, dice: Dice::new(seed), tally: Tally::default() };
-    for _ in 0..cases {
+    let mut run = Run { both, dice: Dice::new(seed), tally };
+    let mut ageing = Ageing::new(servers, seed, &[])?;
+    for number in 0..cases {
+        if number % CASES_PER_AGEING == 0 {
+            ageing.age_one_of(&["plane", "globe"], run.tally)?;
+        }
         let space = Space::random(&mut run.dice);
         let (dims, depth) = (dimensions(&mut run.dice), *run.dice.pick(&[0, 0, 2]));
         let [a, b] = [run.valid_shape(space, dims, depth)?, run.valid_shape(space, dims, depth)?];
@@ -40,24 +46,25 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
             Space::Plane { .. } => &[questions::STRUCTURE, questions::PLANAR, questions::WITHOUT_TIES],
         };
         lists.iter().for_each(|list| run.ask(list, &format!("(SELECT {a} a, {b} b) shapes")));
-        let table = space.table();
-        run.both.execute(&format!("INSERT INTO {table} (a) VALUES ({a}), ({b})"))?;
+        let (table, role) = (space.table(), ageing.role());
+        run.both.execute(&format!("SET LOCAL ROLE {role}; INSERT INTO {table} (a) VALUES ({a}), ({b})"))?;
     }
     for _ in 0..cases / CASES_PER_PROBE {
         run.search()?;
     }
+    ageing.unsubscribe(run.tally)?;
     drop(postgis);
     std::fs::remove_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))?;
-    Ok(run.tally)
+    Ok(())
 }
 
-struct Run {
+struct Run<'a> {
     both: SideBySide,
     dice: Dice,
-    tally: Tally,
+    tally: &'a mut Tally,
 }
 
-impl Run {
+impl Run<'_> {
     /// Draws until PostGIS calls a shape valid. Each draw tests validation and repair.
     fn valid_shape(&mut self, space: Space, dims: &str, depth: usize) -> Result<String, String> {
         loop {

@@ -8,7 +8,7 @@ mod families;
 mod round;
 mod templates;
 
-use super::{Generator, Servers, Switches};
+use super::{Ageing, Generator, Servers, Switches};
 use crate::Tally;
 use crate::dice::Dice;
 use crate::raw_client::Message;
@@ -20,30 +20,40 @@ pub const GENERATOR: Generator = Generator { name: "types", cases: FAMILIES.len(
 
 /// Statements over the same tables.
 const ROUND_CASES: usize = 40;
+const CASES_PER_AGEING: usize = 20;
+/// Every statement reads the first.
+const TABLES: [&str; 3] = ["a", "b", "c"];
 /// For PostgreSQL, which loses rows where it prunes partitions below a Memoize node.
 const PLAIN_PLANS: &str = "SET enable_memoize = off; SET enable_partition_pruning = off";
 /// What may be switched off on Redoubt.
 const METHODS: [&str; 8] =
     ["hashjoin", "mergejoin", "nestloop", "hashagg", "sort", "seqscan", "indexscan", "bitmapscan"];
 
-fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let mut both = SideBySide::new(servers, DEFINITIONS)?;
     both.theirs.query(PLAIN_PLANS);
-    let (mut dice, mut tally) = (Dice::new(seed), Tally::default());
+    let (mut dice, mut ageing) = (Dice::new(seed), Ageing::new(servers, seed, &[])?);
     let mut switches = Switches::new(servers, seed);
     for (first, family) in (0..cases).step_by(ROUND_CASES).zip(FAMILIES.iter().cycle()) {
         let mut round = Round::new(family, &mut dice);
         let tables = round.tables();
         both.execute(&tables)?;
-        for _ in first..cases.min(first + ROUND_CASES) {
+        ageing.age_each(&TABLES[..1], tally)?;
+        for number in first..cases.min(first + ROUND_CASES) {
+            if number % CASES_PER_AGEING == 0 {
+                ageing.age_one_of(&TABLES, tally)?;
+            }
+            let role = format!("SET ROLE {}; ", ageing.role());
             let (statement, settings) = (round.statement(), settings(round.dice) + &switches.draw());
-            let (asked, answers) = ask(&mut both, &statement, &settings)?;
+            let (asked, answers) = ask(&mut both, &role, &statement, &settings)?;
             tally.record(&format!("{asked}\n  after: {tables}"), answers);
         }
-        servers.record_damage(&mut tally, &tables, &["a", "b", "c"]);
+        ageing.unsubscribe(tally)?;
+        servers.record_damage(tally, &tables, &TABLES);
+        tally.past.clear();
         both.execute("DROP TABLE a, b, c")?;
     }
-    Ok(tally)
+    Ok(())
 }
 
 fn settings(dice: &mut Dice) -> String {
@@ -52,12 +62,17 @@ fn settings(dice: &mut Dice) -> String {
 }
 
 /// Asks the row executor, and then DataFusion, which may refuse. Returns the text that decided.
-fn ask(both: &mut SideBySide, statement: &str, settings: &str) -> Result<(String, Answers), String> {
-    let theirs = rolled_back(&mut both.theirs, statement)?;
-    let by_rows = format!("{settings}SET redoubt.executor = row; {statement}");
+fn ask(
+    both: &mut SideBySide,
+    role: &str,
+    statement: &str,
+    settings: &str,
+) -> Result<(String, Answers), String> {
+    let theirs = rolled_back(&mut both.theirs, &format!("{role}{statement}"))?;
+    let by_rows = format!("{role}{settings}SET redoubt.executor = row; {statement}");
     let answers = compare(&theirs, &rolled_back(&mut both.ours, &by_rows)?, sorted_rows);
     if answers == Answers::Same && statement.starts_with("SELECT") {
-        let by_columns = format!("SET redoubt.executor = datafusion; {statement}");
+        let by_columns = format!("{role}SET redoubt.executor = datafusion; {statement}");
         let answers = compare(&theirs, &rolled_back(&mut both.ours, &by_columns)?, sorted_rows);
         if matches!(answers, Answers::Different(_)) {
             return Ok((by_columns, answers));

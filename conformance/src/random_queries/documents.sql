@@ -16,11 +16,13 @@ CREATE TABLE documents (
     id int PRIMARY KEY, n int, tags int[], words text[], j jsonb, p jsonb, h hstore, path ltree, title text, body tsvector,
     summary tsvector, span int4range, host inet, day date, nick citext, folded text COLLATE caseless, german text COLLATE "de-x-icu"
 );
-CREATE FUNCTION document(id int, s int) RETURNS documents IMMUTABLE LANGUAGE sql
+-- The table gets further columns as it ages.
+CREATE TABLE new_document (LIKE documents);
+CREATE FUNCTION document(id int, s int) RETURNS new_document IMMUTABLE LANGUAGE sql
 RETURN (SELECT ROW(id, n, tags, words, j, j, h, path, title, to_tsvector('english', title),
                    setweight(to_tsvector('simple', word(s, 1)), 'A') || to_tsvector('english', title),
                    int4range(n, n + dice(s, 2, 9)), set_masklen(inet '10.0.0.0' + 64 * n, 22 + dice(s, 3, 11)),
-                   date '2024-01-01' + id / 20 + n / 38 * 50, word(s, 4) || n, word(s, 5) || n, translate(title, 'ae', 'äé'))::documents
+                   date '2024-01-01' + id / 20 + n / 38 * 50, word(s, 4) || n, word(s, 5) || n, translate(title, 'ae', 'äé'))::new_document
         FROM (SELECT nullif(dice(s, 6, 41), 40) AS n,
                      CASE WHEN dice(s, 7, 20) > 0
                           THEN ARRAY(SELECT nullif(dice(s, 10 + k, 21), 20) FROM generate_series(1, dice(s, 8, 5)) k) END AS tags,

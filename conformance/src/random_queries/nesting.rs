@@ -56,7 +56,7 @@ impl RandomQueries {
                 self.two_columns(&[], 1)
             ),
         };
-        format!("DELETE FROM {table}; INSERT INTO {table} TABLE s2; {change}; TABLE {table}")
+        format!("DELETE FROM {table}; INSERT INTO {table} SELECT a, b FROM s2; {change}; TABLE {table}")
     }
 
     fn sorted(&mut self, outer: &[String], depth: usize) -> String {

@@ -5,7 +5,7 @@ use super::nesting::{SETTINGS, TABLES};
 
 const MAX_DEPTH: usize = 2;
 /// The tables are so small that look-ups for each outer row pay only if rows are dear.
-const LOOK_UPS: &str = "SET cpu_tuple_cost = 50; SET enable_hashjoin = off; SET enable_mergejoin = off; \
+pub(super) const LOOK_UPS: &str = "SET cpu_tuple_cost = 50; SET enable_hashjoin = off; SET enable_mergejoin = off; \
                         SET redoubt.executor = row;";
 
 impl RandomQueries {
@@ -26,7 +26,7 @@ impl RandomQueries {
             ),
             6 => format!("SELECT * FROM s2 o WHERE a IN (SELECT {a} FROM {from} WHERE {condition})"),
             7 => format!(
-                "DELETE FROM scratch; INSERT INTO scratch TABLE s2; \
+                "DELETE FROM scratch; INSERT INTO scratch SELECT a, b FROM s2; \
                  DELETE FROM scratch o USING {from} WHERE o.a = {a} AND {condition}; TABLE scratch"
             ),
             _ => format!("SELECT {} FROM {from} WHERE {condition}", own.join(", ")),

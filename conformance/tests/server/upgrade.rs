@@ -1,9 +1,9 @@
 //! Data directories that earlier releases made (`upgrade/make`) open whole, and go on working.
 
-use redoubt_conformance::{Server, scratch_dir, unused_port};
-use std::fs::{self, File};
+use redoubt_conformance::{Server, old_directory, scratch_dir, unused_port};
+use std::fs;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 pub(crate) fn fixture(name: &str) -> PathBuf {
     redoubt_conformance::project_path("conformance/upgrade").join(name)
@@ -11,10 +11,7 @@ pub(crate) fn fixture(name: &str) -> PathBuf {
 
 pub(crate) fn unpack(name: &str) -> PathBuf {
     let home = scratch_dir(name);
-    let mut tar = Command::new("tar").arg("-xC").arg(&home).stdin(Stdio::piped()).spawn().expect("tar runs");
-    let packed = File::open(fixture(&format!("{name}.tar.zst"))).expect("it is committed");
-    zstd::stream::copy_decode(packed, tar.stdin.take().expect("a pipe")).expect("it unpacks");
-    assert!(tar.wait().expect("tar ends").success());
+    redoubt_conformance::unpack(&old_directory(name), &home, &[]).expect("it unpacks");
     home.join("data")
 }
 

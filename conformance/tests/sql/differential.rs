@@ -1,8 +1,10 @@
 //! One seed of each generator, for Redoubt and for PostgreSQL, which have to give the same answers. `make differential`
 //! runs more. Without a network, and with no suite fetched before, the test says SKIPPED and why.
 
-use redoubt_conformance::generators::{self, Servers};
-use redoubt_conformance::{Suite, Target, readable_copy, redoubt_binary, scratch_dir, unused_port};
+use redoubt_conformance::generators::{self, OLD_DIRECTORIES, OUR_SETTINGS, Servers};
+use redoubt_conformance::{
+    Suite, Tally, Target, old_directory, readable_copy, redoubt_binary, scratch_dir, unused_port,
+};
 
 const SEED: u64 = 7;
 
@@ -33,7 +35,12 @@ fn types() {
 
 #[test]
 fn changes() {
-    check("changes");
+    let Some(mut pair) = Pair::of(15) else { return };
+    let tally = pair.check("changes", 1, None);
+    // A step that PostgreSQL refuses is left out, so a mistake in a template would go unnoticed.
+    let kinds = "added column, dropped column, dropped policy, dropped trigger, generated column, index, long values, policy, \
+        replaced column, retyped column, storage, strict policy, subscriber, trigger, update, upkeep, wider integer";
+    assert_eq!(Vec::from_iter(tally.aged.into_keys()).join(", "), kinds);
 }
 
 #[test]
@@ -63,33 +70,64 @@ fn shapes() {
 
 #[test]
 fn a_slice_of_each_on_18() {
-    generators::ALL.iter().for_each(|generator| check_part(generator.name, 18, 5));
+    let Some(mut pair) = Pair::of(18) else { return };
+    for generator in generators::ALL {
+        pair.check(generator.name, 5, None);
+    }
+}
+
+#[test]
+fn old_directories_take_every_kind_of_write() {
+    let Some(mut pair) = Pair::of(15) else { return };
+    for directory in OLD_DIRECTORIES {
+        let tally = pair.check("changes", 10, Some(directory));
+        assert!(tally.aged["other write"] > 20 && tally.aged["rebuild"] > 0, "{directory}: {:?}", tally.aged);
+    }
 }
 
 fn check(name: &str) {
-    check_part(name, 15, 1);
+    if let Some(mut pair) = Pair::of(15) {
+        pair.check(name, 1, None);
+    }
 }
 
-/// Runs one in `divisor` of the generator's usual cases.
-fn check_part(name: &str, major: u32, divisor: usize) {
-    let Some(suite) = Suite::or_skip(major, &format!("generator {name} beside PostgreSQL")) else { return };
-    let home = scratch_dir("differential");
-    let copy = readable_copy(&suite, &home).expect("a copy of the suite");
-    let mut theirs = Target::postgres(&copy, &[], home.join("postgresql"), unused_port());
-    let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
-    theirs.start_fresh().expect("PostgreSQL starts");
-    ours.start_fresh().expect("Redoubt starts");
-    let generator = generators::named(name).expect("a generator");
-    let check_integrity = &|options: &[String]| ours.check_integrity(options);
-    let servers = Servers { our_port: ours.port, their_port: theirs.port, suite: &suite, check_integrity };
-    let tally = generator
-        .run_and_check(&servers, SEED, generator.cases / divisor)
-        .unwrap_or_else(|error| panic!("{error}\n{}", ours.log_tail(40)));
-    let different: Vec<String> =
-        tally.different.iter().map(|(case, what)| format!("{what}\n  {case}")).collect();
-    assert!(different.is_empty(), "{}", different.join("\n"));
-    assert!(tally.total() >= generator.cases / divisor, "{tally:?}");
-    // Statements that nobody answers would prove nothing.
-    assert!(tally.same > (tally.total() - tally.unordered) * 3 / 4, "{tally:?}");
-    assert!(tally.unordered <= generator.cases / 2, "{tally:?}");
+struct Pair {
+    suite: Suite,
+    theirs: Target,
+    ours: Target,
+}
+
+impl Pair {
+    fn of(major: u32) -> Option<Pair> {
+        let suite = Suite::or_skip(major, "generators beside PostgreSQL")?;
+        let home = scratch_dir("differential");
+        let copy = readable_copy(&suite, &home).expect("a copy of the suite");
+        let theirs = Target::postgres(&copy, &[], home.join("postgresql"), unused_port());
+        let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
+        ours.settings = OUR_SETTINGS;
+        Some(Pair { suite, theirs, ours })
+    }
+
+    /// Runs one in `divisor` of the generator's usual cases, in a new directory or a recorded one.
+    fn check(&mut self, name: &str, divisor: usize, directory: Option<&str>) -> Tally {
+        let Pair { suite, theirs, ours } = self;
+        theirs.start_fresh().expect("PostgreSQL starts");
+        match directory {
+            Some(name) => ours.start_from(&old_directory(name)).expect("Redoubt opens it"),
+            None => ours.start_fresh().expect("Redoubt starts"),
+        }
+        let generator = generators::named(name).expect("a generator");
+        let check_integrity = &|options: &[String]| ours.check_integrity(options);
+        let servers = Servers { our_port: ours.port, their_port: theirs.port, suite, check_integrity };
+        let tally = generator.run_and_check(&servers, SEED, generator.cases / divisor);
+        let different: Vec<String> =
+            tally.different.iter().map(|(case, what)| format!("{what}\n  {case}")).collect();
+        assert!(different.is_empty(), "{name}: {}\n{}", different.join("\n"), ours.log_tail(40));
+        assert!(tally.total() >= generator.cases / divisor, "{tally:?}");
+        // Statements that nobody answers would prove nothing.
+        assert!(tally.same > (tally.total() - tally.unordered) * 3 / 4, "{tally:?}");
+        assert!(tally.unordered <= generator.cases / 2, "{tally:?}");
+        assert!(!tally.aged.is_empty(), "{name} has aged no table");
+        tally
+    }
 }

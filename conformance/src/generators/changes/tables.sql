@@ -29,6 +29,8 @@ CREATE TABLE derived (extra int DEFAULT 9, t text, a int DEFAULT 6, k int);
 ALTER TABLE derived INHERIT base;
 
 CREATE TABLE triggered (k int PRIMARY KEY, a int, t text);
+CREATE EXTENSION citext;
+CREATE TABLE spelled (k numeric PRIMARY KEY, a int, t citext);
 CREATE TABLE ruled (k int, a int DEFAULT 3, t text);
 CREATE TABLE cascading (k int PRIMARY KEY REFERENCES plain ON UPDATE CASCADE ON DELETE CASCADE, a int, t text);
 CREATE TABLE nulling (k int REFERENCES parted ON UPDATE CASCADE ON DELETE SET NULL DEFERRABLE INITIALLY DEFERRED, a int, t text);

@@ -85,7 +85,7 @@ const SOURCES: &[&str] = &[
     "(SELECT * FROM rate ORDER BY id LIMIT 3)",
     "(SELECT * FROM (VALUES (0, 2), (1, NULL), (3, 1)) v (id, k))",
     "(SELECT i AS id, i % 2 AS k FROM generate_series(0, 3) i)",
-    "(SELECT * FROM rate UNION ALL SELECT 3, 3 OFFSET 0)",
+    "(SELECT id, k FROM rate UNION ALL SELECT 3, 3 OFFSET 0)",
     "(SELECT 1 AS id, 2 AS k)",
 ];
 
@@ -120,7 +120,7 @@ impl Subject {
         let Some(parent) = self.parent else {
             let first = if table == "inherited" { "heir" } else { table };
             return format!(
-                "DELETE FROM {table} WHERE id < 100; DELETE FROM journal; INSERT INTO {first} VALUES (0, 1, 0), (1, 0, 1); \
+                "DELETE FROM {table} WHERE id < 100; DELETE FROM journal; INSERT INTO {first} (id, team, n) VALUES (0, 1, 0), (1, 0, 1); \
                  INSERT INTO {table} VALUES (2, 2, 2), (3, 1, 0), (4, 3, 3)"
             );
         };
@@ -129,6 +129,10 @@ impl Subject {
             "{emptied}DELETE FROM {parent}; INSERT INTO {parent} VALUES (0, 0), (1, 0), (2, 0); \
              INSERT INTO {table} VALUES (0, 0, 0), (1, 1, 0), (2, 1, 0)"
         )
+    }
+
+    pub(super) fn tables(&self) -> Vec<&'static str> {
+        self.parent.into_iter().chain([self.base()]).collect()
     }
 
     pub(super) fn contents(&self) -> String {

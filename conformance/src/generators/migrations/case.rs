@@ -73,7 +73,16 @@ struct Case<'a> {
     steps: Vec<Step>,
 }
 
-pub(super) fn draw(dice: &mut Dice) -> (Point, Vec<Step>) {
+pub(super) struct Drawn {
+    pub point: Point,
+    /// The command's table.
+    pub target: &'static str,
+    /// The steps that make and fill the tables.
+    pub tables: Vec<Step>,
+    pub rest: Vec<Step>,
+}
+
+pub(super) fn draw(dice: &mut Dice) -> Drawn {
     let families: Vec<&Family> =
         FAMILIES.iter().flat_map(|family| std::iter::repeat_n(family, family.weight)).collect();
     let family = *dice.pick(&families);
@@ -108,7 +117,7 @@ pub(super) fn draw(dice: &mut Dice) -> (Point, Vec<Step>) {
         point = Point::InsideCommand;
     }
     case.draw_sessions(access, point);
-    (point, case.with_schema())
+    case.with_schema(point)
 }
 
 impl Case<'_> {
@@ -260,7 +269,7 @@ impl Case<'_> {
     }
 
     /// All steps, after those that make the tables and whatever else they name.
-    fn with_schema(mut self) -> Vec<Step> {
+    fn with_schema(mut self, point: Point) -> Drawn {
         // With an index on `shelf`, some updates are heap-only and others are not.
         for (chances, template) in [(80, "CREATE INDEX ON <target> (shelf)"), (15, "ANALYZE <target>")] {
             if self.dice.in_hundred(chances) {
@@ -274,13 +283,12 @@ impl Case<'_> {
                 self.steps.rotate_right(1);
             }
         }
-        let rest = std::mem::take(&mut self.steps);
+        let mut rest = std::mem::take(&mut self.steps);
         for template in schema::tables(self.dice, self.is_partitioned) {
             self.add(Role::Setup, &template);
         }
-        self.steps.extend(rest);
-        self.steps.sort_by_key(|step| step.role != Role::Setup);
-        self.steps
+        rest.sort_by_key(|step| step.role != Role::Setup);
+        Drawn { point, target: TABLES[self.target], tables: self.steps, rest }
     }
 
     fn add(&mut self, role: Role, template: &str) {
@@ -314,20 +322,8 @@ impl Case<'_> {
             ("<late id>", &late_id.to_string()),
         ];
         let text = values.iter().fold(template.to_owned(), |text, (name, value)| text.replace(name, value));
-        choose(self.dice, text)
+        self.dice.choose(&text)
     }
-}
-
-/// Replaces each `{a|b}` by one alternative. Between blanks, `||` is SQL's operator.
-fn choose(dice: &mut Dice, text: String) -> String {
-    let mut text = text.replace(" || ", "\0");
-    while let Some(start) = text.rfind('{') {
-        let end = start + text[start..].find('}').expect("a template closes its braces");
-        let alternatives: Vec<&str> = text[start + 1..end].split('|').collect();
-        let chosen = dice.pick(&alternatives).to_string();
-        text.replace_range(start..=end, &chosen);
-    }
-    text.replace('\0', " || ")
 }
 
 fn names(steps: &[Step], name: &str) -> bool {

@@ -7,10 +7,10 @@ use super::probes;
 use super::script::{Role, Step};
 use super::sessions::{Sessions, Waits, waits_for};
 use crate::generators::Servers;
-use crate::raw_client::Message;
-use crate::side_by_side::{Answers, SideBySide, compare, rows_and_tags, sorted_rows};
+use crate::side_by_side::{Answers, SideBySide, compare, error_of, rows_and_tags, sorted_rows};
 use std::collections::BTreeMap;
 
+pub(super) const NEW_SCHEMA: &str = "DROP SCHEMA IF EXISTS app CASCADE; CREATE SCHEMA app";
 const DEADLOCK_DETECTED: &str = "40P01";
 /// The class of SQLSTATEs for internal errors and corruption.
 const INTERNAL_ERROR: &str = "XX";
@@ -106,12 +106,10 @@ impl<'a> Player<'a> {
     }
 
     fn set_up(&mut self, roles: &[Role], setup: &[Step]) -> Result<(), String> {
-        let settings =
-            "RESET ALL; DEALLOCATE ALL; SET search_path = app, public; SET deadlock_timeout = '20ms'";
+        let settings = "RESET ROLE; RESET ALL; DEALLOCATE ALL; SET search_path = app, public; SET deadlock_timeout = '20ms'";
         self.observer.execute(settings)?;
         let schema = setup.iter().map(|step| step.sql.as_str()).collect::<Vec<_>>().join("; ");
-        let schema =
-            ["DROP SCHEMA IF EXISTS app CASCADE; CREATE SCHEMA app", &schema].map(|sql| (Role::Setup, sql));
+        let schema = [NEW_SCHEMA, &schema].map(|sql| (Role::Setup, sql));
         for (role, sql) in roles.iter().map(|role| (*role, settings)).chain(schema) {
             self.theirs.send(role, sql)?;
             self.ours.send(role, sql)?;
@@ -232,10 +230,6 @@ impl<'a> Player<'a> {
         };
         self.verdict.keep_first(&step.to_string(), outcome);
     }
-}
-
-fn error_of(answer: &[Message]) -> Option<String> {
-    answer.iter().find(|message| message.kind == b'E').map(Message::error)
 }
 
 /// The waiting sessions whose place in the order matters.

@@ -1,7 +1,7 @@
 //! Queries about what a case has left, made from the catalogs. Unlike `ctl check`, they go through the planner and the scans.
 
 use crate::raw_client::RawClient;
-use crate::side_by_side::sorted_rows;
+use crate::side_by_side::ask_rows;
 
 const TABLES: &str = "SELECT format('app.%I', relname) FROM pg_class
     WHERE relnamespace = 'app'::regnamespace AND relkind IN ('r', 'p', 'm') ORDER BY 1";
@@ -13,7 +13,7 @@ const RELATIONS: &str = "SELECT relname, relkind, relispartition, (SELECT indisv
 const THROUGH_INDEXES: &str = "
     SELECT format('SELECT id, key, (SELECT count(*) FROM ONLY %1$s WHERE %2$s %3$s key AND %4$s) '
                   'FROM (SELECT id, %2$s AS key FROM ONLY %1$s WHERE %4$s ORDER BY 2 OFFSET 0) o',
-                  indrelid::regclass, pg_get_indexdef(indexrelid, 1, false), CASE amname WHEN 'gin' THEN '&&' ELSE '=' END,
+                  indrelid::regclass, pg_get_indexdef(indexrelid, 1, false), CASE amname WHEN 'gin' THEN '@>' ELSE '=' END,
                   coalesce(pg_get_expr(indpred, indrelid), 'true'))
     FROM pg_class c JOIN pg_index ON indexrelid = c.oid JOIN pg_am a ON a.oid = relam
     WHERE relnamespace = 'app'::regnamespace AND relkind = 'i' AND indisvalid";
@@ -35,33 +35,25 @@ pub(super) fn contents(client: &mut RawClient) -> Result<Vec<String>, String> {
 }
 
 pub(super) fn tables(client: &mut RawClient) -> Result<Vec<String>, String> {
-    ask(client, TABLES)
+    ask_rows(client, TABLES)
 }
 
 /// Fails if an index answers otherwise than its table, or a row has lost its parent.
 pub(super) fn check(client: &mut RawClient) -> Result<(), String> {
-    for query in ask(client, THROUGH_INDEXES)? {
-        let by_table = ask(client, &format!("{BY_TABLE}; {query}"))?;
-        let by_index = ask(client, &format!("{BY_INDEX}; {query}"))?;
+    for query in ask_rows(client, THROUGH_INDEXES)? {
+        let by_table = ask_rows(client, &format!("{BY_TABLE}; {query}"))?;
+        let by_index = ask_rows(client, &format!("{BY_INDEX}; {query}"))?;
         if by_table != by_index {
             return Err(format!(
                 "an index differs from its table: {query}: {by_index:?} against {by_table:?}"
             ));
         }
     }
-    for query in ask(client, ORPHANS)? {
-        let orphans = ask(client, &query)?;
+    for query in ask_rows(client, ORPHANS)? {
+        let orphans = ask_rows(client, &query)?;
         if !orphans.is_empty() {
             return Err(format!("orphans: {query}: {orphans:?}"));
         }
     }
     Ok(())
-}
-
-fn ask(client: &mut RawClient, query: &str) -> Result<Vec<String>, String> {
-    let answer = client.query(query);
-    match answer.iter().find(|message| message.kind == b'E') {
-        Some(error) => Err(format!("{query}: {}", error.error())),
-        None => Ok(sorted_rows(&answer)),
-    }
 }

@@ -95,7 +95,7 @@ pub(super) const OBJECTS: &[(&str, &str)] = &[
     ("old_check", "ALTER TABLE <target> ADD CONSTRAINT old_check CHECK (code < 1000) NOT VALID"),
     (
         "incoming",
-        "CREATE TABLE incoming (LIKE <target> INCLUDING DEFAULTS); INSERT INTO incoming (id, parent, amount, code) VALUES (250, <row>, 1, 250)",
+        "CREATE TABLE incoming (LIKE <target> INCLUDING DEFAULTS INCLUDING GENERATED); INSERT INTO incoming (id, parent, amount, code) VALUES (250, <row>, 1, 250)",
     ),
     ("remark", "CREATE TABLE remark (id int, parent int); INSERT INTO remark VALUES (1, <row>), (2, <id>)"),
     ("ticket", "CREATE SEQUENCE ticket"),

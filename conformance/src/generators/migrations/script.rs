@@ -72,7 +72,8 @@ mod tests {
     #[test]
     fn a_printed_case_is_read_back() {
         for seed in 0..200 {
-            let (_, steps) = super::super::case::draw(&mut Dice::new(seed));
+            let case = super::super::case::draw(&mut Dice::new(seed));
+            let steps = [case.tables, case.rest].concat();
             let lines: Vec<String> = steps.iter().map(Step::to_string).collect();
             assert_eq!(parse(&lines.join("\n  -- a comment\n  ")), Ok(steps));
         }

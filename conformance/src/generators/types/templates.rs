@@ -40,6 +40,8 @@ pub const JOINS: &[&str] = &[
     "SELECT a.id, s.* FROM a, LATERAL (SELECT a.k::text, min(id) FROM b WHERE {b} {op} a.k) s",
     "SELECT a.id, b.id FROM a JOIN (SELECT * FROM b ORDER BY {b} OFFSET 0) b ON {a} = {b}",
     "SELECT a.id, s.id FROM a JOIN (SELECT id, k FROM b UNION ALL SELECT -id, k FROM c) s ON {a} = s.k",
+    "SELECT a.id, b.id FROM a JOIN (SELECT DISTINCT ON (k) * FROM b ORDER BY k, id) b ON {a} = {b}",
+    "SELECT a.id, b.id, n FROM a JOIN (SELECT *, count(*) OVER (PARTITION BY k) n FROM b) b ON {a} = {b}",
     "DELETE FROM a USING b WHERE {a} = {b} AND b.id < 5 RETURNING a.id",
 ];
 

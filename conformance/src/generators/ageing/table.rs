@@ -1,0 +1,237 @@
+//! A table as PostgreSQL's catalogs describe it, and the holes of templates.
+
+use super::values;
+use crate::dice::Dice;
+use crate::raw_client::RawClient;
+use crate::side_by_side::{ask_rows, error_of};
+use serde::Deserialize;
+
+const MAX_ADDED_COLUMNS: usize = 4;
+/// A later index or policy replaces the one that has its name.
+const NAMES: usize = 2;
+
+const DESCRIPTION: &str = "
+    SELECT json_build_object('name', c.oid::regclass, 'schema', relnamespace::regnamespace, 'bare_name', relname,
+        'has_row_security', relrowsecurity, 'primary_key', k.conname, 'columns', (
+        SELECT json_agg(json_build_object(
+            'name', quote_ident(attname),
+            'declared', format_type(atttypid, atttypmod),
+            'base', CASE typtype WHEN 'd' THEN format_type(typbasetype, typtypmod) ELSE format_type(atttypid, atttypmod) END,
+            'collation', CASE attcollation WHEN typcollation THEN '' ELSE ' COLLATE ' || attcollation::regcollation END,
+            'is_generated', attgenerated <> '',
+            'is_primary', attnum = ANY (k.conkey) IS TRUE,
+            'is_unique', EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisunique AND attnum = ANY (indkey)),
+            'has_dependents', attnotnull OR EXISTS (
+                SELECT FROM pg_depend WHERE refclassid = c.tableoid AND refobjid = c.oid AND refobjsubid = attnum)) ORDER BY attnum)
+        FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE attrelid = c.oid AND attnum > 0))
+    FROM pg_class c LEFT JOIN pg_constraint k ON conrelid = c.oid AND contype = 'p' AND NOT condeferrable WHERE c.oid = ";
+
+type Class = fn(&Table, &Column) -> bool;
+
+/// The holes for a column, each with those that it may stand for. `<new>` is one that the table does not have yet.
+const CLASSES: &[(&str, Class)] = &[
+    ("<any>", |_, _| true),
+    ("<written>", |_, column| !column.is_generated),
+    ("<added>", |_, column| column.is_added()),
+    ("<integer>", |_, column| values::is_integer(&column.declared)),
+    ("<extensible>", |_, column| !column.is_generated && values::long(&column.base).is_some()),
+    ("<narrow>", |_, column| !column.wider().is_empty()),
+    ("<last>", |table, column| !column.has_dependents && table.columns.last() == Some(column)),
+];
+
+#[derive(Deserialize)]
+pub(super) struct Table {
+    pub name: String,
+    pub schema: String,
+    pub bare_name: String,
+    pub has_row_security: bool,
+    pub primary_key: Option<String>,
+    pub columns: Vec<Column>,
+}
+
+#[derive(Clone, Default, Deserialize, PartialEq)]
+pub(super) struct Column {
+    pub name: String,
+    declared: String,
+    /// The type under a domain.
+    pub base: String,
+    /// A COLLATE clause, or empty.
+    collation: String,
+    pub is_generated: bool,
+    pub is_primary: bool,
+    is_unique: bool,
+    has_dependents: bool,
+}
+
+impl Table {
+    pub(super) fn read(theirs: &mut RawClient, name: &str) -> Result<Table, String> {
+        let description = ask_rows(theirs, &format!("{DESCRIPTION}'{name}'::regclass"))?.concat();
+        serde_json::from_str(&description).map_err(|error| format!("the description of {name}: {error}"))
+    }
+
+    /// The columns that an INSERT can name.
+    pub(super) fn written(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().filter(|column| !column.is_generated)
+    }
+
+    pub(super) fn column_list(&self) -> String {
+        Vec::from_iter(self.written().map(|column| column.name.as_str())).join(", ")
+    }
+
+    /// Nothing if the table has nothing to put into one of the holes.
+    pub(super) fn fill(
+        &self,
+        template: &str,
+        dice: &mut Dice,
+        theirs: &mut RawClient,
+    ) -> Result<Option<String>, String> {
+        let Some((class, column)) = self.draw_column(template, dice) else { return Ok(None) };
+        let index = format!("{}_aged_{}", self.bare_name, dice.roll(NAMES));
+        let template = template.replace(class, &column.name).replace("<index>", &index);
+        let mut parts = template.split('<');
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            match part.split_once('>').filter(|_| part.starts_with(char::is_alphabetic)) {
+                Some((hole, rest)) => {
+                    let Some(filling) = self.filling(hole, &column, dice, theirs)? else { return Ok(None) };
+                    text += &(filling + rest);
+                }
+                None => text += &format!("<{part}"),
+            }
+        }
+        Ok(Some(text))
+    }
+
+    fn draw_column(&self, template: &str, dice: &mut Dice) -> Option<(&'static str, Column)> {
+        if template.contains("<new>") {
+            let (name, declared) =
+                (format!("aged_{}", dice.roll(1_000_000)), dice.pick(values::ADDED).0.to_owned());
+            let has_room = self.columns.iter().filter(|column| column.is_added()).count() < MAX_ADDED_COLUMNS;
+            return has_room
+                .then(|| ("<new>", Column { name, base: declared.clone(), declared, ..Column::default() }));
+        }
+        let (class, admits) =
+            CLASSES.iter().find(|(class, _)| template.contains(class)).unwrap_or(&CLASSES[0]);
+        let columns = Vec::from_iter(self.columns.iter().filter(|column| admits(self, column)));
+        (!columns.is_empty()).then(|| (*class, columns[dice.roll(columns.len())].clone()))
+    }
+
+    fn filling(
+        &self,
+        hole: &str,
+        column: &Column,
+        dice: &mut Dice,
+        theirs: &mut RawClient,
+    ) -> Result<Option<String>, String> {
+        let (table, name) = (&self.name, &column.name);
+        Ok(Some(match hole {
+            "table" => table.clone(),
+            "schema" => self.schema.clone(),
+            "constraint" => return Ok(self.primary_key.clone()),
+            "columns" => self.column_list(),
+            "key" => self.key(),
+            "policy" => self.policy(dice),
+            "type" => format!("{}{}", column.declared, column.collation),
+            "wider" => format!("{}{}", dice.pick(column.wider()), column.collation),
+            "short" => {
+                let known = values::ADDED.iter().find(|(of, _)| *of == column.declared);
+                known.map_or_else(|| "NULL".into(), |(_, values)| format!("'{}'", dice.pick(values)))
+            }
+            "long" => {
+                let Some(long) = values::long(&column.base) else { return Ok(None) };
+                let so_far = if self.columns.contains(column) { name } else { "NULL" };
+                format!(
+                    "({})::{}",
+                    long.replace('@', so_far).replace('?', &dice.roll(6).to_string()),
+                    column.base
+                )
+            }
+            "present" => {
+                let text = format!("{name}::text COLLATE \"C\"");
+                ask_rows(
+                    theirs,
+                    &format!("SELECT quote_nullable(min({text})) FROM {table} WHERE length({text}) < 200"),
+                )?
+                .concat()
+            }
+            "some" if dice.in_hundred(50) => format!("{} IN ({})", self.key(), self.key_query(dice, theirs)?),
+            "some" => self.some_rows(dice, theirs)?,
+            "keys" => self.key_query(dice, theirs)?,
+            "fresh" => self.fresh_row(dice),
+            "data" => {
+                let (row, some) = (self.fresh_row(dice), self.some_rows(dice, theirs)?);
+                let answer =
+                    theirs.query(&format!("COPY (SELECT {row} FROM {table} WHERE {some}) TO STDOUT"));
+                let lines = answer.iter().filter(|message| message.kind == b'd');
+                let data = lines.map(|line| String::from_utf8_lossy(&line.body)).collect();
+                return Ok(error_of(&answer).is_none().then_some(data));
+            }
+            _ => unreachable!("no hole is called {hole}"),
+        }))
+    }
+
+    /// What rows are chosen by. It need not be unique. An integer leaves the long values unread.
+    fn key(&self) -> String {
+        let integer =
+            self.columns.iter().find(|column| values::is_integer(&column.base) && !column.is_added());
+        integer.map_or_else(|| format!("md5({}::text)", self.columns[0].name), |column| column.name.clone())
+    }
+
+    /// Mostly among the first rows, so that steps meet each other's rows, and those of the generator's statements.
+    fn some_rows(&self, dice: &mut Dice, theirs: &mut RawClient) -> Result<String, String> {
+        let (key, table, among, salt) =
+            (self.key(), &self.name, *dice.pick(&["5", "5", "ALL"]), dice.roll(1000));
+        let keys = format!("SELECT DISTINCT {key} AS k FROM {table} ORDER BY 1 LIMIT {among}");
+        let query =
+            format!("SELECT quote_nullable(k) FROM ({keys}) s ORDER BY md5(concat(k, {salt})) LIMIT 3");
+        let keys = ask_rows(theirs, &query)?;
+        Ok(if keys.is_empty() { "true".into() } else { format!("{key} IN ({})", keys.join(", ")) })
+    }
+
+    fn key_query(&self, dice: &mut Dice, theirs: &mut RawClient) -> Result<String, String> {
+        Ok(format!(
+            "SELECT DISTINCT {} AS wanted FROM {} WHERE {}",
+            self.key(),
+            self.name,
+            self.some_rows(dice, theirs)?
+        ))
+    }
+
+    /// A row's values, with others in its unique columns.
+    fn fresh_row(&self, dice: &mut Dice) -> String {
+        let shift = 100_000 + dice.roll(10_000_000);
+        let value = |Column { name, base, is_unique, .. }: &Column| match base.split('(').next() {
+            _ if !is_unique => name.clone(),
+            Some("integer" | "bigint" | "numeric") => format!("{name} + {shift}"),
+            Some("text" | "citext" | "character varying") => format!("md5({name} || '{shift}')"),
+            Some("interval") => format!("{name} + '{shift} s'"),
+            Some("jsonb") => format!("jsonb_build_array({name}, {shift})"),
+            _ => name.clone(),
+        };
+        Vec::from_iter(self.written().map(value)).join(", ")
+    }
+
+    /// CREATE POLICY up to its conditions. Other roles than `bound` keep the rows that they had.
+    fn policy(&self, dice: &mut Dice) -> String {
+        let (table, name) = (&self.name, format!("aged_{}", dice.roll(NAMES)));
+        let first = match self.has_row_security {
+            true => format!("DROP POLICY IF EXISTS {name} ON {table}"),
+            false => format!("CREATE POLICY everybody ON {table} USING (true)"),
+        };
+        format!(
+            "{first}; ALTER TABLE {table} ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; \
+             CREATE POLICY {name} ON {table} AS RESTRICTIVE FOR {} TO bound",
+            dice.pick(&["ALL", "ALL", "UPDATE"])
+        )
+    }
+}
+
+impl Column {
+    fn is_added(&self) -> bool {
+        self.name.starts_with("aged_")
+    }
+
+    fn wider(&self) -> &'static [&'static str] {
+        values::wider(&self.declared, self.is_added())
+    }
+}

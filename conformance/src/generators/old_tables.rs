@@ -1,0 +1,113 @@
+//! The tables in a directory of an earlier release take every kind of write, beside a copy in PostgreSQL.
+
+use super::Servers;
+use super::ageing::Ageing;
+use super::ageing::steps::{
+    LONG_VALUES, OTHER_WRITES, REBUILDS, STRICT_POLICIES, UPDATES, UPKEEP, WIDER_INTEGERS,
+};
+use crate::raw_client::RawClient;
+use crate::side_by_side::{Tally, ask_rows};
+use std::io::Write;
+use std::process::Stdio;
+
+/// One of each format, in `conformance/upgrade`. They are of PostgreSQL 15.
+pub const OLD_DIRECTORIES: &[&str] =
+    &["format-5-aged", "format-4-keys", "format-3-embedded", "format-2-embedded"];
+
+const STEPS_PER_TABLE: usize = 16;
+
+const LOOSE_ENDS: &str = "SELECT format('COMMIT PREPARED %L', gid) FROM pg_prepared_xacts
+    UNION ALL SELECT format('DROP PUBLICATION %I', pubname) FROM pg_publication
+    UNION ALL SELECT 'ALTER DATABASE postgres RESET ALL'";
+/// Keys that an earlier release told apart may be duplicates now. PostgreSQL cannot restore such a constraint.
+const DROP_UNIQUE: &str =
+    "SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname) FROM pg_constraint
+    WHERE contype = 'u' AND conparentid = 0 AND connamespace <> 'pg_catalog'::regnamespace";
+const TABLES: &str = "SELECT format('%s.%I', relnamespace::regnamespace, relname) FROM pg_class c
+    WHERE relkind IN ('r', 'p') AND NOT relispartition AND relnamespace::regnamespace::text !~ '^(pg_|information_schema)'
+    AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND deptype = 'e') ORDER BY 1";
+const SCHEMAS: &str =
+    "SELECT quote_ident(nspname) FROM pg_namespace WHERE nspname !~ '^(pg_|information_schema)'";
+
+/// Writes to the tables that Redoubt has. At the end it drops them, which leaves their names and pages to a generator.
+pub(super) fn write(servers: &Servers, seed: u64, tally: &mut Tally) -> Result<(), String> {
+    let mut ours = RawClient::session(servers.our_port);
+    let tables = ask_rows(&mut ours, TABLES)?;
+    if tables.is_empty() {
+        return Ok(());
+    }
+    for statement in ask_rows(&mut ours, LOOSE_ENDS)? {
+        ask_rows(&mut ours, &statement)?;
+    }
+    copy_to_theirs(servers)?;
+    let mut ageing = Ageing::new(servers, seed, &[&OTHER_WRITES, &STRICT_POLICIES, &WIDER_INTEGERS])?;
+    for (table, turn) in tables.iter().zip(seed..) {
+        // Old rows meet writes first or migrations first, by turns.
+        if turn % 2 == 0 {
+            ageing.age(table, STEPS_PER_TABLE, tally)?;
+        }
+        for kind in [&UPDATES, &OTHER_WRITES, &LONG_VALUES] {
+            ageing.take_each(table, kind, tally)?;
+        }
+        if turn % 2 == 1 {
+            ageing.age(table, STEPS_PER_TABLE, tally)?;
+        }
+    }
+    ageing.unsubscribe(tally)?;
+    servers.record_damage(tally, "after the writes to old tables", &[]);
+    for table in &tables {
+        ageing.take_each(table, &UPKEEP, tally)?;
+        ageing.take_each(table, &REBUILDS, tally)?;
+    }
+    let schemas = ask_rows(&mut ageing.both.theirs, SCHEMAS)?.join(", ");
+    ageing.both.execute(&format!(
+        "DROP SCHEMA {schemas} CASCADE; DROP ROLE bound; CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO PUBLIC"
+    ))?;
+    tally.past.clear();
+    Ok(())
+}
+
+/// What PostgreSQL cannot have is dropped in Redoubt too.
+fn copy_to_theirs(servers: &Servers) -> Result<(), String> {
+    let [mut theirs, mut ours] = [servers.their_port, servers.our_port].map(RawClient::session);
+    let available = ask_rows(&mut theirs, "SELECT name FROM pg_available_extensions")?;
+    for name in ask_rows(&mut ours, "SELECT extname FROM pg_extension")?
+        .iter()
+        .filter(|name| !available.contains(name))
+    {
+        crate::say_skipped(&format!("writes to old columns of {name}"), "PostgreSQL lacks the extension");
+        ask_rows(&mut ours, &format!("DROP EXTENSION {name} CASCADE"))?;
+    }
+    dump_and_restore(servers)?;
+    let restored = ask_rows(&mut theirs, DROP_UNIQUE)?;
+    for statement in
+        ask_rows(&mut ours, DROP_UNIQUE)?.iter().filter(|statement| !restored.contains(statement))
+    {
+        ask_rows(&mut ours, statement)?;
+    }
+    Ok(())
+}
+
+/// psql goes on after an error. A table or row that is missing then shows in the first comparison.
+fn dump_and_restore(servers: &Servers) -> Result<(), String> {
+    let dump = servers.dump(servers.our_port, &["--no-owner", "--no-acl", "--load-via-partition-root"])?;
+    let dump = String::from_iter(dump.split_inclusive('\n').map(with_usual_hash));
+    // PostgreSQL can take many minutes to build a GiST index of cubes, and no answer depends on one.
+    let dump = dump.replacen("SET statement_timeout = 0", "SET statement_timeout = '20s'", 1);
+    let mut psql = servers.client("psql", servers.their_port);
+    psql.arg("-Xq").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+    let explain = |error: std::io::Error| format!("psql: {error}");
+    let mut psql = psql.spawn().map_err(explain)?;
+    let written = psql.stdin.take().expect("a pipe").write_all(dump.as_bytes());
+    psql.wait().and(written).map_err(explain)
+}
+
+/// Takes the operator classes of format 4 out of a partition key. Rows are compared whichever partition has them.
+fn with_usual_hash(line: &str) -> String {
+    match line.split_once(" redoubt_format_4.").filter(|_| line.starts_with("PARTITION BY")) {
+        Some((before, rest)) => {
+            with_usual_hash(&[before, rest.trim_start_matches(|c| c != ',' && c != ')')].concat())
+        }
+        None => line.into(),
+    }
+}

@@ -1,0 +1,57 @@
+//! Joins with subqueries that merge or leave out rows. The join's condition may tell equal keys apart, and may fail on the
+//! rows that are left out, so it gives another answer if it is moved into the subquery.
+//!
+//! Which spelling stands for a group is up to the plan. But `sought` has each spelling once, and no answer shows one.
+
+use super::RandomQueries;
+use super::nesting::SETTINGS;
+use super::views::LOOK_UPS;
+
+/// Makes the tables, after [`super::TABLES`].
+pub const HIDING_TABLES: &str = include_str!("hiding.sql");
+
+/// The entries whose `given` is a number.
+const NUMBERS: &str = "entries e {WHERE source > 0|WHERE given ~ '^[0-9]' OR upper(lower(given)) = '-'\
+    |JOIN sources USING (source) WHERE is_numeric|WHERE source IN (SELECT source FROM sources WHERE is_numeric)\
+    |WHERE NOT EXISTS (SELECT FROM sources o WHERE o.source = e.source AND NOT is_numeric)}";
+
+/// Each yields the key `@`, a number as text, and an integer. PostgreSQL pulls none of them up.
+const SUBQUERIES: &[&str] = &[
+    "SELECT DISTINCT @, given, {0|source} FROM <numbers>",
+    "SELECT DISTINCT ON (@) @, given, id FROM {entries|<numbers>} ORDER BY @, id DESC",
+    "SELECT DISTINCT ON (@, given) @, given, id FROM <numbers> ORDER BY @, given, id {|DESC}",
+    "SELECT @, given, {row_number()|count(*)|lag(id)} OVER (PARTITION BY @{|, given} ORDER BY id) FROM <numbers>",
+    "SELECT * FROM (SELECT @, given, rank() OVER (PARTITION BY @ ORDER BY id DESC) n FROM entries) r WHERE n {= 1|<= 2}",
+    "SELECT @, given, {0|count(*)|max(id)} FROM <numbers> GROUP BY {@, given|@, ROLLUP (given)}",
+    "SELECT @, given, 0 FROM entries GROUP BY @, given{ HAVING min(source) > 0|, source HAVING source > (SELECT 0)}",
+    "SELECT @, given, 0 FROM <numbers> {UNION|INTERSECT|INTERSECT ALL|EXCEPT} SELECT @, given, 0 FROM entries WHERE source = 2",
+    "SELECT @, given, 0 FROM entries {EXCEPT|EXCEPT ALL} SELECT @, given, 0 FROM entries WHERE source {= 0|< 2}",
+    "SELECT @, given, 0 FROM entries INTERSECT {|ALL} SELECT @, given, 0 FROM <numbers>",
+];
+
+const EQUAL: &str = "{s.key = w.@|s.key = w.@|s.key BETWEEN w.@ AND w.@|s.key = ANY (ARRAY[w.@])}";
+const IDENTICAL: &str =
+    "{s.key::text = w.@::text|s.key = w.@ AND {s.key::text = w.@::text|concat(s.key) = concat(w.@)}}";
+const CAST: &str = "{| AND s.given::{int|numeric} {=|=|<=} w.number}";
+
+impl RandomQueries {
+    /// A statement, with settings that end with it.
+    pub fn over_hidden_rows(&mut self) -> String {
+        let settings = if self.dice.in_hundred(50) { LOOK_UPS } else { *self.dice.pick(SETTINGS) };
+        let [one, other] = [(); 2].map(|()| self.dice.pick(SUBQUERIES).replace("<numbers>", NUMBERS));
+        let subquery = match self.dice.roll(6) {
+            0 => format!("(({one}) UNION ALL ({other})) s (key, given, n)"),
+            _ => format!("({one}) s (key, given, n)"),
+        };
+        let query = match self.dice.roll(6) {
+            0 => format!("SELECT w.class, s.given, s.n FROM sought w LEFT JOIN {subquery} ON {EQUAL}{CAST}"),
+            1 => format!(
+                "SELECT w.class FROM sought w WHERE {{|NOT}} EXISTS (SELECT FROM {subquery} WHERE {EQUAL}{CAST})"
+            ),
+            2 => format!("SELECT w.class, s.given, s.n FROM sought w JOIN {subquery} ON {EQUAL}{CAST}"),
+            _ => format!("SELECT w.class, s.given, s.n FROM sought w JOIN {subquery} ON {IDENTICAL}{CAST}"),
+        };
+        let key = *self.dice.pick(&["class", "name", "amount", "span", "doc"]);
+        format!("{} {}", settings.replace("SET", "SET LOCAL"), self.dice.choose(&query).replace('@', key))
+    }
+}
