@@ -280,6 +280,8 @@ impl World {
         self.start_compute();
         self.expect_commit(WITHIN_US);
         self.wipe(WIPED);
+        // The last check waits for a moment without open reads.
+        self.shape.work_us = 200_000;
     }
 
     fn leaders_fall_silent(&mut self) {

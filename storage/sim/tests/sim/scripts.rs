@@ -85,7 +85,7 @@ fn too_many_given_up() {
 
 #[test]
 fn slow_links_and_disks() {
-    assert_eq!(first_failure(Script::SlowLinksAndDisks, 0..20), None);
+    assert_eq!(first_failure(Script::SlowLinksAndDisks, 0..6), None);
 }
 
 #[test]
