@@ -23,7 +23,10 @@ const LEAST_SHARE: f64 = 1e-7;
 const MAX_CELLS: usize = 512;
 const HEADER_NUMBERS: usize = 6;
 /// The GiST classes whose keys begin with X and Y.
-const PLANE_CLASSES: [&str; 2] = ["gist_geometry_ops_2d_consistent", "gist_geometry_ops_nd_consistent"];
+const PLANE_CLASSES: [&str; 2] = [
+    "postgis:gist_geometry_ops_2d_consistent(internal)",
+    "postgis:gist_geometry_ops_nd_consistent(internal)",
+];
 
 #[derive(Clone, Copy, PartialEq)]
 enum Space {
