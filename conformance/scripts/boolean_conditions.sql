@@ -12,7 +12,7 @@ CREATE TABLE tests AS SELECT test, n, n <= 8 AS is_plain FROM unnest(ARRAY[
 ]) WITH ORDINALITY t (test, n);
 CREATE TABLE flags (id, b) AS VALUES (1, false), (2, true), (3, NULL);
 SET jit = off;
-SET enable_seqscan = off;
+SET enable_seqscan = off; SET enable_sort = off;
 -- Partial indexes, indexes of expressions, arbiters and constraints: each test against each.
 DO $$
 DECLARE

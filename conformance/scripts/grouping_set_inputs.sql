@@ -19,7 +19,7 @@ DO $$ BEGIN IF current_setting('redoubt.executor', true) IS NOT NULL THEN SET wo
 SET redoubt.datafusion_above_cost = 0;
 SELECT count(DISTINCT total) FROM (
     SELECT sum(part) AS total FROM (
-        SELECT grouping(id, shop), sum((random() * 1e6)::int) FILTER (WHERE random() < 0.5) AS part FROM sales GROUP BY CUBE (id, shop)
-    ) groups GROUP BY grouping) sets;
+        SELECT grouping(id, shop) AS mask, sum((random() * 1e6)::int) FILTER (WHERE random() < 0.5) AS part FROM sales GROUP BY CUBE (id, shop)
+    ) groups GROUP BY mask) sets;
 WITH drawn AS (SELECT shop, (random() * 1e6)::int AS n FROM sales)
 SELECT sum(part) = 2 * max(part) FROM (SELECT sum(n) AS part FROM drawn GROUP BY ROLLUP (shop)) groups;
