@@ -168,7 +168,7 @@ fn an_index_does_not_answer_for_an_operator_that_its_code_was_not_written_for() 
          CREATE OPERATOR CLASS angle_ops FOR TYPE vector USING hnsw AS OPERATOR 1 <=> FOR ORDER BY float_ops, FUNCTION 1 hnsw_l2_support;
          CREATE OPERATOR CLASS copied_ops FOR TYPE vector USING hnsw AS OPERATOR 1 <-> FOR ORDER BY float_ops, FUNCTION 1 hnsw_l2_support;
          ALTER OPERATOR FAMILY gin_trgm_ops USING gin ADD OPERATOR 12 ^@ (text, text);
-         CREATE TABLE t (v, name) AS VALUES ('[1,1]'::vector(2), 'near'), ('[9,0]', 'aligned');
+         CREATE TABLE t (v vector(2), name text); INSERT INTO t VALUES ('[1,1]', 'near'), ('[9,0]', 'aligned');
          CREATE INDEX ON t USING hnsw (v angle_ops); CREATE INDEX ON t USING hnsw (v copied_ops);
          CREATE INDEX ON t USING gin (name gin_trgm_ops)",
     );
