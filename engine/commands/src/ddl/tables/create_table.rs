@@ -37,8 +37,7 @@ pub(crate) fn make_table(
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let position = Some(create.name.pos());
-    let place =
-        place_for_relation(&scope, &create.name, create.persistence).map_err(|error| error.at(position))?;
+    let place = place_for_relation(&scope, &create.name, create.persistence).map_err(|e| e.at(position))?;
     if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
         crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
         tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
