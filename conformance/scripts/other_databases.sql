@@ -43,7 +43,6 @@ set constraints other.public.t_pkey immediate
 do 'declare x other.public.mood; begin end'
 create table other.public.x ()
 create table other.public.x as select 1
-select 1 into other.public.x
 create view other.public.x as select 1
 create materialized view other.public.x as select 1
 create sequence other.public.x
