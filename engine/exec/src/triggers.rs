@@ -415,10 +415,9 @@ impl Firing<'_> {
     /// Takes over what a part of the statement has done: AFTER STATEMENT triggers fire once for a table and an event.
     pub(crate) fn absorb(&mut self, tables: Vec<Touched>) {
         for mut touched in tables.into_iter().filter(|touched| touched.is_named) {
+            let is_repeated =
+                |done: &Done| !done.is_closed && touched.done.iter().any(|later| later.event == done.event);
             for earlier in &mut self.touched {
-                let is_repeated = |done: &Done| {
-                    !done.is_closed && touched.done.iter().any(|later| later.event == done.event)
-                };
                 if earlier.rules.relid == touched.rules.relid && earlier.done.iter().any(is_repeated) {
                     match earlier.has_fired {
                         true => earlier.done.retain(|done| !is_repeated(done)),
@@ -426,6 +425,10 @@ impl Firing<'_> {
                     }
                 }
             }
+            // Among parts that end at one position of the queue, the one that was postponed last fires last.
+            self.touched.sort_by_key(|earlier| {
+                earlier.rules.relid == touched.rules.relid && earlier.done.iter().any(is_repeated)
+            });
             touched.done.retain_mut(|done| {
                 let Some(known) = self.done_in(touched.rules.relid, done.event) else { return true };
                 known.changed.old.append(&mut done.changed.old);
