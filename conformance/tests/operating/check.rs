@@ -106,14 +106,17 @@ fn every_index_method_is_compared_in_both_directions() {
 fn a_repair_means_the_same_under_any_settings() {
     let server = start(&[]);
     server.psql("CREATE SCHEMA other; CREATE FUNCTION other.cardinality(int[]) RETURNS int RETURN 0");
+    server.psql(
+        "CREATE FUNCTION shown(n int) RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN to_timestamp(n); END$$",
+    );
     for (condition, setting) in [
         (r"n::text ~ '^\d+$'", "standard_conforming_strings=off"),
         (r"length('\x00'::bytea) = 1", "standard_conforming_strings=off"),
         ("length('é''\"\t😀') = 5", "client_encoding=LATIN1"),
         ("('{NULL}'::text[])[1] IS NULL", "array_nulls=off"),
         ("cardinality(ARRAY[n]) = 1", "search_path=other"),
-        ("to_timestamp(n)::date = '1970-01-01'", "TimeZone=America/Lima"),
-        ("to_timestamp(n)::text LIKE '1970%'", "DateStyle=German"),
+        ("shown(n) LIKE '1970%'", "TimeZone=America/Lima"),
+        ("shown(n) LIKE '1970%'", "DateStyle=German"),
     ] {
         define_f(&server, "n");
         server.psql(&format!(

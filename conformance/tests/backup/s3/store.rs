@@ -221,6 +221,7 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
         }
         Link::Locking
             if !body.is_empty()
+                && (is_upload || !request.contains("uploadId="))
                 && !head.contains("\nx-amz-checksum-")
                 && !head.contains("\ncontent-md5:") =>
         {
