@@ -11,6 +11,7 @@ const QUERY_CANCELED: &str = "57014";
 /// What a subquery says that has too many rows for a value.
 const CARDINALITY_VIOLATION: &str = "21000";
 
+const NAMES: [&str; 2] = ["PostgreSQL", "Redoubt"];
 /// How much of a row a report shows.
 const SHOWN_BYTES: usize = 300;
 
@@ -113,9 +114,9 @@ impl SideBySide {
 
     /// Runs statements that must succeed on both.
     pub fn execute(&mut self, text: &str) -> Result<(), String> {
-        for (name, client) in [("PostgreSQL", &mut self.theirs), ("Redoubt", &mut self.ours)] {
-            if let Some(error) = client.query(text).iter().find(|message| message.kind == b'E') {
-                return Err(format!("{name}: {}: {text}", error.error()));
+        for (name, answer) in NAMES.iter().zip(self.answers(text)?) {
+            if let Some(error) = error_of(&answer) {
+                return Err(format!("{name}: {error}: {text}"));
             }
         }
         Ok(())
@@ -123,15 +124,21 @@ impl SideBySide {
 
     /// One query to both.
     pub fn ask(&mut self, query: &str, rows: Rows) -> Result<Answers, String> {
-        let answer = |client: &mut RawClient, name: &str| {
-            let messages = client.query(query);
-            match messages.last() {
-                Some(last) if last.kind == b'Z' => Ok(messages),
-                _ => Err(format!("{name} closed the connection on: {query}")),
-            }
-        };
-        let (theirs, ours) = (answer(&mut self.theirs, "PostgreSQL")?, answer(&mut self.ours, "Redoubt")?);
+        let [theirs, ours] = self.answers(query)?;
         Ok(compare(&theirs, &ours, rows))
+    }
+
+    /// PostgreSQL's and Redoubt's. The servers work at the same time.
+    pub fn answers(&mut self, query: &str) -> Result<[Vec<Message>; 2], String> {
+        let mut clients = [&mut self.theirs, &mut self.ours];
+        for client in &mut clients {
+            client.send(b'Q', &[query.as_bytes(), b"\0"].concat());
+        }
+        let answers = clients.map(RawClient::until_ready);
+        match answers.iter().position(|answer| answer.last().is_none_or(|last| last.kind != b'Z')) {
+            Some(at) => Err(format!("{} closed the connection on: {query}", NAMES[at])),
+            None => Ok(answers),
+        }
     }
 }
 

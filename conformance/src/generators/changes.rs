@@ -61,7 +61,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
             changes.key_shift = 100 << step;
             let statement = format!("SET LOCAL ROLE {}; {}", ageing.role(), changes.transaction());
             history += &format!(";\n  {statement}");
-            let answers = ask(&mut both, &statement);
+            let answers = ask(&mut both, &statement)?;
             if statement.contains("MERGE") {
                 both.execute(FORGET_MOVED_ROWS)?;
             }
@@ -81,12 +81,13 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     ageing.unsubscribe(tally)
 }
 
-fn ask(both: &mut SideBySide, statement: &str) -> Answers {
-    let (theirs, ours) = (both.theirs.query(statement), both.ours.query(statement));
-    if are_both_violations(&theirs, &ours) {
-        return Answers::Refused;
-    }
-    compare(&theirs, &ours, rows_and_tags)
+fn ask(both: &mut SideBySide, statement: &str) -> Result<Answers, String> {
+    let [theirs, ours] = both.answers(statement)?;
+    Ok(if are_both_violations(&theirs, &ours) {
+        Answers::Refused
+    } else {
+        compare(&theirs, &ours, rows_and_tags)
+    })
 }
 
 fn rows_and_tags(messages: &[Message]) -> Vec<String> {
