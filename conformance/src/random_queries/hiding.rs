@@ -33,6 +33,8 @@ const EQUAL: &str = "{s.key = w.@|s.key = w.@|s.key BETWEEN w.@ AND w.@|s.key = 
 const IDENTICAL: &str =
     "{s.key::text = w.@::text|s.key = w.@ AND {s.key::text = w.@::text|concat(s.key) = concat(w.@)}}";
 const CAST: &str = "{| AND s.given::{int|numeric} {=|=|<=} w.number}";
+/// In an EXISTS that is no join, the condition is on the subquery alone, and PostgreSQL moves it too.
+const AS_JOIN: &str = "SET LOCAL redoubt.enable_sublink_joins = on;";
 
 impl RandomQueries {
     /// A statement, with settings that end with it.
@@ -46,7 +48,7 @@ impl RandomQueries {
         let query = match self.dice.roll(6) {
             0 => format!("SELECT w.class, s.given, s.n FROM sought w LEFT JOIN {subquery} ON {EQUAL}{CAST}"),
             1 => format!(
-                "SELECT w.class FROM sought w WHERE {{|NOT}} EXISTS (SELECT FROM {subquery} WHERE {EQUAL}{CAST})"
+                "{AS_JOIN} SELECT w.class FROM sought w WHERE {{|NOT}} EXISTS (SELECT FROM {subquery} WHERE {EQUAL}{CAST})"
             ),
             2 => format!("SELECT w.class, s.given, s.n FROM sought w JOIN {subquery} ON {EQUAL}{CAST}"),
             _ => format!("SELECT w.class, s.given, s.n FROM sought w JOIN {subquery} ON {IDENTICAL}{CAST}"),
