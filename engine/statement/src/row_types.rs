@@ -103,12 +103,30 @@ impl Transaction<'_> {
                 continue;
             }
             if self.txn().lock(tag, mode, LockWait::NoWait)? == LockOutcome::NotAvailable {
+                if self.has_locked_table_storing(relation)? {
+                    continue;
+                }
                 has_waited = true;
                 self.txn().lock(tag, mode, LockWait::Block)?;
             }
             locks.release_early(backend, tag, mode);
         }
         Ok(has_waited)
+    }
+
+    /// Whoever adds or drops a column of a row type waits for the users of the tables that store it.
+    fn has_locked_table_storing(self, relation: Oid) -> PgResult<bool> {
+        let (scope, mut types) = (StatementScope::latest(self)?, Vec::new());
+        for lock in self.facts.shared.engine.locks().list() {
+            if lock.backend.id() == self.facts.backend.id()
+                && let LockTag::Relation { relation: locked, .. } = lock.tag
+                && let Some(table) = scope.catalog().relation_by_oid(locked)?
+                && matches!(table.kind, 'r' | 'm' | 'p')
+            {
+                types.push(table.class.reltype);
+            }
+        }
+        Ok(scope.row_types_in(types)?.contains(&relation))
     }
 }
 
