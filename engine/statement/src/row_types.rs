@@ -8,6 +8,7 @@ use crate::transaction::Transaction;
 use redoubt_analyze::query::{Call, Expr, Query, RteKind};
 use redoubt_analyze::visit;
 use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::class;
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, types};
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
@@ -93,17 +94,21 @@ impl StatementScope<'_> {
 
 impl Transaction<'_> {
     /// Waits for the transactions that may be changing the columns of these relations; says whether there were any.
+    /// After the session's first use those are only the ones that have added or dropped a column.
     pub fn await_row_types(self, relations: &[Oid]) -> PgResult<bool> {
         let (locks, backend, mode) =
             (self.facts.shared.engine.locks(), &self.facts.backend, LockMode::AccessShare);
         let mut has_waited = false;
         for &relation in relations {
             let tag = LockTag::Relation { database: self.facts.database, relation };
+            let is_first_use = self.state.used_row_types.borrow_mut().insert(relation);
             if locks.strongest_held(backend, tag).is_some() {
                 continue;
             }
             if self.txn().lock(tag, mode, LockWait::NoWait)? == LockOutcome::NotAvailable {
-                if self.has_locked_table_storing(relation)? {
+                if !(is_first_use || self.is_being_reshaped(relation)?)
+                    || self.has_locked_table_storing(relation)?
+                {
                     continue;
                 }
                 has_waited = true;
@@ -112,6 +117,19 @@ impl Transaction<'_> {
             locks.release_early(backend, tag, mode);
         }
         Ok(has_waited)
+    }
+
+    /// Whether another transaction has added or dropped a column, which takes EXCLUSIVE on the row type.
+    fn is_being_reshaped(self, relation: Oid) -> PgResult<bool> {
+        let scope = StatementScope::latest(self)?;
+        let Some(relation) = scope.catalog().relation_by_oid(relation)? else { return Ok(true) };
+        let (database, object) = (self.facts.database, relation.class.reltype);
+        let tag = LockTag::Object { database, class: class::TYPE, object, sub: 0 };
+        let outcome = self.txn().lock(tag, LockMode::RowShare, LockWait::NoWait)?;
+        if outcome == LockOutcome::Acquired {
+            self.facts.shared.engine.locks().release_early(&self.facts.backend, tag, LockMode::RowShare);
+        }
+        Ok(outcome == LockOutcome::NotAvailable)
     }
 
     /// Whoever adds or drops a column of a row type waits for the users of the tables that store it.

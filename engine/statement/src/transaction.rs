@@ -58,6 +58,8 @@ pub struct StatementState {
     pub listed_buffers: RefCell<Vec<redoubt_page::PageId>>,
     pub(crate) path: RefCell<Option<KnownPath>>,
     pub(crate) roles: RefCell<ChosenRoles>,
+    /// The relations whose row types the session has used.
+    pub(crate) used_row_types: RefCell<rustc_hash::FxHashSet<Oid>>,
     /// Where statements keep what they hold back.
     pub(crate) work_space: WorkSpace,
     /// How many of the running functions run as their owners.
@@ -107,6 +109,7 @@ impl StatementState {
             listed_buffers: RefCell::default(),
             path: RefCell::default(),
             roles: RefCell::default(),
+            used_row_types: RefCell::default(),
             work_space: crate::work::space(settings, process_id),
             definers: Cell::new(0),
             acts_for_another: Cell::new(false),
