@@ -135,6 +135,10 @@ impl Connection {
 
     pub(super) fn target_at(info: &ConnectionInfo) -> Result<Self> {
         let mut target = Self::open("target", info, &[])?;
+        // The database's settings, which are imported too, may name a role.
+        if target.holds("current_user <> session_user AND NOT current_setting('is_superuser')::bool")? {
+            target = Self::open("target", info, &[("role", "none")])?;
+        }
         if !target.holds("to_regproc('redoubt_mark_table_copied') IS NOT NULL AND NOT pg_is_in_recovery()")? {
             return Err("the target is not the writer of a Redoubt cluster of this version".into());
         }

@@ -258,3 +258,15 @@ fn a_way_back_is_given_up_opened_later_and_taken_although_it_is_stuck() {
     servers.succeeds(&["--go-back", "--recopy"], &["Only on the source: CONSTRAINT public t t_pkey"]);
     old.check("SELECT sum(n) FROM t; TABLE kept", "6\n7");
 }
+
+#[test]
+fn a_database_that_sets_a_role_moves() {
+    let (servers, mut old, mut new) = Servers::start();
+    old.run(
+        "CREATE ROLE keeper; ALTER DATABASE postgres SET role = keeper; ALTER ROLE postgres SET role = 'none';
+         CREATE TABLE stock (id int PRIMARY KEY); INSERT INTO stock VALUES (1)",
+    );
+    servers.succeeds(&[], &[]);
+    servers.succeeds(&["--cutover"], &[]);
+    new.check("TABLE stock", "1");
+}
