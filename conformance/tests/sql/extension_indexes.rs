@@ -185,7 +185,7 @@ fn an_index_does_not_answer_for_an_operator_that_its_code_was_not_written_for() 
     let kept = server.psql(
         "CREATE OPERATOR CLASS area_ops FOR TYPE box USING gist AS OPERATOR 3 =, FUNCTION 1 gist_box_consistent;
          CREATE TABLE plots (b box, EXCLUDE USING gist (b area_ops WITH =));
-         INSERT INTO plots VALUES ('0,0,1,1'), ('5,5,6,6'), ('0,0,2,2') ON CONFLICT DO NOTHING; SELECT count(*) FROM plots",
+         INSERT INTO plots VALUES (NULL), ('0,0,1,1'), ('5,5,6,6'), ('0,0,2,2') ON CONFLICT DO NOTHING; SELECT count(b) FROM plots",
     );
     assert_eq!(kept, "2");
 }

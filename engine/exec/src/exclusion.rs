@@ -95,7 +95,10 @@ impl RivalSearch {
         };
         let mut conditions = Vec::with_capacity(keys.len());
         for (column, (operator, value)) in index.exclusion.iter().zip(keys).enumerate() {
-            let Some(strategy) = operator.strategy else { continue };
+            let Some(strategy) = operator.strategy else {
+                conditions.push(GistCondition { column, test: GistTest::NotNull });
+                continue;
+            };
             let mut query = Vec::new();
             columns[column].query(value, strategy, ctx.env, &mut query)?;
             let test = GistTest::Operator { strategy, query };
