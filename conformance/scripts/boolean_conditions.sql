@@ -78,3 +78,10 @@ CREATE TABLE sure (LIKE flags) PARTITION BY LIST ((b IS TRUE));
 CREATE TABLE unsure (LIKE flags, CHECK (b));
 INSERT INTO unsure VALUES (1, NULL);
 ALTER TABLE sure ATTACH PARTITION unsure FOR VALUES IN (true, NULL);
+-- A domain without constraints hides nothing.
+CREATE DOMAIN switch AS bool;
+CREATE TABLE switches (b bool);
+CREATE INDEX ON switches ((b::switch));
+SET enable_seqscan = off;
+SET enable_bitmapscan = off;
+SELECT plan_of('SELECT FROM switches WHERE NOT b') #>> '{0,Plan,Index Cond}';

@@ -4,6 +4,7 @@
 use crate::equal::same;
 use crate::query::{Call, Expr};
 use redoubt_functions::{Datum, Oid, types};
+use redoubt_version::is_built_in;
 
 /// SQL's three truth values.
 type Truth = Option<bool>;
@@ -29,6 +30,12 @@ impl<'e> TruthTable<'e> {
                 Some(Self::of(arg).map(|truth| Some(truth.is_none() != *negated)))
             }
             Expr::Relabel { arg, ty, .. } if ty.type_oid == types::BOOL => Some(Self::of(arg)),
+            // To a domain.
+            Expr::Relabel { arg, ty, .. }
+                if arg.ty().type_oid == types::BOOL && !is_built_in(ty.type_oid) =>
+            {
+                Some(Self::of(arg))
+            }
             Expr::Call(call) => Self::of_comparison(call),
             _ => None,
         };
