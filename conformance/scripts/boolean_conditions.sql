@@ -1,7 +1,7 @@
 -- The ways to test a boolean match each other, and NULL keeps those apart that differ.
 \pset format unaligned
 \pset tuples_only
-CREATE FUNCTION plan_of(query text, OUT plan jsonb) LANGUAGE plpgsql AS $$
+CREATE FUNCTION plan_of(query text, OUT plan jsonb) LANGUAGE plpgsql SET enable_sort = off AS $$
 BEGIN EXECUTE 'EXPLAIN (FORMAT json) ' || query INTO plan; END $$;
 CREATE FUNCTION answer(query text, OUT answer text) LANGUAGE plpgsql AS $$
 BEGIN EXECUTE format('SELECT ARRAY(%s ORDER BY 1)', query) INTO answer; END $$;
