@@ -167,7 +167,8 @@ pub fn begin(dir: &Path) -> Result<DirectoryLock> {
     if matches!(making.try_lock(), Err(fs::TryLockError::WouldBlock)) || is_finished() {
         return Err(Error::InUse(dir.into()));
     }
-    if examine(dir, Mode::default())? == Found::Empty {
+    // The caller's own sockets may be there by now. In this order, because `finish` removes the mark last.
+    if !dir.join(UNFINISHED_FILE).exists() && !is_finished() {
         File::create(dir.join(UNFINISHED_FILE)).and_then(|_| making.sync_all()).context(&failed)?;
     }
     let (lock, _members) = (lock(dir, dir)?, lock_members(dir)?);

@@ -37,6 +37,15 @@ fn a_start_leaves_alone_what_another_is_making() {
 }
 
 #[test]
+fn a_new_directory_may_hold_the_socket() {
+    let dir = scratch_dir("socket").join("data");
+    fs::create_dir(&dir).expect("made");
+    let sockets = format!("-cunix_socket_directories={0},{0}/..", dir.display());
+    let server = Server::start_with(&dir, unused_port(), &["--copies=1", &sockets]);
+    assert_eq!(server.psql("SELECT 1"), "1");
+}
+
+#[test]
 fn a_taken_port_is_refused_before_anything_is_made() {
     let dir = scratch_dir("port").join("data");
     let taken = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
