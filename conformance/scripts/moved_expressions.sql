@@ -67,3 +67,16 @@ create operator ### (leftarg = int, rightarg = int, function = flip);
 create table ticket as select g as id from generate_series(1, 1000) g;
 alter table ticket add column drawn boolean default (1 ### any (array[1]));
 select count(distinct drawn) from ticket;
+-- A join's condition is computed neither for a constant of a branch that has no partner, nor for an outer row that has none.
+create table item (id int primary key, qty int, code text collate "C" unique);
+insert into item select g, 1 + g % 5, g from generate_series(1, 3000) g;
+create index on item (id, qty);
+create table wish (id int, most text);
+insert into wish values (5, '5'), (6, 'six');
+analyze item, wish;
+select s.* from wish w join (select id, qty from item union all select -id, 0 from item) s on s.id = w.id and 100 / s.qty > w.id order by 1;
+select s.* from wish w join (select distinct id, qty from item where md5(code) <> md5('6')) s on s.id = w.id and s.qty < w.most::int;
+-- A function does not bound an index by having a built-in's name.
+create function public.starts_with(text, text) returns bool language internal immutable strict as 'textne';
+set enable_seqscan = off;
+select count(*) from item where public.starts_with(code, 'z');

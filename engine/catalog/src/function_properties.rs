@@ -58,7 +58,7 @@ pub enum Effect {
 /// For which arguments a call raises an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// For none.
+    /// For none, if it takes their types at all.
     Never,
     /// Only if its result has more digits than `numeric` holds.
     NumericOverflow,
@@ -135,7 +135,8 @@ const FAILURES: [(Failure, &str); 3] = [
          date_*_timestamp date_*_timestamptz timestamp_*_date timestamp_*_timestamptz
          timestamptz_*_date timestamptz_*_timestamp
          lower upper rtrim1 citext:citext_to_text jsonb_object_field jsonb_object_field_text jsonb_contains
-         range_overlaps range_contains range_contained_by range_contains_elem elem_contained_by_range",
+         range_overlaps range_contains range_contained_by range_contains_elem elem_contained_by_range
+         arraycontains arraycontained arrayoverlap jsonb_exists ts_match_vq ts_match_qv",
     ),
     (Failure::NumericOverflow, "numeric_add numeric_sub numeric_mul"),
     (Failure::TrailingEscape, "textlike textnlike"),

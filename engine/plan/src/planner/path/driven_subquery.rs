@@ -6,13 +6,15 @@
 use crate::facts::Rewrite;
 use crate::flatten::any_level;
 use crate::planner::conditions::clause::Clause;
+use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
-use crate::planner::level::{BaseRel, LevelPlanner};
+use crate::planner::level::{BaseRel, LevelPlanner, PlannedLevel};
 use crate::planner::path::{self, Path};
-use crate::planner::prep::pushdown::{Pushed, Source, push_down};
+use crate::planner::prep::pullup::is_plain;
+use crate::planner::prep::pushdown::{Pushed, Source, is_plain_union_all, push_down};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
-use redoubt_analyze::query::{Query, RangeTblEntry, RteKind};
+use redoubt_analyze::query::{Expr, Query, RangeTblEntry, RteKind};
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
@@ -100,18 +102,17 @@ impl LevelPlanner<'_, '_> {
             let joins = self.clauses_under(range, &outer)?;
             let Some(query) = self.with_joins(&unplanned.query, range, &joins)? else { continue };
             plans_left -= 1;
-            self.builder.restore_places(&unplanned.places);
-            let loops = self.loops_under(&outer);
-            self.builder.replanning.push(Replanning { outer: outer.clone(), loops, can_fail: false });
-            let planned =
-                self.builder.plan_subquery(query, &self.builder.used_columns(range), &Default::default())?;
-            let can_fail = self.builder.replanning.pop().expect("just pushed").can_fail;
-            // Whichever plan is chosen must find its entries where it has put them.
-            let is_alike = self.builder.places_of(&unplanned.query) == places;
-            self.builder.restore_places(&places);
-            if let Some(sub) = path::cheapest_total(&planned.paths)
-                && is_alike
-                && !can_fail
+            let mut planned = self.replan(range, &unplanned, query, &outer)?;
+            // A lesser condition must not cost the search by the keys.
+            let keys = Vec::from_iter(joins.iter().filter(|join| join.equality.is_some()).cloned());
+            if planned.is_none()
+                && keys.len() < joins.len()
+                && let Some(query) = self.with_joins(&unplanned.query, range, &keys)?
+            {
+                planned = self.replan(range, &unplanned, query, &outer)?;
+            }
+            if let Some(planned) = planned
+                && let Some(sub) = path::cheapest_total(&planned.paths)
                 && sub.total * MIN_GAIN < whole
             {
                 let scan = self.subquery_scan(range, &planned.level, sub, clauses, Vec::new())?;
@@ -119,6 +120,26 @@ impl LevelPlanner<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// Plans a copy of the subquery that has conditions on `outer` inside; nothing if that plan must not be used.
+    fn replan(
+        &mut self,
+        range: usize,
+        unplanned: &Unplanned,
+        query: Query,
+        outer: &RelSet,
+    ) -> PgResult<Option<PlannedLevel>> {
+        let (places, loops) = (self.builder.places_of(&unplanned.query), self.loops_under(outer));
+        self.builder.restore_places(&unplanned.places);
+        self.builder.replanning.push(Replanning { outer: outer.clone(), loops, can_fail: false });
+        let planned =
+            self.builder.plan_subquery(query, &self.builder.used_columns(range), &Default::default())?;
+        let can_fail = self.builder.replanning.pop().expect("just pushed").can_fail;
+        // Whichever plan is chosen must find its entries where it has put them.
+        let is_alike = self.builder.places_of(&unplanned.query) == places;
+        self.builder.restore_places(&places);
+        Ok((is_alike && !can_fail).then_some(planned))
     }
 
     /// Inside a driven subquery, a join's condition looks like a restriction.
@@ -157,11 +178,32 @@ impl LevelPlanner<'_, '_> {
 
     /// A copy of the subquery that tests some of these conditions.
     fn with_joins(&self, written: &Query, range: usize, joins: &[Rc<Clause>]) -> PgResult<Option<Query>> {
+        // What a condition computes from the outer row may fail too, for a row without a partner. A hash join would compute
+        // the side of an equality for such a row as well, and a search in a plain subquery the value that it looks for.
+        let is_simple = is_plain_union_all(written)
+            || is_plain(written) && written.distinct.is_none() && written.sort.is_empty();
         let (mut query, mut has_moved) = (written.clone(), false);
         for join in joins.iter().filter(|join| join.relids.contains(range)) {
-            has_moved |=
-                push_down(self.builder, &mut query, range, &join.expr, Source::Join)? != Pushed::Nowhere;
+            if is_simple && tests_bare_columns(&join.expr, &RelSet::single(range))
+                || join.equality.is_some()
+                || self.builder.is_leakproof(&join.expr)
+            {
+                has_moved |=
+                    push_down(self.builder, &mut query, range, &join.expr, Source::Join)? != Pushed::Nowhere;
+            }
         }
         Ok(has_moved.then_some(query))
+    }
+}
+
+/// Whether a condition tests the columns of these relations as they are, and computes nothing from them first.
+fn tests_bare_columns(condition: &Expr, of: &RelSet) -> bool {
+    let is_bare = |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::mentions(arg, of);
+    match condition {
+        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_bare_columns(part, of)),
+        Expr::Call(call) => call.args.iter().all(is_bare),
+        Expr::ScalarArrayOp { call, .. } => call.args.iter().all(is_bare),
+        Expr::IsNull { arg, .. } => is_bare(arg),
+        other => is_bare(other),
     }
 }

@@ -33,7 +33,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(Vec::new());
         };
         let side = usize::from(matches!(&*call.name, "network_sup" | "network_supeq"));
-        if call.function.is_none()
+        if !redoubt_version::is_built_in(call.proc_oid)
             || call.args.len() != 2
             || !matches_column(range, column, &call.args[side])
             || !self.builder.is_deterministic(call.input_collation)

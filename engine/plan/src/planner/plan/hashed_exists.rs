@@ -1,7 +1,7 @@
 //! An EXISTS that could not become a join runs for every outer row. If no index makes that cheap and only equalities
 //! link it with that row, it is asked as `(outer values) IN (SELECT ...) IS TRUE`, which is hashed once.
 //!
-//! The subquery must not be volatile. Where PostgreSQL would not hash it, it must not be able to fail either.
+//! The subquery must not be volatile. As in PostgreSQL it may be able to fail, though for few outer rows not in the common ways.
 
 use super::sublink::{outer_ranges, simplify_exists};
 use crate::builder::Builder;
@@ -98,8 +98,12 @@ impl Builder<'_> {
         }
         query.jointree.quals = Some(Expr::And(rest));
         // A plan for DataFusion must not fail where that for the row executor would have used an index.
-        let may_fail = (self.expression_rows <= FEW_ROWS || self.ctx.settings.groups_subqueries)
-            && visit::any_in_query(&query, &mut |node, _| properties::can_fail(node) && has_column(node));
+        let (is_for_few, is_columnar) =
+            (self.expression_rows <= FEW_ROWS, self.ctx.settings.groups_subqueries);
+        let may_fail = (is_for_few || is_columnar)
+            && visit::any_in_query(&query, &mut |node, depth| {
+                may_rely_on_link(node, depth) || !is_columnar && casts_document(node)
+            });
         let is_hashable = !may_fail && outer_ranges(&query).is_empty() && self.hashable_tests(&tests)?;
         Ok(is_hashable.then_some((query, tests)))
     }
@@ -156,8 +160,8 @@ impl Builder<'_> {
     }
 }
 
-/// Whether a node parses, expands or divides by a column. That commonly works only for the outer rows that another equality
-/// links, and hashing would try it on all.
+/// Whether a node parses, expands or divides by a column. That commonly works only for the rows that the outer row is
+/// linked with, and hashing would try it on all.
 fn may_rely_on_link(node: &Expr, _depth: usize) -> bool {
     match node {
         Expr::CoerceViaIo { arg, ty, .. } => ty.type_oid != redoubt_functions::types::TEXT && has_column(arg),
@@ -167,6 +171,12 @@ fn may_rely_on_link(node: &Expr, _depth: usize) -> bool {
         }
         _ => false,
     }
+}
+
+/// The same of a cast from `jsonb`.
+fn casts_document(node: &Expr) -> bool {
+    matches!(node, Expr::Call(call) if call.form == CallForm::ExplicitCast && call.arg_types == [redoubt_functions::types::JSONB])
+        && has_column(node)
 }
 
 fn has_column(expr: &Expr) -> bool {

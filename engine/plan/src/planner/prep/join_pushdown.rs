@@ -40,6 +40,17 @@ impl Builder<'_> {
             }
             return Ok(true);
         }
+        // A call on a constant column is made at once, whether or not the query has rows.
+        let from = from_ranges(query);
+        let is_constant = |node: &Expr| {
+            matches!(node, Expr::Var(var) if var.rt == range)
+                && !inspect::mentions(&over_targets(node, range, query), &from)
+        };
+        if visit::any(condition, &mut |node, _| is_constant(node))
+            && self.can_fail_on(condition, &RelSet::single(range))?
+        {
+            return Ok(false);
+        }
         let condition = over_targets(condition, range, query);
         let distinct = query.distinct.iter().flat_map(|(Distinct::All(keys) | Distinct::On(keys))| keys);
         let partitions = query.windows.iter().flat_map(|window| &window.partition_by);
@@ -49,7 +60,7 @@ impl Builder<'_> {
                 return Ok(false);
             }
         }
-        Ok(!self.can_fail_on(&condition, &from_ranges(query))?)
+        Ok(!self.can_fail_on(&condition, &from)?)
     }
 
     /// Whether a condition has one answer for all values of a key that these operator families take for equal.

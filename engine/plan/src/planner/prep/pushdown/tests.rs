@@ -39,6 +39,7 @@ fn a_joins_condition_must_not_be_able_to_fail() {
     check(distinct, "s.x::int = o.i", Source::Join, Pushed::Nowhere);
     check(distinct, "s.parsed = o.i", Source::Join, Pushed::Nowhere);
     check(distinct, "s.i + 1 = o.i", Source::Join, Pushed::Nowhere);
+    check("SELECT 0 AS i FROM t", "100 / s.i = o.i", Source::Join, Pushed::Nowhere);
     check(distinct, "o.x LIKE s.x", Source::Join, Pushed::Nowhere);
     check("SELECT i FROM t UNION ALL SELECT x::int FROM t", "s.i = o.i", Source::Join, Pushed::Partly);
 }
