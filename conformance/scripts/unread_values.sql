@@ -103,3 +103,17 @@ begin
   end loop;
 end $$;
 select * from read_pages();
+-- The same in a partition that is chosen at run time. The loop may empty another one.
+create table book (like page) partition by list (rank);
+create table book_1 partition of book for values in (1);
+create table book_2 partition of book for values in (2);
+insert into book select 6 - id, 1, long(6 - id) from page;
+create index book_order on book_1 (id);
+set own.rank = 1;
+do $$ declare r record; begin
+  for r in select id, body from book where rank = current_setting('own.rank')::int order by id + 0 limit 3 loop
+    truncate book_2;
+    begin cluster book_1 using book_order; exception when object_in_use then null; end;
+    raise notice '%', r.body = long(r.id);
+  end loop;
+end $$;

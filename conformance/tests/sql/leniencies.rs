@@ -39,7 +39,7 @@ fn conditions_of_triggers_see_generated_columns_and_missing_rows() {
                CREATE TRIGGER o BEFORE INSERT OR UPDATE ON t FOR EACH ROW WHEN (old.a IS DISTINCT FROM new.a) EXECUTE FUNCTION mark();
                CREATE TRIGGER w BEFORE UPDATE ON t FOR EACH ROW WHEN (old IS DISTINCT FROM new) EXECUTE FUNCTION mark();
                INSERT INTO t VALUES (1), (2); UPDATE t SET a = a; SELECT string_agg(fired, ' ' ORDER BY a) FROM t";
-    assert_eq!(answer(sql), "o go");
+    assert_eq!(answer(sql), "ow gow");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::run::reads;
 use crate::transaction::Transaction;
 use redoubt_functions::Oid;
-use redoubt_plan::{NodeKind, Plan};
+use redoubt_plan::{NodeKind, Plan, PlanNode, children};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ impl<'a> Transaction<'a> {
         plans.extend(self.state.writing.borrow().iter().map(|writing| writing.plan.clone()));
         let mut used = BTreeSet::new();
         for node in
-            plans.iter().flat_map(|plan| plan.others().iter().chain([plan])).flat_map(|plan| &plan.nodes)
+            plans.iter().flat_map(|plan| plan.others().iter().chain([plan])).flat_map(|plan| unpruned(plan))
         {
             match &node.kind {
                 NodeKind::SeqScan(node) => used.extend([node.scan.relid]),
@@ -57,4 +57,20 @@ impl<'a> Transaction<'a> {
         }
         used
     }
+}
+
+/// A plan's nodes but for the scans of partitions that are chosen while it runs: most of those are never opened.
+fn unpruned(plan: &Plan) -> impl Iterator<Item = &PlanNode> {
+    let prunes = |node: &&PlanNode| match &node.kind {
+        NodeKind::Append { pruning, .. } => pruning.is_some(),
+        NodeKind::MergeAppend(merge) => merge.pruning.is_some(),
+        _ => false,
+    };
+    let mut open = Vec::from_iter(plan.nodes.iter().filter(prunes).flat_map(|node| children(&node.kind)));
+    let mut is_prunable = vec![false; plan.nodes.len()];
+    while let Some(id) = open.pop() {
+        is_prunable[id.index()] = true;
+        open.extend(children(&plan.nodes[id.index()].kind));
+    }
+    plan.nodes.iter().zip(is_prunable).filter_map(|(node, is_prunable)| (!is_prunable).then_some(node))
 }

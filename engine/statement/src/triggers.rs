@@ -153,7 +153,7 @@ impl Transaction<'_> {
     }
 }
 
-/// A condition sees the values of all generated columns, though a trigger's function may not.
+/// A condition sees the values of virtual columns and of the stored ones that it names, though a trigger's function may not.
 fn expand_virtual_columns(
     scope: &StatementScope<'_>,
     condition: &mut Expr,
@@ -169,7 +169,7 @@ fn expand_virtual_columns(
             whole => (whole, 0),
         };
         let columns = match row {
-            Expr::Param { number: 2, .. } if timing == TriggerTiming::Before => &of_new,
+            Expr::Param { number: 2, .. } if timing == TriggerTiming::Before && attno != 0 => &of_new,
             Expr::Param { number: ..=2, .. } => &columns,
             _ => return true,
         };
