@@ -23,3 +23,5 @@ SELECT count(DISTINCT total) FROM (
     ) groups GROUP BY mask) sets;
 WITH drawn AS (SELECT shop, (random() * 1e6)::int AS n FROM sales)
 SELECT sum(part) = 2 * max(part) FROM (SELECT sum(n) AS part FROM drawn GROUP BY ROLLUP (shop)) groups;
+-- A column may be called so.
+select grouping from (select 1 as grouping) t group by grouping;

@@ -245,7 +245,7 @@ impl Cursor<'_> {
             self.expect_rparen()?;
             return Ok(if rollup { GroupBy::Rollup { items, pos } } else { GroupBy::Cube { items, pos } });
         }
-        if self.at("grouping") && *self.peek_nth(1) != Token::LParen {
+        if self.at_seq(&["grouping", "sets"]) {
             self.expect_seq(&["grouping", "sets"])?;
             self.expect_lparen()?;
             let items = self.nested(|c| c.comma_list(Self::group_by_item))?;
