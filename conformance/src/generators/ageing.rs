@@ -30,7 +30,7 @@ const SUBSCRIPTION_LENGTH: usize = 40;
 const SUBSCRIPTION_PERIOD: usize = 120;
 /// How often a step is drawn until one fits the table.
 const DRAWS: usize = 8;
-const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
+pub(super) const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
 
 pub(super) struct Ageing {
     pub both: SideBySide,

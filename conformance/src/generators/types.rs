@@ -8,11 +8,12 @@ mod families;
 mod round;
 mod templates;
 
+use super::ageing::{PROGRAM_LIMIT_EXCEEDED, are_both_violations};
 use super::{Ageing, Generator, Servers, Switches};
 use crate::Tally;
 use crate::dice::Dice;
 use crate::raw_client::Message;
-use crate::side_by_side::{Answers, SideBySide, compare, sorted_rows};
+use crate::side_by_side::{Answers, SideBySide, compare, error_of, sorted_rows};
 use families::{DEFINITIONS, FAMILIES};
 use round::Round;
 
@@ -70,7 +71,14 @@ fn ask(
 ) -> Result<(String, Answers), String> {
     let theirs = rolled_back(&mut both.theirs, &format!("{role}{statement}"))?;
     let by_rows = format!("{role}{settings}SET redoubt.executor = row; {statement}");
-    let answers = compare(&theirs, &rolled_back(&mut both.ours, &by_rows)?, sorted_rows);
+    let ours = rolled_back(&mut both.ours, &by_rows)?;
+    // An index build may meet a duplicate or a key that is too long first.
+    let is_too_long =
+        |answer| error_of(answer).is_some_and(|error| error.starts_with(PROGRAM_LIMIT_EXCEEDED));
+    if (is_too_long(&theirs) || is_too_long(&ours)) && are_both_violations(&theirs, &ours) {
+        return Ok((by_rows, Answers::Refused));
+    }
+    let answers = compare(&theirs, &ours, sorted_rows);
     if answers == Answers::Same && statement.starts_with("SELECT") {
         let by_columns = format!("{role}SET redoubt.executor = datafusion; {statement}");
         let answers = compare(&theirs, &rolled_back(&mut both.ours, &by_columns)?, sorted_rows);

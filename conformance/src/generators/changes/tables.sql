@@ -49,9 +49,16 @@ BEGIN
     INSERT INTO audit VALUES (concat_ws(' ', TG_NAME, TG_TABLE_NAME, TG_OP, OLD, '>', NEW));
     RETURN CASE TG_OP WHEN 'DELETE' THEN OLD ELSE NEW END;
 END $$;
+-- PostgreSQL's transition tables lack the generated values of rows that were routed to a partition with another layout.
 CREATE FUNCTION audit_rows() RETURNS trigger LANGUAGE plpgsql AS $$
+DECLARE
+    unreliable text[];
 BEGIN
-    INSERT INTO audit SELECT concat_ws(' ', TG_NAME, TG_TABLE_NAME, TG_OP, c) FROM changed c;
+    IF TG_TABLE_NAME IN ('parted', 'listed') AND TG_NAME IN ('inserted', 'updated') THEN
+        SELECT array_agg(attname::text) INTO unreliable FROM pg_attribute WHERE attrelid = TG_RELID AND attgenerated <> '';
+    END IF;
+    INSERT INTO audit SELECT concat_ws(' ', TG_NAME, TG_TABLE_NAME, TG_OP,
+        CASE WHEN unreliable IS NULL THEN c::text ELSE (to_jsonb(c) - unreliable)::text END) FROM changed c;
     RETURN NULL;
 END $$;
 CREATE FUNCTION adjust() RETURNS trigger LANGUAGE plpgsql AS $$
