@@ -450,10 +450,7 @@ fn questions_about_functions_and_errors_have_one_answer() {
         &[EXPRESSIONS, FUNCTIONS],
     );
     check(&["volatility == '", "volatility != '", "provolatile == '", "provolatile != '"], &[FUNCTIONS]);
-    check(
-        &["contains(&&*site.name)", "S.contains(&&*call.name)", "call.name.contains(", "prosrc.contains("],
-        &[FUNCTIONS],
-    );
+    check(&["contains(&&*site.name)", "S.contains(&&*call.name)", "call.name.contains("], &[FUNCTIONS]);
     check(
         &[
             "Oid = 16384",

@@ -78,7 +78,12 @@ mod tests {
     fn what_may_not_be_set_may_not_be_started_with() {
         let check = |name: &str, superuser: bool, expect: &str| {
             let parameters = [("options".to_string(), format!("-c {name}"))];
-            let got = match apply_startup(&mut Settings::default(), &parameters, superuser) {
+            let got = match apply_startup(
+                &mut Settings::default(),
+                &parameters,
+                superuser,
+                &mut LoginRoles::default(),
+            ) {
                 Ok(()) => "taken".to_string(),
                 Err(error) => format!("{} {}", error.code(), error.message()),
             };
@@ -90,7 +95,7 @@ mod tests {
         let restart = "55P02 parameter \"shared_buffers\" cannot be changed without restarting the server";
         check("shared_buffers=1GB", true, restart);
         check("server_version=16", true, "55P02 parameter \"server_version\" cannot be changed");
-        check("role=postgres", true, "0A000 setting role in the startup packet is not supported yet");
+        check("role=postgres", true, "taken");
     }
 
     #[test]

@@ -11,6 +11,7 @@ use crate::ddl::constraints::check_constraint::add_checks;
 use crate::ddl::constraints::exclusion_constraint::add_exclusion;
 use crate::ddl::constraints::foreign_key::add_foreign_key;
 use crate::ddl::constraints::key_constraint::{add_key, settle_keys};
+use crate::ddl::indexes::access_method;
 use crate::ddl::partitions::partition::{NewPartition, columns_of_partition, join_parent, lock_partitioned};
 use crate::ddl::partitions::partition_key::set_partition_key;
 use crate::ddl::place_for_relation;
@@ -83,8 +84,7 @@ pub(crate) fn make_table(
     }
     relation.columns = columns;
     let parent = partition.as_ref().map(|partition| &*partition.parent);
-    relation.method =
-        crate::ddl::indexes::access_method::for_kind(&scope, kind, create.access_method.as_ref(), parent)?;
+    relation.method = access_method::for_kind(&scope, kind, create.access_method.as_ref(), parent)?;
     relation.options = table_options(None, &create.options)?;
     relation.persistence = place.persistence;
     check_definition(create, place.persistence)?;
