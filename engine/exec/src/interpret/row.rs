@@ -37,18 +37,22 @@ pub(super) fn field(value: &Datum, field: i16, ty: (Oid, i32), env: &dyn Env) ->
     }
 }
 
-/// A routine may return a row that lacks a column which the statement still knows. NULL would be a wrong value for it.
+/// A migration may come between the making of a row and the planning of its reader, in either order. NULL would be a wrong
+/// value for a column that it has dropped or replaced.
 #[inline]
 pub(crate) fn check_not_dropped(row: &RecordValue, at: usize, env: &dyn Env) -> PgResult<()> {
-    if row.desc.attrs.get(at).is_some_and(|column| column.dropped)
-        && !matches!(row.type_oid, 0 | types::RECORD)
-        && env.composite_desc(row.type_oid)?.attrs.get(at).is_some_and(|column| !column.dropped)
-    {
-        let message =
-            format!("attribute {} of type {} has been dropped", at + 1, env.type_name(row.type_oid, -1)?);
-        return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+    let own = row.desc.attrs.get(at);
+    if own.is_some_and(|column| !column.dropped) || matches!(row.type_oid, 0 | types::RECORD) {
+        return Ok(());
     }
-    Ok(())
+    let known = env.composite_desc(row.type_oid)?;
+    let Some(column) = known.attrs.get(at).filter(|column| !column.dropped) else { return Ok(()) };
+    let is_lost = |earlier: &usize| known.attrs[*earlier].dropped && !row.fields[*earlier].is_null();
+    let dropped = if own.is_some() { Some(at) } else { row.desc.position(&column.name).filter(is_lost) };
+    let Some(dropped) = dropped else { return Ok(()) };
+    let message =
+        format!("attribute {} of type {} has been dropped", dropped + 1, env.type_name(row.type_oid, -1)?);
+    Err(PgError::new(code::DATATYPE_MISMATCH, message))
 }
 
 /// Builds a row.
