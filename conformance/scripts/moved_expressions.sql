@@ -76,6 +76,7 @@ insert into wish values (5, '5'), (6, 'six');
 analyze item, wish;
 select s.* from wish w join (select id, qty from item union all select -id, 0 from item) s on s.id = w.id and 100 / s.qty > w.id order by 1;
 select s.* from wish w join (select distinct id, qty from item where md5(code) <> md5('6')) s on s.id = w.id and s.qty < w.most::int;
+select count(*) from wish w join (select id, 1 c from item where id <> 6 union all select id, 2 from item where id <> 6) s on s.id = w.id and s.c < w.most::int;
 -- A function does not bound an index by having a built-in's name.
 create function public.starts_with(text, text) returns bool language internal immutable strict as 'textne';
 set enable_seqscan = off;

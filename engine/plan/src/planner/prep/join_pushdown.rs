@@ -47,7 +47,7 @@ impl Builder<'_> {
                 && !inspect::mentions(&over_targets(node, range, query), &from)
         };
         if visit::any(condition, &mut |node, _| is_constant(node))
-            && self.can_fail_on(condition, &RelSet::single(range))?
+            && visit::any(condition, &mut |node, _| properties::can_fail(node))
         {
             return Ok(false);
         }
