@@ -7,7 +7,7 @@ use super::ageing::{REPLAN, TRIGGER_LOG, are_both_violations};
 use super::{Ageing, Generator, Servers, Switches};
 use crate::Dice;
 use crate::raw_client::Message;
-use crate::side_by_side::{Answers, SideBySide, Tally, compare, sorted_rows};
+use crate::side_by_side::{Answers, SideBySide, Tally, ask_rows, compare, sorted_rows};
 
 pub const GENERATOR: Generator = Generator { name: "changes", cases: 1000, run };
 
@@ -35,6 +35,9 @@ const MERGED: &[&str] =
     &["plain", "parted", "listed", "base", "ONLY base", "triggered", "spelled", "cascading"];
 /// PostgreSQL 15 omits or repeats rows in UPDATE's transition tables when MERGE moves them to another partition.
 const FORGET_MOVED_ROWS: &str = "DELETE FROM audit WHERE what ~ '^(updated|replaced) (parted|listed) '";
+/// PostgreSQL 15 leaves such a column NULL when MERGE inserts into an inheritance parent that has statement triggers for UPDATE.
+const GENERATED_IN_PARENT: &str =
+    "SELECT attname FROM pg_attribute WHERE attrelid = 'base'::regclass AND attgenerated <> ''";
 const PLANNER_SWITCHES: &[&str] = &["seqscan", "hashjoin", "nestloop", "hashagg", "indexscan"];
 
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
@@ -59,7 +62,13 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
                 both.theirs.query(REPLAN);
             }
             changes.key_shift = 100 << step;
-            let statement = format!("SET LOCAL ROLE {}; {}", ageing.role(), changes.transaction());
+            let mut statement = format!("SET LOCAL ROLE {}; {}", ageing.role(), changes.transaction());
+            if servers.suite.major == 15
+                && statement.contains("THEN INSERT")
+                && !ask_rows(&mut both.theirs, GENERATED_IN_PARENT)?.is_empty()
+            {
+                statement = statement.replace("MERGE INTO base ", "MERGE INTO ONLY base ");
+            }
             history += &format!(";\n  {statement}");
             let answers = ask(&mut both, &statement)?;
             if statement.contains("MERGE") {
