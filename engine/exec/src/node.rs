@@ -18,6 +18,15 @@ pub(crate) trait Node: Send {
     /// Starts over. `changed` are the slots that have other values than the last time.
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()>;
 
+    /// The run is over, without an error but perhaps before the last row. The node resets its children, and then behaves as
+    /// a new one would. False if it cannot: a new one is made then.
+    ///
+    /// It may keep what follows from the plan, the catalogs and the user, such as open tables, and small buffers. It keeps no
+    /// pin, snapshot, value, reservation or file, and nothing that it knows of a transaction or its locks.
+    fn reset(&mut self, _plan: &Plan) -> bool {
+        false
+    }
+
     /// The table's row that it has delivered last, if it is a scan or hands one's rows straight up.
     fn scanned_row(&self) -> Option<TableRow> {
         None
@@ -120,6 +129,14 @@ impl PlanState {
             meter.end_loop(self.id);
         }
         self.node.rescan(x, changed)
+    }
+
+    /// See [`Node::reset`].
+    #[inline]
+    pub(crate) fn reset(&mut self, plan: &Plan) {
+        if !self.node.reset(plan) {
+            self.node = build(plan, self.id);
+        }
     }
 
     pub(crate) fn go_back(&mut self, row: usize) -> bool {
