@@ -8,6 +8,7 @@ mod origins;
 mod outdated;
 mod plans;
 mod protocol;
+mod rebinding;
 mod released_sql;
 mod replication;
 mod serializable;

@@ -1,0 +1,130 @@
+//! A prepared statement keeps its bindings and its execution. Nothing of one Bind may show in the next.
+
+use super::{ask, gist, start};
+use redoubt_conformance::Server;
+use redoubt_conformance::raw_client::{Message, RawClient, message};
+
+const RANGE: &str = "SELECT id, word FROM t WHERE id >= $1 ORDER BY id LIMIT 3";
+
+fn parse(name: &str, sql: &str) -> Vec<u8> {
+    message(b'P', format!("{name}\0{sql}\0\0\0").as_bytes())
+}
+
+/// Binds one parameter, as text.
+fn bind(portal: &str, statement: &str, value: &str, result_formats: &[u8]) -> Vec<u8> {
+    let mut body = format!("{portal}\0{statement}\0\0\0\0\x01").into_bytes();
+    body.extend((value.len() as u32).to_be_bytes());
+    body.extend(value.bytes());
+    body.extend([0, result_formats.len() as u8]);
+    body.extend(result_formats.iter().flat_map(|format| [0, *format]));
+    message(b'B', &body)
+}
+
+fn execute(portal: &str, limit: u8) -> Vec<u8> {
+    message(b'E', &[portal.as_bytes(), &[0, 0, 0, 0, limit]].concat())
+}
+
+fn sync(client: &mut RawClient, messages: &[Vec<u8>]) -> Vec<Message> {
+    client.send_bytes(&[messages.concat(), message(b'S', b"")].concat());
+    client.until_ready()
+}
+
+/// A session in which the statement `s` has run often enough to have all that it keeps.
+fn prepared(name: &str, sql: &str) -> (Server, RawClient) {
+    let server = start(name, &["-c", "plan_cache_mode=force_generic_plan", "-c", "max_connections=1100"]);
+    server.psql(
+        "CREATE TABLE t (id int PRIMARY KEY, word text);
+         INSERT INTO t SELECT i, md5(i::text) FROM generate_series(1, 5000) i; ANALYZE t",
+    );
+    let mut client = RawClient::session(server.port);
+    assert_eq!(gist(&sync(&mut client, &[parse("s", sql)])), "");
+    for _ in 0..3 {
+        sync(&mut client, &[bind("", "s", "1", &[]), execute("", 0)]);
+    }
+    (server, client)
+}
+
+#[test]
+fn result_formats_change_between_binds() {
+    let (_server, mut client) = prepared("formats", "SELECT id AS a, id + 1 AS b FROM t WHERE id = $1");
+    let cases: [(&[u8], [u8; 2]); 6] = [
+        (&[1], [1, 1]),
+        (&[], [0, 0]),
+        (&[0, 1], [0, 1]),
+        (&[1, 0], [1, 0]),
+        (&[0], [0, 0]),
+        (&[1, 1], [1, 1]),
+    ];
+    for (asked, formats) in cases {
+        let answer = sync(&mut client, &[bind("", "s", "7", asked), message(b'D', b"P\0"), execute("", 0)]);
+        // A field with a name of one letter takes 20 bytes, and ends with its format.
+        assert_eq!([answer[1].body[21], answer[1].body[41]], formats);
+        let value = |n: u8, format: u8| if format == 1 { vec![0, 0, 0, n] } else { vec![b'0' + n] };
+        assert_eq!(answer[2].values(), [Some(&value(7, formats[0])[..]), Some(&value(8, formats[1])[..])]);
+        let described = sync(&mut client, &[message(b'D', b"Ss\0")]);
+        assert_eq!([described[1].body[21], described[1].body[41]], [0, 0]);
+    }
+    assert_eq!(gist(&sync(&mut client, &[bind("", "s", "7", &[0, 0, 0])])), "08P01");
+}
+
+#[test]
+fn portals_of_one_statement_stop_and_go_on_apart() {
+    let (_server, mut client) = prepared("row-limits", RANGE);
+    ask(&mut client, "BEGIN");
+    for (messages, expected) in [
+        (vec![bind("a", "s", "10", &[]), bind("b", "s", "65", &[1]), execute("a", 1)], "10 s"),
+        (vec![execute("b", 1), execute("a", 1)], r"\x00\x00\x00A s 11 s"),
+        (vec![bind("", "s", "30", &[]), execute("", 2)], "30 31 s"),
+        (vec![bind("", "s", "40", &[]), execute("", 3), execute("", 3), execute("", 0)], "40 41 42 s"),
+        (vec![parse("", "DELETE FROM t WHERE id = $1"), bind("", "", "12", &[]), execute("", 0)], ""),
+        (vec![bind("", "s", "11", &[]), execute("", 0), execute("a", 0)], "11 13 14 12"),
+        (vec![execute("a", 0), execute("b", 1)], r"\x00\x00\x00B s"),
+    ] {
+        assert_eq!(gist(&sync(&mut client, &messages)), expected);
+    }
+    ask(&mut client, "ROLLBACK");
+    assert_eq!(gist(&sync(&mut client, &[bind("", "s", "11", &[]), execute("", 0)])), "11 12 13");
+}
+
+#[test]
+fn messages_may_be_split_at_every_byte() {
+    let (_server, mut client) = prepared("split", RANGE);
+    let round =
+        [bind("", "s", "20", &[0]), message(b'D', b"P\0"), execute("", 0), message(b'S', b"")].concat();
+    for cut in 1..round.len() {
+        // The answer to the whole round in front shows that the server has read up to the cut.
+        for piece in [&[&round, &round[..cut]].concat(), &round[cut..]] {
+            client.send_bytes(piece);
+            assert_eq!(gist(&client.until_ready()), "20 21 22", "cut at {cut}");
+        }
+    }
+}
+
+fn resident_bytes(server: &Server) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("Linux reports it");
+    line.trim_end_matches("kB").trim().parse::<usize>().expect("a number") * 1024
+}
+
+#[test]
+fn idle_statements_of_a_thousand_sessions_stay_small() {
+    const SESSIONS: usize = 1000;
+    const STATEMENTS: usize = 100;
+    const CEILING_BYTES: usize = 24 << 10;
+    let (server, _client) = prepared("idle-statements", RANGE);
+    let before = resident_bytes(&server);
+    let mut clients = Vec::from_iter((0..SESSIONS).map(|_| RawClient::session(server.port)));
+    for client in &mut clients {
+        let messages = (0..STATEMENTS).flat_map(|n| {
+            let sql =
+                format!("SELECT id, {n} FROM t WHERE id BETWEEN $1 AND $1 + 49 ORDER BY word OFFSET 49");
+            let run = [bind("", &n.to_string(), "1", &[]), execute("", 0)].concat();
+            [parse(&n.to_string(), &sql), run.repeat(3)]
+        });
+        let answer = sync(client, &Vec::from_iter(messages));
+        assert_eq!(answer.iter().filter(|message| message.kind == b'D').count(), 3 * STATEMENTS);
+    }
+    let each_bytes = resident_bytes(&server).saturating_sub(before) / (SESSIONS * STATEMENTS);
+    println!("{each_bytes} bytes for each idle statement");
+    assert!(each_bytes < CEILING_BYTES, "{each_bytes} bytes for each idle statement");
+}
