@@ -19,7 +19,7 @@ endif
 PROFILE :=
 BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,release)/redoubt
 
-.PHONY: help run try campaigns durability test test-all check build conformance ratchet sqlsmith differential fuzz clients applications growth sim groups bench opening soak faults failover moments docs optimize package test-install test-console test-kubernetes advisories
+.PHONY: help run try campaigns durability test test-all check build conformance ratchet sqlsmith differential fuzz clients applications growth sim groups bench cost opening soak faults failover moments docs optimize package test-install test-console test-kubernetes advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -40,6 +40,7 @@ help:
 	@echo "make test-kubernetes the operator, its manual, and accidents under load, on a Kubernetes of three zones; needs root  (ONLY=test_manual)"
 	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
 	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, costs, readers, serverless, storage or zones measures that feature)"
+	@echo "make cost           instructions of each load beside PostgreSQL's, against their ceilings  (ONLY=core; ONLY=upsert lists its functions; ACCEPT=1)"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make groups         a volume of 13,000 small protection groups grows, commits, fails over and repairs a node  (GROUPS=)"
@@ -187,6 +188,11 @@ bench: $(if $(REDOUBT_BIN),,build)
 	@tools/install-client
 	@ulimit -n "$$(ulimit -Hn)"; REDOUBT_BIN=$(or $(REDOUBT_BIN),$(BIN)) cargo run --quiet --release --package redoubt-bench -- $(if $(QUICK),--quick) \
 	    $(if $(ONLY),--only $(ONLY),$(if $(QUICK),--tpch 0.01,--sustained 120 --io-methods 60 --kill-after-seconds 10,60,300 --tpch 0.1,1 --tpcds 0.1 --readers --repair 2048)) $(BENCH)
+
+cost: $(if $(REDOUBT_BIN),,build)
+	@tools/install-client
+	@tools/install-test-tools
+	@bench/cost/count.py $(or $(REDOUBT_BIN),$(BIN)) $(CARGO_TARGET_DIR)/cost $(if $(ONLY),--only $(ONLY)) $(if $(ACCEPT),--accept)
 
 MINUTES ?= 30
 soak:

@@ -1,0 +1,3 @@
+\set i random(1, 49900)
+\set j :i + 99
+select sum(k) from doc where id between :i and :j ;

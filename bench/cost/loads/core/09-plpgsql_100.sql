@@ -1,0 +1,1 @@
+select triangle(100);

@@ -1,0 +1,1 @@
+-- pgbench: --builtin=tpcb-like

@@ -1,0 +1,137 @@
+"""Redoubt and PostgreSQL under callgrind."""
+
+import ctypes
+import os
+import platform
+import socket
+import struct
+import subprocess
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import profiles
+from profiles import Profile
+
+WAIT_SECONDS = 600
+
+
+def run(*command: str | Path, user: str | None = None) -> str:
+    done = subprocess.run(command, capture_output=True, text=True, user=user, cwd="/", check=False)
+    if done.returncode:
+        raise SystemExit(f"{' '.join(map(str, command))}\n{done.stderr}")
+    return done.stdout.strip()
+
+
+def wait_until(what: str, holds: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + WAIT_SECONDS
+    while not holds():
+        if time.monotonic() > deadline:
+            raise SystemExit(f"timed out waiting for {what}")
+        time.sleep(0.05)
+
+
+def hide_vdso() -> None:
+    """Makes prctl(PR_GET_AUXV) fail. rustix would find the vDSO by it, which valgrind has unmapped."""
+    prctl = {"x86_64": 157, "aarch64": 167}[platform.machine()]
+    load, jump_if_equal, answer = 0x20, 0x15, 0x06
+    get_auxv, einval, allow = 0x41555856, 0x50016, 0x7FFF0000
+    set_no_new_privs, set_seccomp, filter_mode = 38, 22, 2
+    steps = [
+        (load, 0, 0, 0),
+        (jump_if_equal, 0, 3, prctl),
+        (load, 0, 0, 16),
+        (jump_if_equal, 0, 1, get_auxv),
+        (answer, 0, 0, einval),
+        (answer, 0, 0, allow),
+    ]
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+    program, libc = struct.pack("HP", len(steps), ctypes.addressof(code)), ctypes.CDLL(None)
+    if libc.prctl(set_no_new_privs, 1, 0, 0, 0) or libc.prctl(set_seccomp, filter_mode, program):
+        raise OSError("the kernel refuses a seccomp filter")
+
+
+class Server(ABC):
+    """A server with its files in `home`. `programs` is the directory of PostgreSQL's programs."""
+
+    def __init__(self, home: Path, programs: Path, command: list[str | Path], user: str | None = None) -> None:
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", 0))
+            port = str(probe.getsockname()[1])
+        self.home, self.programs, self.user, self.pid = home, programs, user, 0
+        self.address = f"host=127.0.0.1 port={port} user=postgres dbname=postgres"
+        self.command = [*command, "-D", home / "data", "-p", port]
+        for setting in ("shared_buffers=256MB", "autovacuum=off", f"unix_socket_directories={home}"):
+            self.command += ["-c", setting]
+
+    def psql(self, *arguments: str | Path) -> str:
+        return run("psql", "-XAtq", "-v", "ON_ERROR_STOP=1", *arguments, self.address)
+
+    def pgbench(self, *arguments: str) -> None:
+        run(self.programs / "pgbench", *arguments, self.address)
+
+    @contextmanager
+    def running(self, is_counted: bool) -> Iterator[None]:
+        callgrind = ["valgrind", "-q", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={self.home}/out.%p"]
+        command, log = [*callgrind, *self.command] if is_counted else self.command, self.home / "log"
+        with log.open("a") as output:
+            process = subprocess.Popen(command, stdout=output, stderr=output, user=self.user, cwd=self.home, preexec_fn=hide_vdso)
+
+        def is_ready() -> bool:
+            if process.poll() is not None:
+                raise SystemExit(log.read_text())
+            return subprocess.run(["pg_isready", "-q", "-d", self.address], check=False).returncode == 0
+
+        try:
+            self.pid = process.pid
+            wait_until("the server's start", is_ready)
+            yield
+        finally:
+            process.terminate()
+            process.wait()
+
+    @abstractmethod
+    def profile(self, arguments: list[str]) -> Profile:
+        """What a run of pgbench costs."""
+
+
+class Redoubt(Server):
+    """All threads count, so the embedded nodes too."""
+
+    def __init__(self, home: Path, programs: Path, binary: Path) -> None:
+        super().__init__(home, programs, [binary, "start", "-c", "redoubt.io_method=portable"])
+
+    def profile(self, arguments: list[str]) -> Profile:
+        run("vgdb", f"--pid={self.pid}", "zero")
+        self.pgbench(*arguments)
+        run("vgdb", f"--pid={self.pid}", "dump")
+        [dump] = self.home.glob(f"out.{self.pid}.*")
+        profile = profiles.read(dump)
+        dump.unlink()
+        return profile
+
+
+class PostgreSQL(Server):
+    """Only the client's backend counts. It writes its profile when it ends."""
+
+    def __init__(self, home: Path, programs: Path) -> None:
+        user = "nobody" if os.geteuid() == 0 else None
+        # That user may not be able to read the directory in which the programs were unpacked.
+        root = programs.parents[3]
+        for part in ("lib", "share"):
+            (home / part).mkdir()
+            run("cp", "-R", root / part / "postgresql", home / part)
+        programs = home / programs.relative_to(root)
+        if user:
+            run("chown", "-R", user, home)
+        run(programs / "initdb", "-D", home / "data", "-U", "postgres", "-A", "trust", "--locale=C.UTF-8", user=user)
+        super().__init__(home, programs, [programs / "postgres", "-c", "jit=off", "-c", "log_connections=on"], user)
+
+    def profile(self, arguments: list[str]) -> Profile:
+        self.pgbench(*arguments)
+        login = [line for line in (self.home / "log").read_text().splitlines() if "connection authorized" in line][-1]
+        pid = login.partition("[")[2].partition("]")[0]
+        wait_until("the backend's end", lambda: not Path("/proc", pid).exists())
+        return profiles.read(self.home / f"out.{pid}")
