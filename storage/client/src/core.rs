@@ -1,6 +1,6 @@
 //! What all clones of a volume share: the writer's machine under one short lock, and what hangs on it.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -79,13 +79,23 @@ struct Dirty {
     has_records: bool,
 }
 
+/// What a group still has to send after it was loaded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unsent {
+    Nothing,
+    /// What the pace or the transport does not take now.
+    NotDue,
+    /// What the limit of bytes kept back.
+    OverLimit,
+}
+
 /// The writer's machine and which groups have something to send.
 pub(crate) struct Writing {
     pub(crate) writer: WriterCore,
     /// The budgets of [`Core::stock`].
     pub(crate) stocked: Vec<Budget>,
     /// Where each segment is.
-    pub(crate) nodes: HashMap<SegmentId, NodeId>,
+    pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
     /// Groups with something to send, and which those are.
     dirty: VecDeque<PgId>,
     is_dirty: Vec<Dirty>,
@@ -110,6 +120,7 @@ pub(crate) struct Writing {
 
 impl Writing {
     /// A group has something to send, records perhaps.
+    #[inline]
     pub(crate) fn mark(&mut self, pg: PgId, has_records: bool) {
         let at = pg.get() as usize;
         if self.is_dirty.len() <= at {
@@ -123,6 +134,7 @@ impl Writing {
     }
 
     /// So many bytes of changes were appended. Returns whether they must not wait for a commit.
+    #[inline]
     pub(crate) fn gather(&mut self, bytes: u64) -> bool {
         self.redo_bytes += bytes;
         self.gathered_bytes += bytes;
@@ -137,33 +149,35 @@ impl Writing {
     fn mark_awake(&mut self) {
         for at in 0..self.writer.awake_groups().len() {
             let pg = self.writer.awake_groups()[at];
-            if self.has_pending(pg) {
+            if self.writer.has_any_pending(pg) {
                 self.mark(pg, false);
             }
         }
     }
 
     /// Loads what there is for one group, one message per segment in turn, so that the copies of a batch lie
-    /// together. Returns whether the limit of bytes kept something back.
+    /// together.
     fn load_group(
         &mut self,
         pg: PgId,
         load: Load<'_>,
         loaded_bytes: &mut usize,
         send: &mut dyn FnMut(NodeId, Message),
-    ) -> bool {
-        let place = |view: SegmentView| {
-            Some((*self.nodes.get(&view.segment)?, Address { pg, segment: view.segment }))
-        };
+    ) -> Unsent {
         self.loading.clear();
-        self.loading
-            .extend(self.writer.segments(pg).filter_map(place).filter(|(node, _)| (load.wanted)(*node, pg)));
+        self.writer.for_each_due(pg, load.pace, |to| {
+            if let Some(node) = self.nodes.get(&to.segment).filter(|node| (load.wanted)(**node, pg)) {
+                self.loading.push((*node, to));
+            }
+        });
         let has_records = self.is_dirty[pg.get() as usize].has_records;
         loop {
-            self.loading.retain(|(_, to)| self.writer.has_pending(*to) && self.writer.is_due(*to, load.pace));
             let is_full = *loaded_bytes >= load.max_bytes && (has_records || *loaded_bytes > 0);
-            if self.loading.is_empty() || is_full {
-                return !self.loading.is_empty();
+            if self.loading.is_empty() {
+                return if self.writer.has_any_pending(pg) { Unsent::NotDue } else { Unsent::Nothing };
+            }
+            if is_full {
+                return Unsent::OverLimit;
             }
             self.loading.retain(|(node, to)| {
                 let Some(message) = self.writer.poll_send(*to) else { return false };
@@ -173,11 +187,11 @@ impl Writing {
                 send(*node, message);
                 true
             });
+            if !self.writer.has_any_pending(pg) {
+                return Unsent::Nothing;
+            }
+            self.loading.retain(|(_, to)| self.writer.has_pending(*to) && self.writer.is_due(*to, load.pace));
         }
-    }
-
-    fn has_pending(&self, pg: PgId) -> bool {
-        self.writer.segments(pg).any(|view| self.writer.has_pending(Address { pg, segment: view.segment }))
     }
 
     /// A group's segments exist: they are asked for their positions and then sent what they lack.
@@ -205,7 +219,7 @@ impl Core {
         let mut writing = Writing {
             writer,
             stocked: Vec::new(),
-            nodes: HashMap::new(),
+            nodes: BTreeMap::new(),
             dirty: VecDeque::new(),
             is_dirty: Vec::new(),
             loading: Vec::new(),
@@ -386,8 +400,9 @@ impl Core {
                 return true;
             }
             let Some(pg) = writing.dirty.pop_front() else { break };
-            is_left |= writing.load_group(pg, load, &mut loaded_bytes, send);
-            if writing.has_pending(pg) {
+            let unsent = writing.load_group(pg, load, &mut loaded_bytes, send);
+            is_left |= unsent == Unsent::OverLimit;
+            if unsent != Unsent::Nothing {
                 // To the back: VDL moves only when every group's records are sent.
                 writing.dirty.push_back(pg);
             } else {
@@ -401,7 +416,7 @@ impl Core {
     pub(crate) fn take(&self, messages: &mut Vec<Message>) {
         let mut for_writer = false;
         messages.retain(|message| {
-            let is_for_writer = !self.take_answer(message);
+            let is_for_writer = matches!(message, Message::AppendAck(_)) || !self.take_answer(message);
             if is_for_writer {
                 self.changes.on_message(message);
             }
@@ -416,14 +431,14 @@ impl Core {
         let mut due = Due::default();
         let mut writing = self.writing.lock();
         let before = (writing.writer.vdl(), writing.writer.unacked_bytes());
-        for message in messages.drain(..) {
-            writing.note_sound(&message);
-            if let Message::Status(status) = &message {
+        for message in messages.iter() {
+            writing.note_sound(message);
+            if let Message::Status(status) = message {
                 self.confirmation.note(status, &writing.writer);
                 // The segment may not have been ready to be told, or may turn out not to know.
                 writing.announced = 0;
             }
-            match writing.writer.on_message(&message) {
+            match writing.writer.on_message(message) {
                 WriterEvent::Nothing | WriterEvent::VdlAdvanced => {}
                 WriterEvent::Wake(address) => {
                     writing.mark(address.pg, true);
@@ -450,6 +465,7 @@ impl Core {
         }
         drop(writing);
         due.wake();
+        messages.clear();
         if after != before {
             self.room.notify_all();
             // A batch may have waited for the one that is durable now.

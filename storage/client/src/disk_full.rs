@@ -42,6 +42,7 @@ impl FreeingSpace {
         Self { was_freeing: IS_FREEING.replace(true), on_this_thread: PhantomData }
     }
 
+    #[inline]
     pub(crate) fn is_active() -> bool {
         IS_FREEING.get()
     }
@@ -97,6 +98,7 @@ impl DiskFull {
     }
 
     /// This thread needs the log to become durable up to `lsn`.
+    #[inline]
     pub(crate) fn note_need(&mut self, lsn: Lsn) {
         if FreeingSpace::is_active() && self.freeing.is_none_or(|(known, _)| known < lsn) {
             self.freeing = Some((lsn, Instant::now()));

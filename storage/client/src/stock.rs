@@ -61,6 +61,7 @@ pub(crate) enum Reserved {
 }
 
 impl Reserved {
+    #[inline]
     pub(crate) fn into_budget(self, writing: &mut Writing) -> Budget {
         match self {
             Self::Own(budget) => budget,

@@ -48,6 +48,7 @@ impl Reservation {
 }
 
 impl Drop for Reservation {
+    #[inline]
     fn drop(&mut self) {
         if let Some(budget) = self.budget.take() {
             let mut writing = self.core.writing.lock();
@@ -269,6 +270,7 @@ impl Volume {
     }
 
     /// The durable end of the log: the highest consistency point that no crash can lose. One atomic load.
+    #[inline]
     pub fn vdl(&self) -> Lsn {
         self.core.waiters.vdl()
     }

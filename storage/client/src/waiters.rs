@@ -4,7 +4,7 @@
 //! number it waits for; whoever raises it takes exactly the wakers that are due off the queue and wakes
 //! them, lowest first. Nobody is woken to find that it must go on waiting.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,21 +29,35 @@ pub(crate) struct Waiters {
 #[derive(Debug, Default)]
 struct Queue {
     /// By record, then by order of arrival.
-    waiting: BTreeMap<(Lsn, u64), Waker>,
+    waiting: VecDeque<((Lsn, u64), Waker)>,
     arrivals: u64,
     /// Full disks have kept the end from moving for too long.
     is_stalled: bool,
 }
 
+impl Queue {
+    fn find(&self, key: (Lsn, u64)) -> Result<usize, usize> {
+        self.waiting.binary_search_by_key(&key, |(key, _)| *key)
+    }
+
+    fn take_up_to(&mut self, lsn: Lsn) -> Due {
+        let mut due = Vec::with_capacity(self.waiting.partition_point(|((awaited, _), _)| *awaited <= lsn));
+        while let Some((_, waker)) = self.waiting.pop_front_if(|((awaited, _), _)| *awaited <= lsn) {
+            due.push(waker);
+        }
+        Due(due)
+    }
+}
+
 /// Those whose record is durable now.
 #[must_use = "who is due waits to be woken"]
 #[derive(Debug, Default)]
-pub(crate) struct Due(BTreeMap<(Lsn, u64), Waker>);
+pub(crate) struct Due(Vec<Waker>);
 
 impl Due {
     /// Wakes them, lowest record first. Not under a lock that they may want.
     pub(crate) fn wake(self) {
-        self.0.into_values().for_each(Waker::wake);
+        self.0.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -53,6 +67,7 @@ impl Waiters {
     }
 
     /// The durable end of the log.
+    #[inline]
     pub(crate) fn vdl(&self) -> Lsn {
         Lsn::new(self.vdl.load(Ordering::Acquire))
     }
@@ -62,24 +77,23 @@ impl Waiters {
         self.vdl.store(vdl.get(), Ordering::Release);
         let mut queue = self.queue.lock();
         queue.is_stalled = false;
-        let later = queue.waiting.split_off(&(vdl.next(), 0));
-        Due(std::mem::replace(&mut queue.waiting, later))
+        queue.take_up_to(vdl)
     }
 
     /// Commits wait no longer, until the end moves again. Everyone has to look whether that concerns them.
     pub(crate) fn stall(&self) -> Due {
         let mut queue = self.queue.lock();
         queue.is_stalled = true;
-        Due(std::mem::take(&mut queue.waiting))
+        queue.take_up_to(Lsn::MAX)
     }
 
     /// Nothing becomes durable any more: everyone is told why.
     pub(crate) fn end(&self, error: VolumeError) {
         self.ended.get_or_init(|| error);
         let mut queue = self.queue.lock();
-        let all = std::mem::take(&mut queue.waiting);
+        let all = queue.take_up_to(Lsn::MAX);
         drop(queue);
-        all.into_values().for_each(Waker::wake);
+        all.wake();
     }
 
     /// Why nothing becomes durable any more, if that is so.
@@ -152,11 +166,9 @@ impl Future for DurableWait<'_> {
         let place = self.place.unwrap_or(queue.arrivals);
         queue.arrivals = queue.arrivals.max(place + 1);
         let key = (self.lsn, place);
-        match queue.waiting.get_mut(&key) {
-            Some(waker) => waker.clone_from(context.waker()),
-            None => {
-                queue.waiting.insert(key, context.waker().clone());
-            }
+        match queue.find(key) {
+            Ok(at) => queue.waiting[at].1.clone_from(context.waker()),
+            Err(at) => queue.waiting.insert(at, (key, context.waker().clone())),
         }
         drop(queue);
         self.place = Some(place);
@@ -166,8 +178,12 @@ impl Future for DurableWait<'_> {
 
 impl Drop for DurableWait<'_> {
     fn drop(&mut self) {
-        if let Some(place) = self.place {
-            self.waiters.queue.lock().waiting.remove(&(self.lsn, place));
+        // Whoever has raised the end that far takes this one off.
+        if let Some(place) = self.place.filter(|_| self.waiters.vdl() < self.lsn) {
+            let mut queue = self.waiters.queue.lock();
+            if let Ok(at) = queue.find((self.lsn, place)) {
+                queue.waiting.remove(at);
+            }
         }
     }
 }

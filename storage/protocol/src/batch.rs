@@ -13,6 +13,11 @@ use crate::bytes::SharedBytes;
 /// The most encoded bytes of one batch that is accepted from a peer.
 pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
 
+/// Room for the mini-transactions of a short transaction.
+const USUAL_CPLS: usize = 16;
+/// A batch may be so much longer than the one before it without being moved.
+const SPARE_BYTES: usize = 256;
+
 /// Records of one protection group whose LSNs rise by one, each following the one before it in the volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LsnRun {
@@ -29,6 +34,8 @@ pub struct LsnRun {
 pub struct BatchSummary {
     pg: PgId,
     prev_pg_lsn: Lsn,
+    first: Lsn,
+    last: Lsn,
     runs: Vec<LsnRun>,
     cpls: Vec<Lsn>,
     record_count: u32,
@@ -59,8 +66,10 @@ impl BatchSummary {
         let mut summary = BatchSummary {
             pg: header.pg,
             prev_pg_lsn: header.prev_pg_lsn,
+            first: header.lsn,
+            last: header.lsn,
             runs: Vec::with_capacity(1),
-            cpls: Vec::new(),
+            cpls: Vec::with_capacity(USUAL_CPLS),
             record_count: 0,
         };
         summary.push_run(header);
@@ -91,10 +100,12 @@ impl BatchSummary {
         self.runs.push(LsnRun { prev_volume: header.prev_volume_lsn, first: header.lsn, last: header.lsn });
     }
 
+    #[inline]
     fn count(&mut self, header: &RecordHeader) {
         if header.flags.is_cpl() {
             self.cpls.push(header.lsn);
         }
+        self.last = header.lsn;
         self.record_count += 1;
     }
 
@@ -110,12 +121,12 @@ impl BatchSummary {
 
     /// The first record.
     pub fn first(&self) -> Lsn {
-        self.runs[0].first
+        self.first
     }
 
     /// The last record.
     pub fn last(&self) -> Lsn {
-        self.runs[self.runs.len() - 1].last
+        self.last
     }
 
     /// The records, as runs of neighbouring LSNs in rising order; at least one.
@@ -134,7 +145,14 @@ impl BatchSummary {
     }
 
     /// The last record of the batch at or below `lsn`.
+    #[inline]
     pub fn last_at_or_below(&self, lsn: Lsn) -> Option<Lsn> {
+        if lsn >= self.last {
+            return Some(self.last);
+        }
+        if lsn < self.first {
+            return None;
+        }
         let at = self.runs.partition_point(|r| r.first <= lsn);
         Some(self.runs[at.checked_sub(1)?].last.min(lsn))
     }
@@ -142,13 +160,21 @@ impl BatchSummary {
 
 /// Consecutive encoded records of one protection group. Cloning shares bytes and summary.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordBatch {
+pub struct RecordBatch(Arc<BatchContents>);
+
+/// The summary is counted separately: segments keep it longer than the bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct BatchContents {
     bytes: SharedBytes,
     summary: Arc<BatchSummary>,
     packed: Option<SharedBytes>,
 }
 
 impl RecordBatch {
+    fn new(bytes: SharedBytes, summary: Arc<BatchSummary>) -> RecordBatch {
+        RecordBatch(Arc::new(BatchContents { bytes, summary, packed: None }))
+    }
+
     /// Reads a batch from untrusted bytes, decoding every record and checking that each follows the one
     /// before it in the protection group.
     ///
@@ -167,41 +193,45 @@ impl RecordBatch {
             }
         }
         let summary = Arc::new(summary.ok_or(BatchError::Empty)?);
-        Ok(RecordBatch { bytes, summary, packed: None })
+        Ok(RecordBatch::new(bytes, summary))
     }
 
     /// The encoded records, one after the other.
+    #[inline]
     pub fn bytes(&self) -> &SharedBytes {
-        &self.bytes
+        &self.0.bytes
     }
 
     /// Notes the blocks that the batch was unpacked from, which a log can store as they are.
-    pub fn with_packed(self, blocks: SharedBytes) -> RecordBatch {
-        RecordBatch { packed: Some(blocks), ..self }
+    pub fn with_packed(mut self, blocks: SharedBytes) -> RecordBatch {
+        Arc::make_mut(&mut self.0).packed = Some(blocks);
+        self
     }
 
     /// See [`RecordBatch::with_packed`].
+    #[inline]
     pub fn packed(&self) -> Option<&SharedBytes> {
-        self.packed.as_ref()
+        self.0.packed.as_ref()
     }
 
     /// What the batch holds.
+    #[inline]
     pub fn summary(&self) -> &Arc<BatchSummary> {
-        &self.summary
+        &self.0.summary
     }
 
     /// The part of the batch above `after` and at or below `upto`, or nothing when no record lies there.
     /// Shares the bytes; walks the records only when something is cut off.
     pub fn slice(&self, after: Lsn, upto: Lsn) -> Option<RecordBatch> {
-        if after < self.summary.first() && upto >= self.summary.last() {
+        if after < self.0.summary.first() && upto >= self.0.summary.last() {
             return Some(self.clone());
         }
         let mut summary: Option<BatchSummary> = None;
         let (mut start, mut end) = (0, 0);
-        let mut rest = records(&self.bytes);
+        let mut rest = records(&self.0.bytes);
         while let Some(record) = rest.next() {
             let record = record.expect("a batch was decoded or encoded here, so its records decode");
-            let record_end = self.bytes.len() - rest.rest().len();
+            let record_end = self.0.bytes.len() - rest.rest().len();
             if record.lsn() > upto {
                 break;
             }
@@ -219,7 +249,7 @@ impl RecordBatch {
             }
         }
         let summary = Arc::new(summary?);
-        Some(RecordBatch { bytes: self.bytes.slice(start..end), summary, packed: None })
+        Some(RecordBatch::new(self.0.bytes.slice(start..end), summary))
     }
 }
 
@@ -262,8 +292,8 @@ impl BatchBuilder {
     /// no record was appended.
     pub fn take(&mut self) -> Option<RecordBatch> {
         let summary = Arc::new(self.summary.take()?);
-        let capacity = self.bytes.len();
+        let capacity = self.bytes.len() + SPARE_BYTES;
         let bytes = core::mem::replace(&mut self.bytes, Vec::with_capacity(capacity));
-        Some(RecordBatch { bytes: SharedBytes::from(bytes), summary, packed: None })
+        Some(RecordBatch::new(SharedBytes::from(bytes), summary))
     }
 }

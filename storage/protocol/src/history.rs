@@ -96,6 +96,7 @@ impl History {
     }
 
     /// The end of the last voided range, or zero: every LSN allocated under this history is above it.
+    #[inline]
     pub fn end(&self) -> Lsn {
         self.ranges.last().map_or(Lsn::ZERO, |r| r.upto)
     }
@@ -123,11 +124,13 @@ impl History {
     }
 
     /// Whether the record with this LSN is dead.
+    #[inline]
     pub fn is_voided(&self, lsn: Lsn) -> bool {
         self.range_of(lsn).is_some()
     }
 
     /// The highest LSN at or below `lsn` that is not voided.
+    #[inline]
     pub fn clipped(&self, lsn: Lsn) -> Lsn {
         self.range_of(lsn).map_or(lsn, |r| r.after)
     }
@@ -147,6 +150,7 @@ impl History {
         if range.after >= last { None } else { Some(range.after.next().max(first)) }
     }
 
+    #[inline]
     fn range_of(&self, lsn: Lsn) -> Option<&VoidedRange> {
         // Nearly every question is about a live LSN above all ranges.
         if lsn > self.end() {

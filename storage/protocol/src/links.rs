@@ -85,6 +85,11 @@ impl Links {
         self.waiting.len() < MAX_WAITING_EXTENTS
     }
 
+    /// The usual case: a batch goes on from the newest record, or leaves a gap after it. All of it is missing then.
+    pub(crate) fn is_extended_by(&self, summary: &BatchSummary) -> bool {
+        summary.first() > self.highest && summary.prev_pg_lsn() >= self.highest
+    }
+
     /// Collects the parts of a batch that are not held yet, in rising order.
     pub(crate) fn missing(
         &self,
@@ -93,8 +98,7 @@ impl Links {
     ) -> Result<(), Contradiction> {
         let summary = batch.summary();
         if summary.first() > self.highest {
-            // The usual case: it goes on from the newest record, or leaves a gap after it.
-            if summary.prev_pg_lsn() < self.highest {
+            if !self.is_extended_by(summary) {
                 return Err(Contradiction);
             }
             parts.push(batch.clone());
@@ -131,6 +135,7 @@ impl Links {
     }
 
     /// Takes in an extent that `missing` found to be missing.
+    #[inline]
     pub(crate) fn insert(&mut self, summary: &Arc<BatchSummary>, token: PersistToken, epoch: VolumeEpoch) {
         let extent =
             Extent { summary: Arc::clone(summary), last: summary.last(), token, epoch, persisted: false };
@@ -144,6 +149,7 @@ impl Links {
     }
 
     /// Notes that an intent is durable.
+    #[inline]
     pub(crate) fn mark_persisted(&mut self, token: PersistToken, first: Lsn) {
         if let Some(at) = self.find(token, first) {
             self.waiting[at].persisted = true;
@@ -167,12 +173,17 @@ impl Links {
         self.waiting.len() < before
     }
 
+    #[inline]
     fn find(&self, token: PersistToken, first: Lsn) -> Option<usize> {
-        let at = self.waiting.partition_point(|e| e.summary.first() < first);
+        let at = match self.waiting.front()?.summary.first() < first {
+            true => self.waiting.partition_point(|e| e.summary.first() < first),
+            false => 0,
+        };
         self.waiting.get(at).filter(|e| e.token == token).map(|_| at)
     }
 
     /// Moves SCL over every durable extent that links. Returns whether it moved.
+    #[inline]
     pub(crate) fn advance(&mut self, over_gaps: bool) -> bool {
         let before = self.scl;
         while let Some(front) = self.waiting.front() {
@@ -194,6 +205,7 @@ impl Links {
         self.trim_chain();
     }
 
+    #[inline]
     fn trim_chain(&mut self) {
         while let Some(front) = self.chain.front() {
             let below = front.summary.last_at_or_below(self.chain_floor.min(front.last));
@@ -273,6 +285,7 @@ impl Links {
     }
 
     /// The order of positions, checked after every step.
+    #[inline]
     pub(crate) fn check_order(&self) {
         assert!(self.scl <= self.highest, "SCL {} is above all received {}", self.scl, self.highest);
         assert!(self.base <= self.scl, "chain base {} is above SCL {}", self.base, self.scl);

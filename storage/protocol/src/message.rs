@@ -507,6 +507,7 @@ impl Message {
     }
 
     /// The segment that the message is to, or from.
+    #[inline]
     pub fn address(&self) -> Address {
         match self {
             Message::Append(m) => m.to,

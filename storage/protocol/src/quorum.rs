@@ -81,7 +81,7 @@ impl QuorumSet {
         self.met_by(&has)
     }
 
-    fn met_by(&self, has: &dyn Fn(SegmentId) -> bool) -> bool {
+    fn met_by(&self, has: &impl Fn(SegmentId) -> bool) -> bool {
         match self {
             QuorumSet::AtLeast { k, of } => of.iter().filter(|s| has(**s)).count() >= usize::from(*k),
             QuorumSet::And(terms) => terms.iter().all(|t| t.met_by(has)),
@@ -98,22 +98,31 @@ impl QuorumSet {
         self.threshold(&position)
     }
 
-    fn threshold(&self, position: &dyn Fn(SegmentId) -> Lsn) -> Lsn {
+    fn threshold(&self, position: &impl Fn(SegmentId) -> Lsn) -> Lsn {
         match self {
             QuorumSet::AtLeast { k, of } => {
                 // The k highest so far, highest first: an insertion sort over at most sixteen places.
                 let mut highest = [Lsn::ZERO; MAX_QUORUM_SEGMENTS];
                 let k = usize::from(*k);
                 for segment in of {
-                    let lsn = position(*segment);
-                    let Some(at) = highest[..k].iter().position(|held| lsn > *held) else { continue };
-                    highest[at..k].rotate_right(1);
-                    highest[at] = lsn;
+                    let mut lsn = position(*segment);
+                    for held in &mut highest[..k] {
+                        (*held, lsn) = (lsn.max(*held), lsn.min(*held));
+                    }
                 }
                 highest[k - 1]
             }
             QuorumSet::And(terms) => terms.iter().map(|t| t.threshold(position)).min().unwrap_or(Lsn::ZERO),
             QuorumSet::Or(terms) => terms.iter().map(|t| t.threshold(position)).max().unwrap_or(Lsn::ZERO),
+        }
+    }
+
+    /// Fewer segments than this never meet the expression.
+    pub(crate) fn fewest_segments(&self) -> usize {
+        match self {
+            QuorumSet::AtLeast { k, .. } => usize::from(*k),
+            QuorumSet::And(terms) => terms.iter().map(Self::fewest_segments).max().unwrap_or(0),
+            QuorumSet::Or(terms) => terms.iter().map(Self::fewest_segments).min().unwrap_or(0),
         }
     }
 

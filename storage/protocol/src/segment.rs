@@ -88,8 +88,6 @@ pub struct SegmentCore {
     /// Nothing is taken that leaves a gap: it would wait in a log that has no room for what it waits for.
     is_cramped: bool,
     outputs: VecDeque<Output>,
-    /// Kept between calls so that a batch costs no allocation.
-    parts: Vec<RecordBatch>,
     bugs: Bugs,
 }
 
@@ -127,7 +125,6 @@ impl SegmentCore {
             out_of_space: false,
             is_cramped: false,
             outputs: VecDeque::new(),
-            parts: Vec::new(),
             bugs: Bugs::default(),
         };
         core.check_order();
@@ -182,6 +179,7 @@ impl SegmentCore {
     }
 
     /// The next thing to do.
+    #[inline]
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
@@ -228,10 +226,10 @@ impl SegmentCore {
         self.writer = Some(from);
         self.hear(&append);
         self.join_if_reached();
-        match &append.batch {
+        match append.batch {
             None => self.persist_positions_alone(from),
             // A log that fills up with what must wait has no room left for what it waits for.
-            Some(batch) if self.is_beyond_images(batch) || self.leaves_gap_when_cramped(batch) => {
+            Some(batch) if self.is_beyond_images(&batch) || self.leaves_gap_when_cramped(&batch) => {
                 self.refuse(from, RequestId::new(0), Refusal::TooManyGaps);
             }
             Some(batch) => self.take_batch(from, batch),
@@ -257,7 +255,7 @@ impl SegmentCore {
         let admitted = self.admit_fill(fill.epochs, fill.source);
         match admitted {
             _ if fill.source == FillSource::Peer && self.bugs.has(Planted::StaleGossipTaken) => {
-                self.take_batch(from, &fill.batch);
+                self.take_batch(from, fill.batch);
             }
             Err(reason) => self.refuse(from, RequestId::new(0), reason),
             Ok(()) if fill.pg_tail > fill.vdl => self.refuse(from, RequestId::new(0), Refusal::BadRecords),
@@ -271,6 +269,7 @@ impl SegmentCore {
 
     /// The rule for appends, gossip and reads: exactly the epochs that are durable here, with the history
     /// of that volume epoch, and no newer promise on its way (rules 3 and 5).
+    #[inline]
     fn admit(&self, epochs: Epochs) -> Result<(), Refusal> {
         self.admit_recovery(epochs.volume)?;
         let installed = self.durable.history.epoch();
@@ -293,7 +292,7 @@ impl SegmentCore {
     fn take_fill(&mut self, from: Origin, batch: &RecordBatch) {
         let history = Arc::clone(&self.durable.history);
         if !history.voids_any(batch.summary().first(), batch.summary().last()) {
-            return self.take_batch(from, batch);
+            return self.take_batch(from, batch.clone());
         }
         let ranges = history.ranges();
         if ranges.iter().any(|void| batch.slice(void.after, void.upto).is_some()) {
@@ -302,7 +301,7 @@ impl SegmentCore {
         let mut after = Lsn::ZERO;
         for end in ranges.iter().map(|void| void.after).chain([Lsn::MAX]) {
             if let Some(part) = batch.slice(after, end) {
-                self.take_batch(from, &part);
+                self.take_batch(from, part);
             }
             after = end;
         }
@@ -349,15 +348,18 @@ impl SegmentCore {
     }
 
     /// Links what is new in a batch and gives it out to be persisted.
-    fn take_batch(&mut self, from: Origin, batch: &RecordBatch) {
+    fn take_batch(&mut self, from: Origin, batch: RecordBatch) {
         if self.out_of_space {
             return self.refuse(from, RequestId::new(0), Refusal::OutOfSpace);
         }
         if batch.summary().pg() != self.durable.address.pg {
             return self.refuse(from, RequestId::new(0), Refusal::BadRecords);
         }
-        let mut parts = core::mem::take(&mut self.parts);
-        if self.links.missing(batch, &mut parts).is_err() {
+        if self.links.is_extended_by(batch.summary()) && self.links.has_room() {
+            return self.persist_part(from, batch);
+        }
+        let mut parts = Vec::new();
+        if self.links.missing(&batch, &mut parts).is_err() {
             self.refuse(from, RequestId::new(0), Refusal::BadRecords);
         } else if !self.links.has_room() {
             self.refuse(from, RequestId::new(0), Refusal::TooManyGaps);
@@ -365,12 +367,10 @@ impl SegmentCore {
             // All of it is held. Tell what is durable, in case the earlier answer was lost.
             self.send_ack(from);
         } else {
-            for part in parts.drain(..) {
+            for part in parts {
                 self.persist_part(from, part);
             }
         }
-        parts.clear();
-        self.parts = parts;
     }
 
     fn persist_part(&mut self, from: Origin, part: RecordBatch) {
@@ -469,6 +469,7 @@ impl SegmentCore {
         self.check_order();
     }
 
+    #[inline]
     fn answer_persisted(&mut self, origin: Option<Origin>) {
         let moved = self.links.advance(self.bugs.has(Planted::SclOverGaps));
         if let Some(origin) = origin {
@@ -499,6 +500,7 @@ impl SegmentCore {
         }
     }
 
+    #[inline]
     fn persist_positions(&mut self, positions: Positions) {
         self.persisted.volume_epoch = self.persisted.volume_epoch.max(positions.volume_epoch);
         // A history may have come into force since they were heard.

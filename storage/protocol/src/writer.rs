@@ -224,6 +224,7 @@ impl WriterCore {
     /// Asks for leave to append up to this many records with up to this many bytes of operations. Nothing
     /// when too many LSNs or bytes are above what is durable: ask again when VDL has
     /// moved. This is where back-pressure is felt.
+    #[inline]
     pub fn reserve(&mut self, records: u32, ops_bytes: u64) -> Option<Budget> {
         let (records, headers) = (u64::from(records), u64::from(records) * MAX_RECORD_HEADER_BYTES as u64);
         let bytes = ops_bytes + headers;
@@ -236,6 +237,7 @@ impl WriterCore {
     }
 
     /// Whether `records` more LSNs and `bytes` more unacknowledged bytes are allowed now.
+    #[inline]
     pub fn can_allocate(&self, records: u64, bytes: u64) -> bool {
         let limit = self.allocation_base().checked_add(self.allocation_limit);
         let wanted = self.next.checked_add(self.reserved_records).and_then(|l| l.checked_add(records));
@@ -249,6 +251,7 @@ impl WriterCore {
     }
 
     /// Gives a budget back unused.
+    #[inline]
     pub fn release(&mut self, budget: Budget) {
         self.reserved_records -= budget.records;
         self.reserved_bytes -= budget.bytes;
@@ -297,10 +300,9 @@ impl WriterCore {
             flags: if is_last { RecordFlags::CPL } else { RecordFlags::NONE },
         };
         group.note_idle_stretch(self.read_floor, self.history.end(), self.next);
-        group.push(&header, record.ops);
+        let bytes = group.push(&header, record.ops) as u64;
         self.last = self.next;
         self.next = self.next.next();
-        let bytes = encoded_len(&header, record.ops.len()) as u64;
         self.push_run(pg.get(), bytes, is_last);
         bytes
     }
@@ -379,6 +381,18 @@ impl WriterCore {
     pub fn has_pending(&self, to: Address) -> bool {
         let group = self.groups.get(to.pg.get() as usize);
         self.fenced_by.is_none() && group.is_some_and(|g| g.has_pending(to.segment))
+    }
+
+    /// Whether `has_pending` is true for any segment of a group.
+    pub fn has_any_pending(&self, pg: PgId) -> bool {
+        self.fenced_by.is_none() && self.groups.get(pg.get() as usize).is_some_and(Group::has_any_pending)
+    }
+
+    /// Visits the segments of a group for which `has_pending` and `is_due` are true.
+    pub fn for_each_due(&self, pg: PgId, pace: Pace, visit: impl FnMut(Address)) {
+        if let Some(group) = self.groups.get(pg.get() as usize).filter(|_| self.fenced_by.is_none()) {
+            group.for_each_due(pace, self.bugs, visit);
+        }
     }
 
     /// A connection to a segment stands. It is asked for its positions first, then brought up to date.

@@ -3,10 +3,12 @@
 use super::*;
 
 impl SegmentCore {
+    #[inline]
     pub(super) fn send(&mut self, to: Origin, message: Message) {
         self.outputs.push_back(Output::Send { to, message });
     }
 
+    #[cold]
     pub(super) fn refuse(&mut self, to: Origin, request: RequestId, reason: Refusal) {
         let from = self.durable.address;
         self.send(to, Message::Refused(Refused { from, request, reason }));

@@ -38,12 +38,17 @@ impl SegmentCore {
 
     /// A segment that replaces another counts once it holds all that was durable when it joined (rule 8). Not during a recovery:
     /// more may have become durable without it, which is on a write quorum of its membership only when the history comes.
+    #[inline]
     pub(super) fn join_if_reached(&mut self) {
+        if !self.promised.joined {
+            self.try_to_join();
+        }
+    }
+
+    #[cold]
+    fn try_to_join(&mut self) {
         let control = &self.promised;
-        if control.joined
-            || self.health == Health::LogDead
-            || self.durable.history.epoch() < control.volume_epoch
-        {
+        if self.health == Health::LogDead || self.durable.history.epoch() < control.volume_epoch {
             return;
         }
         let durable = self.writer.map(|_| (self.heard.vdl, self.heard.pg_tail));

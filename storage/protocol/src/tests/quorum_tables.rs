@@ -228,6 +228,8 @@ fn reached_is_the_highest_met() {
             let is_met = |l: u64| quorum.is_met(|s| scl(s) >= lsn(l));
             let expected = (0..6).rev().find(|l| is_met(*l)).map_or(Lsn::ZERO, lsn);
             assert_eq!(quorum.reached(scl), expected, "{scls:?} {quorum:?}");
+            let enough = scls.iter().filter(|scl| lsn(**scl) >= expected).count();
+            assert!(quorum.fewest_segments() <= enough, "{scls:?} {quorum:?}");
         }
     }
 }

@@ -369,7 +369,12 @@ impl World {
         if !self.writers[at].alive {
             return;
         }
-        let pending = self.writers[at].core.has_pending(to);
+        let core = &self.writers[at].core;
+        let pending = core.has_pending(to);
+        assert!(!pending || core.has_any_pending(to.pg), "the group hides what a segment waits for");
+        let mut is_listed = false;
+        core.for_each_due(to.pg, crate::Pace::Leading, |due| is_listed |= due == to);
+        assert_eq!(is_listed, pending && core.is_due(to, crate::Pace::Leading));
         let message = self.writers[at].core.poll_send(to);
         let fenced = self.writers[at].core.fenced_by().is_some();
         assert!(message.is_none() || pending || fenced, "something was sent that was not pending");

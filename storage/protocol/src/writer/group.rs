@@ -100,12 +100,16 @@ impl Group {
         self.links.iter_mut().find(|l| l.segment == segment)
     }
 
-    pub(super) fn push(&mut self, header: &RecordHeader, ops: &[u8]) {
-        if self.open.len_bytes() + encoded_len(header, ops.len()) > BATCH_TARGET_BYTES {
+    /// Returns the record's encoded length.
+    pub(super) fn push(&mut self, header: &RecordHeader, ops: &[u8]) -> usize {
+        let room_bytes = BATCH_TARGET_BYTES.saturating_sub(self.open.len_bytes());
+        if MAX_RECORD_HEADER_BYTES + ops.len() > room_bytes && encoded_len(header, ops.len()) > room_bytes {
             self.close_batch();
         }
+        let before_bytes = self.open.len_bytes();
         self.open.push(header, ops);
         self.last = header.lsn;
+        self.open.len_bytes() - before_bytes
     }
 
     fn close_batch(&mut self) {
@@ -114,18 +118,39 @@ impl Group {
         }
     }
 
+    #[inline]
     fn end_seq(&self) -> u64 {
         self.first_seq + self.kept.len() as u64
     }
 
     pub(super) fn has_pending(&self, segment: SegmentId) -> bool {
-        let Some(link) = self.links.iter().find(|l| l.segment == segment) else { return false };
+        self.links.iter().any(|link| link.segment == segment && self.link_has_pending(link))
+    }
+
+    pub(super) fn has_any_pending(&self) -> bool {
+        self.links.iter().any(|link| self.link_has_pending(link))
+    }
+
+    pub(super) fn for_each_due(&self, pace: Pace, bugs: Bugs, mut visit: impl FnMut(Address)) {
+        for link in
+            self.links.iter().filter(|link| self.link_has_pending(link) && self.link_is_due(link, pace, bugs))
+        {
+            visit(Address { pg: self.pg, segment: link.segment });
+        }
+    }
+
+    #[inline]
+    fn link_has_pending(&self, link: &Link) -> bool {
         let records = link.next_seq < self.end_seq() || !self.open.is_empty() || link.announce || link.probe;
-        link.has_question() || (link.is_ready() && records)
+        if link.is_ready() { records } else { link.has_question() }
     }
 
     pub(super) fn is_due(&self, segment: SegmentId, pace: Pace, bugs: Bugs) -> bool {
-        let Some(link) = self.links.iter().find(|l| l.segment == segment) else { return false };
+        self.links.iter().any(|link| link.segment == segment && self.link_is_due(link, pace, bugs))
+    }
+
+    #[inline]
+    fn link_is_due(&self, link: &Link, pace: Pace, bugs: Bugs) -> bool {
         let is_behind = link.next_seq.max(self.first_seq) < self.end_seq();
         match pace {
             _ if bugs.has(Planted::TrailersLeftOut)
@@ -274,7 +299,15 @@ impl Group {
     }
 
     /// Recomputes PGCL. Returns whether it moved.
+    #[inline]
     pub(super) fn raise_pgcl(&mut self, bugs: Bugs) -> bool {
+        // Of a batch's acknowledgements only the one that completes a quorum can move it.
+        let ahead = self.links.iter().filter(|link| link.scl > self.pgcl).count();
+        (ahead >= self.membership.write().fewest_segments() || bugs.has(Planted::AckAtReadQuorum))
+            && self.evaluate_quorums(bugs)
+    }
+
+    fn evaluate_quorums(&mut self, bugs: Bugs) -> bool {
         let links = &self.links;
         let scl = |s: SegmentId| links.iter().find(|l| l.segment == s).map_or(Lsn::ZERO, |l| l.scl);
         let mut reached = self.membership.write().reached(scl);
@@ -305,6 +338,7 @@ impl Group {
 
     /// Drops batches that a write quorum holds and that no connected segment still has to be sent, or that
     /// are too many to be kept for it.
+    #[inline]
     pub(super) fn release_stragglers(&mut self, max_bytes: u64) {
         while self.covered > 0 {
             let Some(batch) = self.kept.front() else { break };

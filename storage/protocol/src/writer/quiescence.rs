@@ -33,6 +33,7 @@ impl WriterCore {
         self.wake(pg).into_iter().for_each(|group| group.refresh_positions(vdl));
     }
 
+    #[inline]
     pub(super) fn wake(&mut self, pg: PgId) -> Option<&mut Group> {
         let group = self.groups.get_mut(pg.get() as usize)?;
         if !core::mem::replace(&mut group.is_awake, true) {
