@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{ImageProgress, Message, NodeId, Origin, SegmentId, Status};
 
 use crate::page_work::PageWork;
+use crate::signal::register_waker;
 
 /// Fewer bytes of records between two nudges are quiet.
 const QUIET_BYTES: u64 = 64 << 10;
@@ -63,9 +65,19 @@ pub trait Outbound {
 #[derive(Clone, Default)]
 pub struct ShardHandle {
     inbox: Arc<Mutex<Inbox>>,
+    ticks: Arc<Ticks>,
     counters: Arc<Mutex<Counters>>,
     statuses: Arc<Mutex<Published>>,
     pub(crate) work: PageWork,
+}
+
+/// Set under the inbox's lock, and read without it in every turn of the write loop.
+#[derive(Default)]
+struct Ticks {
+    nudges: AtomicU64,
+    looks: AtomicU64,
+    is_gossip_due: AtomicBool,
+    is_quiet: AtomicBool,
 }
 
 /// What other threads see of the segments.
@@ -159,10 +171,7 @@ struct Inbox {
     /// Origins whose records were left where they are because there was no space for them.
     held_back: Vec<Origin>,
     nudged: bool,
-    nudges: u64,
     quiet: Quiet,
-    gossip: bool,
-    looks: u64,
     closed: bool,
     change_waiter: Option<Waker>,
     question_waiter: Option<Waker>,
@@ -208,6 +217,15 @@ pub(crate) enum Work {
     Closed,
 }
 
+/// The messages of one turn of the write loop. The vectors are used again.
+#[derive(Default)]
+pub(crate) struct Changes {
+    pub(crate) messages: Vec<Message>,
+    /// One for each message.
+    pub(crate) origins: Vec<Origin>,
+    to_fetch: Vec<(Origin, Arc<dyn Cargo>)>,
+}
+
 impl ShardHandle {
     /// A way into a shard that is not running yet.
     pub fn new() -> Self {
@@ -224,6 +242,7 @@ impl ShardHandle {
         self.work.serve(|jobs| self.count(|counters| counters.page_jobs_stolen += jobs)).await
     }
 
+    #[inline]
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
         // Nothing panics while holding it with the queues half changed.
         self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
@@ -285,26 +304,30 @@ impl ShardHandle {
     /// of some round trips.
     pub fn gossip(&self) {
         let mut inbox = self.inbox();
-        inbox.gossip = true;
-        inbox.looks += 1;
+        self.ticks.looks.fetch_add(1, Ordering::AcqRel);
+        self.ticks.is_gossip_due.store(true, Ordering::Release);
         let waiter = inbox.change_waiter.take();
         drop(inbox);
         waiter.into_iter().for_each(Waker::wake);
     }
 
     /// How often the shard was told to look at something: a clock of a kind.
+    #[inline]
     pub(crate) fn looks(&self) -> u64 {
-        self.inbox().looks
+        self.ticks.looks.load(Ordering::Acquire)
     }
 
     /// How often it was nudged.
+    #[inline]
     pub(crate) fn nudges(&self) -> u64 {
-        self.inbox().nudges
+        self.ticks.nudges.load(Ordering::Acquire)
     }
 
     /// Whether it is time to ask peers.
+    #[inline]
     pub(crate) fn take_gossip(&self) -> bool {
-        std::mem::take(&mut self.inbox().gossip)
+        let is_due = &self.ticks.is_gossip_due;
+        is_due.load(Ordering::Acquire) && is_due.swap(false, Ordering::AcqRel)
     }
 
     /// Where the segments stood at the last look at peers, or when they were opened.
@@ -359,16 +382,18 @@ impl ShardHandle {
         let mut inbox = self.inbox();
         inbox.quiet.look(&counters, company_time);
         inbox.nudged = true;
-        inbox.nudges += 1;
-        inbox.looks += 1;
+        self.ticks.is_quiet.store(inbox.quiet.is_quiet(), Ordering::Release);
+        self.ticks.nudges.fetch_add(1, Ordering::AcqRel);
+        self.ticks.looks.fetch_add(1, Ordering::AcqRel);
         let waiter = inbox.change_waiter.take();
         drop(inbox);
         waiter.into_iter().for_each(Waker::wake);
     }
 
     /// Whether hardly anything has been written, read or computed for a while.
+    #[inline]
     pub(crate) fn is_quiet(&self) -> bool {
-        self.inbox().quiet.is_quiet()
+        self.ticks.is_quiet.load(Ordering::Acquire)
     }
 
     /// Whether more than a few records came between the last two nudges.
@@ -385,50 +410,48 @@ impl ShardHandle {
         waiters.into_iter().flatten().for_each(Waker::wake);
     }
 
-    /// Everything that changes something, or nothing when there is none at the moment. Of records, not more than
+    /// Waits for what changes something and adds it to `changes`; false once the shard is closed. Of records, not more than
     /// about `max_bytes`: what is fetched carries the positions of now, and the less of it there is, the
     /// sooner come positions that say that it is durable. With zero, no records at all.
-    fn take_changes(&self, max_bytes: usize) -> Option<Work> {
-        let mut inbox = self.inbox();
-        let mut rung = std::mem::take(&mut inbox.rung);
-        if max_bytes > 0 {
-            rung.append(&mut inbox.held_back);
+    pub(crate) fn poll_changes(
+        &self,
+        context: &Context<'_>,
+        max_bytes: usize,
+        changes: &mut Changes,
+    ) -> Poll<bool> {
+        let mut guard = self.inbox();
+        let inbox = &mut *guard;
+        if max_bytes > 0 && !inbox.held_back.is_empty() {
+            inbox.rung.append(&mut inbox.held_back);
         }
-        let nudged = std::mem::take(&mut inbox.nudged);
-        if inbox.changes.is_empty() && rung.is_empty() && !nudged && !inbox.gossip {
-            return inbox.closed.then_some(Work::Closed);
+        let is_tick = std::mem::take(&mut inbox.nudged) || self.ticks.is_gossip_due.load(Ordering::Acquire);
+        if inbox.changes.is_empty() && inbox.rung.is_empty() && !is_tick {
+            if inbox.closed {
+                return Poll::Ready(false);
+            }
+            register_waker(&mut inbox.change_waiter, context.waker());
+            return Poll::Pending;
         }
-        let mut messages: Vec<(Origin, Message)> = inbox.changes.drain(..).collect();
-        let cargo: Vec<(Origin, Arc<dyn Cargo>)> =
-            inbox.cargo.iter().filter(|(origin, _)| rung.contains(origin)).cloned().collect();
-        drop(inbox);
+        inbox.change_waiter = None;
+        while let Some((origin, message)) = inbox.changes.pop_front() {
+            changes.origins.push(origin);
+            changes.messages.push(message);
+        }
+        changes
+            .to_fetch
+            .extend(inbox.cargo.iter().filter(|(origin, _)| inbox.rung.contains(origin)).cloned());
+        inbox.rung.clear();
+        drop(guard);
         // Fetched without the lock: whoever fills it may be ringing at this moment.
-        let mut loaded = Vec::new();
-        for (origin, cargo) in cargo {
-            if cargo.load(max_bytes, &mut loaded) {
+        for (origin, cargo) in changes.to_fetch.drain(..) {
+            if cargo.load(max_bytes, &mut changes.messages) {
                 let mut inbox = self.inbox();
                 let later = if max_bytes > 0 { &mut inbox.rung } else { &mut inbox.held_back };
                 later.push(origin);
             }
-            messages.extend(loaded.drain(..).map(|message| (origin, message)));
+            changes.origins.resize(changes.messages.len(), origin);
         }
-        Some(Work::Messages(messages))
-    }
-
-    /// Waits for something that changes something; see `take_changes`.
-    pub(crate) async fn changes(&self, max_bytes: usize) -> Work {
-        poll_fn(|context| {
-            // The waker first: what comes from here on finds it.
-            self.inbox().change_waiter = Some(context.waker().clone());
-            match self.take_changes(max_bytes) {
-                Some(work) => {
-                    self.inbox().change_waiter = None;
-                    Poll::Ready(work)
-                }
-                None => Poll::Pending,
-            }
-        })
-        .await
+        Poll::Ready(true)
     }
 
     /// Waits for questions.
@@ -441,7 +464,7 @@ impl ShardHandle {
             if inbox.closed {
                 return Poll::Ready(Work::Closed);
             }
-            inbox.question_waiter = Some(context.waker().clone());
+            register_waker(&mut inbox.question_waiter, context.waker());
             Poll::Pending
         })
         .await

@@ -31,7 +31,7 @@ mod states;
 mod taking;
 mod write_loop;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::rc::Rc;
@@ -141,6 +141,8 @@ pub struct Shard<S: Storage> {
     storage: Rc<S>,
     log: Log<S>,
     nodes: Vec<Node<S>>,
+    /// By the low bits of a segment's number, the place of the node that such a segment was last found on.
+    slot_hints: [Cell<u8>; 256],
     options: ShardOptions,
     identity: RefCell<ShardIdentity>,
     checkpoint: RefCell<crate::checkpoint::Checkpoint>,
@@ -274,6 +276,18 @@ impl<S: Storage> Shard<S> {
     /// The place of the node that holds a segment.
     fn slot_of_segment(&self, segment: SegmentId) -> Option<usize> {
         self.nodes.iter().position(|node| node.segments.borrow().contains_key(&segment))
+    }
+
+    /// A segment's machine, and the place of its node. No node's segments may be borrowed.
+    #[inline]
+    fn segment_mut(&self, segment: SegmentId) -> Option<(usize, RefMut<'_, SegmentCore>)> {
+        let on_node = |slot: usize| {
+            let segments = self.nodes.get(slot)?.segments.borrow_mut();
+            Some((slot, RefMut::filter_map(segments, |segments| segments.get_mut(&segment)).ok()?))
+        };
+        let hint = &self.slot_hints[usize::from(segment.get() as u8)];
+        on_node(hint.get().into())
+            .or_else(|| on_node(self.slot_of_segment(segment).inspect(|slot| hint.set(*slot as u8))?))
     }
 
     /// Begins a new lap of the log, in which every node's memory comes first.

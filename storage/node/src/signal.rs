@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 
 /// Set any number of times, taken once. One task waits.
 #[derive(Debug, Default)]
@@ -22,14 +22,25 @@ impl Signal {
 
     /// Waits until the signal is set, and takes it.
     pub async fn wait(&self) {
-        poll_fn(|context| {
-            if self.set.take() {
-                return Poll::Ready(());
-            }
-            *self.waiting.borrow_mut() = Some(context.waker().clone());
-            Poll::Pending
-        })
-        .await;
+        poll_fn(|context| self.poll_wait(context)).await;
+    }
+
+    /// One poll of [`Signal::wait`].
+    #[inline]
+    pub fn poll_wait(&self, context: &Context<'_>) -> Poll<()> {
+        if self.set.take() {
+            return Poll::Ready(());
+        }
+        register_waker(&mut self.waiting.borrow_mut(), context.waker());
+        Poll::Pending
+    }
+}
+
+/// Stores a waker, unless it is there already: a shard's loops are all polled when one of them is woken.
+#[inline]
+pub(crate) fn register_waker(stored: &mut Option<Waker>, waker: &Waker) {
+    if !stored.as_ref().is_some_and(|stored| stored.will_wake(waker)) {
+        *stored = Some(waker.clone());
     }
 }
 

@@ -114,36 +114,35 @@ impl BlockHeader {
         (self.origin as u32 as usize * SECTOR_BYTES, (self.origin >> 32) as usize * SECTOR_BYTES)
     }
 
-    /// Writes header and payload, which is given in two parts, to `out`, which must be exactly as long as
-    /// `block_bytes` says.
-    pub fn encode(&self, payload: [&[u8]; 2], cipher: Option<&Cipher>, out: &mut [u8]) {
-        let payload_bytes = payload[0].len() + payload[1].len() + trailer_bytes(cipher);
-        assert_eq!(out.len(), block_bytes(payload_bytes), "a block fills its sectors");
-        assert_eq!(self.length as usize, payload_bytes, "a block's header states its payload's length");
+    /// Writes what all copies have in common; [`Self::finish_copy`] adds the rest.
+    pub(super) fn encode_common(&self, out: &mut [u8]) {
+        let out = &mut out[..HEADER_BYTES];
         out[0..4].copy_from_slice(&MAGIC.to_le_bytes());
         out[8..16].copy_from_slice(&self.log_id.get().to_le_bytes());
         out[16..24].copy_from_slice(&self.lap.get().to_le_bytes());
-        out[24..32].copy_from_slice(&self.offset.to_le_bytes());
         out[32..40].copy_from_slice(&self.flushed.get().to_le_bytes());
         out[40..48].copy_from_slice(&self.origin.to_le_bytes());
-        out[48..50].copy_from_slice(&self.node.get().to_le_bytes());
         out[50] = self.kind as u8;
         out[51] = self.holders.get();
         out[52..56].copy_from_slice(&self.length.to_le_bytes());
-        out[56..60].copy_from_slice(&self.sequence.to_le_bytes());
         out[60..64].copy_from_slice(&self.plain_bytes.to_le_bytes());
         for (at, count) in self.flushed_blocks.iter().enumerate() {
             out[64 + 4 * at..68 + 4 * at].copy_from_slice(&count.to_le_bytes());
         }
-        let (middle, end) = (HEADER_BYTES + payload[0].len(), HEADER_BYTES + payload_bytes);
-        out[HEADER_BYTES..middle].copy_from_slice(payload[0]);
-        out[middle..middle + payload[1].len()].copy_from_slice(payload[1]);
+    }
+
+    /// Makes the common header and the payload at the start of `out` this node's copy: encrypted, and with its checksum.
+    #[inline]
+    pub(super) fn finish_copy(&self, cipher: Option<&Cipher>, out: &mut [u8]) {
+        let out = &mut out[..HEADER_BYTES + self.length as usize];
+        out[24..32].copy_from_slice(&self.offset.to_le_bytes());
+        out[48..50].copy_from_slice(&self.node.get().to_le_bytes());
+        out[56..60].copy_from_slice(&self.sequence.to_le_bytes());
         if let Some(cipher) = cipher {
-            let (header, payload) = out[..end].split_at_mut(HEADER_BYTES);
+            let (header, payload) = out.split_at_mut(HEADER_BYTES);
             cipher.encrypt(&header[CHECKED_FROM..], payload);
         }
-        out[end..].fill(0);
-        let crc = crc32c::crc32c(&out[CHECKED_FROM..end]);
+        let crc = crc32c::crc32c(&out[CHECKED_FROM..]);
         out[CRC_AT..CHECKED_FROM].copy_from_slice(&crc.to_le_bytes());
     }
 

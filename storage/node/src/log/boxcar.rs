@@ -24,14 +24,16 @@ pub struct Part {
     pub records: Range<usize>,
 }
 
-/// Gives `put` the bytes of the directory's entries.
-fn encode_entries(groups: &[Group], mut put: impl FnMut(u8)) {
+/// Appends the directory of these batches.
+pub(super) fn put_directory(groups: &[Group], out: &mut Vec<u8>) {
+    let start = out.len();
+    out.extend([0; size_of::<u16>()]);
     let mut put_number = |mut number: u64| {
         while number >= 0x80 {
-            put(number as u8 | 0x80);
+            out.push(number as u8 | 0x80);
             number >>= 7;
         }
-        put(number as u8);
+        out.push(number as u8);
     };
     for group in groups {
         let Positions { volume_epoch, vdl, pg_tail, read_floor } =
@@ -44,19 +46,8 @@ fn encode_entries(groups: &[Group], mut put: impl FnMut(u8)) {
             put_number(segment ^ std::mem::replace(&mut before, segment));
         }
     }
-}
-
-/// How long the directory of these batches is.
-pub(super) fn directory_bytes(groups: &[Group]) -> usize {
-    let mut bytes = size_of::<u16>();
-    encode_entries(groups, |_| bytes += 1);
-    bytes
-}
-
-/// Appends the directory of these batches.
-pub(super) fn put_directory(groups: &[Group], out: &mut Vec<u8>) {
-    out.extend(u16::try_from(directory_bytes(groups)).expect("a block has few batches").to_le_bytes());
-    encode_entries(groups, |byte| out.push(byte));
+    let len_bytes = u16::try_from(out.len() - start).expect("a block has few batches");
+    out[start..][..size_of::<u16>()].copy_from_slice(&len_bytes.to_le_bytes());
 }
 
 /// Where the records begin in a payload.

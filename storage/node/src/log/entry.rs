@@ -47,7 +47,12 @@ impl CopySet {
 
     /// The places of the nodes that hold a copy, ascending.
     pub fn slots(self) -> impl Iterator<Item = usize> {
-        (0..8).filter(move |slot| self.contains(*slot))
+        let mut rest = self.0;
+        std::iter::from_fn(move || {
+            let slot = std::num::NonZeroU8::new(rest)?.trailing_zeros();
+            rest &= rest - 1;
+            Some(slot as usize)
+        })
     }
 }
 

@@ -4,11 +4,13 @@
 //! States and items have one holder, and two lanes in a shared log. The first and the last lane share no device block, so
 //! one of them is whole whichever device block is lost.
 
+use std::ops::Range;
+
 use redoubt_io::IO_ALIGNMENT;
 
 use super::active::ActiveIndex;
 use super::block::{BlockKind, SECTOR_BYTES, block_bytes, trailer_bytes};
-use super::boxcar::{directory_bytes, put_directory};
+use super::boxcar::put_directory;
 use super::entry::{CopySet, IndexEntry};
 use super::ring::{BLOCK_PAYLOAD_BYTES, Group, LogShape};
 
@@ -16,8 +18,12 @@ use super::ring::{BLOCK_PAYLOAD_BYTES, Group, LogShape};
 const PART_BYTES: usize = 64;
 
 /// A block and the places of its copies, in bytes from the chunk's start.
-pub(super) struct Placed<'a> {
-    pub(super) groups: &'a [Group],
+#[derive(Default)]
+pub(super) struct Placed {
+    /// Which of the write's groups it holds.
+    pub(super) groups: Range<usize>,
+    /// Where its directory is among those of the layout.
+    pub(super) directory: Range<usize>,
     pub(super) payload_bytes: usize,
     pub(super) at: usize,
     pub(super) stride: usize,
@@ -29,27 +35,67 @@ pub(super) fn lanes(kind: BlockKind, holders: CopySet, nodes: usize) -> usize {
     if kind == BlockKind::Records { holders.len() } else { nodes.min(2) }
 }
 
-/// Visits the blocks of a write that begins at `at`. Returns where it ends: on a device block's boundary (rule 3).
-pub(super) fn lay_out(
-    shape: &LogShape,
-    groups: &[Group],
-    mut at: usize,
-    mut visit: impl FnMut(Placed<'_>),
-) -> usize {
-    let holders = |group: &Group| (group.kind == BlockKind::Records).then_some(group.copies);
-    for run in groups.chunk_by(|a, b| shape.nodes.len() == 1 || holders(a) == holders(b)) {
-        let lanes = lanes(run[0].kind, run[0].copies, shape.nodes.len());
-        let lane_bytes: usize = blocks(run).map(|block| block_bytes(payload_bytes(shape, block))).sum();
-        let apart = lane_bytes.next_multiple_of(IO_ALIGNMENT).div_ceil(lanes.max(2) - 1);
-        let stride = lane_bytes.max(apart.next_multiple_of(SECTOR_BYTES));
-        for groups in blocks(run) {
-            let payload_bytes = payload_bytes(shape, groups);
-            visit(Placed { groups, payload_bytes, at, stride, lanes });
-            at += block_bytes(payload_bytes);
+/// The blocks of one write. It is worked out once, for measuring, encoding and indexing; its vectors are used again.
+#[derive(Default)]
+pub(super) struct Layout {
+    pub(super) blocks: Vec<Placed>,
+    directories: Vec<u8>,
+    /// Where the write ends: on a device block's boundary (rule 3).
+    pub(super) end: usize,
+}
+
+impl Layout {
+    /// Becomes that of a write that begins at `at`.
+    pub(super) fn lay_out(&mut self, shape: &LogShape, groups: &[Group], mut at: usize) {
+        self.blocks.clear();
+        self.directories.clear();
+        let holders = |group: &Group| (group.kind == BlockKind::Records).then_some(group.copies);
+        for run in groups.chunk_by(|a, b| shape.nodes.len() == 1 || holders(a) == holders(b)) {
+            let lanes = lanes(run[0].kind, run[0].copies, shape.nodes.len());
+            let (first_block, run_at) = (self.blocks.len(), at);
+            for block in blocks(run) {
+                at += self.push_block(shape, block, at, lanes);
+            }
+            let lane_bytes = at - run_at;
+            let apart = lane_bytes.next_multiple_of(IO_ALIGNMENT).div_ceil(lanes.max(2) - 1);
+            let stride = lane_bytes.max(apart.next_multiple_of(SECTOR_BYTES));
+            self.blocks[first_block..].iter_mut().for_each(|block| block.stride = stride);
+            at = (at + (lanes - 1) * stride).next_multiple_of(IO_ALIGNMENT);
         }
-        at = (at + (lanes - 1) * stride).next_multiple_of(IO_ALIGNMENT);
+        self.end = at;
     }
-    at
+
+    /// Returns the bytes that it takes in a lane.
+    fn push_block(&mut self, shape: &LogShape, block: &[Group], at: usize, lanes: usize) -> usize {
+        let directory_at = self.directories.len();
+        if block[0].kind == BlockKind::Records {
+            put_directory(block, &mut self.directories);
+        }
+        let directory = directory_at..self.directories.len();
+        let payload_bytes = directory.len()
+            + block.iter().map(|group| stored(group).len()).sum::<usize>()
+            + trailer_bytes(shape.cipher.as_ref());
+        let first = self.blocks.last().map_or(0, |before| before.groups.end);
+        self.blocks.push(Placed {
+            groups: first..first + block.len(),
+            directory,
+            payload_bytes,
+            at,
+            stride: 0,
+            lanes,
+        });
+        block_bytes(payload_bytes)
+    }
+
+    /// Writes a block's payload, without a cipher's trailer, to the start of `out`.
+    pub(super) fn put_payload(&self, block: &Placed, groups: &[Group], out: &mut [u8]) {
+        let mut at = block.directory.len();
+        out[..at].copy_from_slice(&self.directories[block.directory.clone()]);
+        for body in groups[block.groups.clone()].iter().map(stored) {
+            out[at..][..body.len()].copy_from_slice(body);
+            at += body.len();
+        }
+    }
 }
 
 /// Batches that are not packed share blocks.
@@ -69,25 +115,7 @@ fn stored(group: &Group) -> &[u8] {
     group.packed.as_ref().unwrap_or(&group.body)
 }
 
-fn payload_bytes(shape: &LogShape, block: &[Group]) -> usize {
-    let directory = if block[0].kind == BlockKind::Records { directory_bytes(block) } else { 0 };
-    directory
-        + block.iter().map(|group| stored(group).len()).sum::<usize>()
-        + trailer_bytes(shape.cipher.as_ref())
-}
-
-impl Placed<'_> {
-    /// The payload in two pieces. A long one is not copied.
-    pub(super) fn payload<'a>(&'a self, scratch: &'a mut Vec<u8>) -> [&'a [u8]; 2] {
-        let (last, others) = self.groups.split_last().expect("a block is not empty");
-        scratch.clear();
-        if last.kind == BlockKind::Records {
-            put_directory(self.groups, scratch);
-        }
-        others.iter().for_each(|group| scratch.extend_from_slice(stored(group)));
-        [scratch, stored(last)]
-    }
-
+impl Placed {
     pub(super) fn first_sector(&self) -> u32 {
         (self.at / SECTOR_BYTES) as u32
     }

@@ -115,7 +115,7 @@ impl<S: Storage> Log<S> {
             storage,
             ring: RefCell::new(ring),
             buffers: SpareBuffers::default(),
-            scratch: RefCell::default(),
+            layout: Default::default(),
             fresh: Fresh::new(shape.fresh_bytes).into(),
             recent_entries: Recent::new(shape.cached_blocks * INDEX_BLOCKS_FOR_EACH),
             recent_copies: Recent::new(shape.cached_blocks),
@@ -354,6 +354,6 @@ fn index_block_copies(
 ) {
     let Some(contents) = block.contents(bytes) else { return };
     let (start, payload_bytes) = (records_at(&block.header, &contents), block.header.length as usize);
-    let placed = Placed { groups: &[], payload_bytes, at: block.at, stride, lanes: copies.len() };
+    let placed = Placed { payload_bytes, at: block.at, stride, lanes: copies.len(), ..Placed::default() };
     placed.index(index, copies, contents.get(start..).unwrap_or_default(), start);
 }

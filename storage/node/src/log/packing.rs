@@ -53,7 +53,7 @@ impl Packer {
         batch: &RecordBatch,
     ) -> impl Iterator<Item = (SharedBytes, u32, Option<SharedBytes>)> {
         let mut sent = batch.packed().cloned();
-        split(batch).into_iter().map(move |(body, count)| {
+        split(batch).map(move |(body, count)| {
             let packed = match sent.as_mut().and_then(take_block) {
                 Some((plain_bytes, stored)) if plain_bytes == body.len() => {
                     (stored.len() < plain_bytes).then_some(stored)
@@ -111,23 +111,32 @@ fn unpack_into(packed: &[u8], out: &mut [u8]) -> Option<()> {
 
 /// The records of a batch in parts that fit a block each, unless a single record does not, and how many there
 /// are in each.
-fn split(batch: &RecordBatch) -> Vec<(SharedBytes, u32)> {
-    let bytes = batch.bytes();
-    if bytes.len() <= BLOCK_PAYLOAD_BYTES {
-        return vec![(bytes.clone(), batch.summary().record_count())];
-    }
-    let mut parts = Vec::new();
-    let (mut start, mut end, mut count) = (0, 0, 0);
-    for record_bytes in redoubt_page::outlines(bytes).map(|record| record.len_bytes) {
-        if count > 0 && end - start + record_bytes > BLOCK_PAYLOAD_BYTES {
-            parts.push((bytes.slice(start..end), count));
-            (start, count) = (end, 0);
+fn split(batch: &RecordBatch) -> impl Iterator<Item = (SharedBytes, u32)> {
+    let (bytes, mut start, mut records_left) = (batch.bytes(), 0, batch.summary().record_count());
+    std::iter::from_fn(move || {
+        let (len_bytes, count) = match &bytes[start..] {
+            [] => return None,
+            rest if rest.len() <= BLOCK_PAYLOAD_BYTES => (rest.len(), records_left),
+            rest => first_block(rest),
+        };
+        let part = bytes.slice(start..start + len_bytes);
+        (start, records_left) = (start + len_bytes, records_left - count);
+        Some((part, count))
+    })
+}
+
+/// The length and the number of the first records that fit a block; at least one.
+fn first_block(records: &[u8]) -> (usize, u32) {
+    let (mut len_bytes, mut count) = (0, 0);
+    for record in redoubt_page::outlines(records) {
+        if count > 0 && len_bytes + record.len_bytes > BLOCK_PAYLOAD_BYTES {
+            break;
         }
-        end += record_bytes;
+        len_bytes += record.len_bytes;
         count += 1;
     }
-    parts.push((bytes.slice(start..end), count));
-    parts
+    assert!(count > 0, "the records of a batch can be delimited");
+    (len_bytes, count)
 }
 
 /// A block's payload with its records as they were before they were packed: `plain_bytes` of them, or zero if they are

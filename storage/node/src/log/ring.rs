@@ -14,12 +14,11 @@ use redoubt_page::{PageId, PgId};
 use redoubt_protocol::{NodeId, Positions, SegmentId, SharedBytes};
 
 use super::active::ActiveIndex;
-use super::block::{BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES, SECTOR_BYTES, block_bytes};
-use super::boxcar::directory_bytes;
+use super::block::{BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES, SECTOR_BYTES};
 use super::entry::{CopySet, IndexEntry};
 use super::error::LogError;
 use super::fresh::Fresh;
-use super::layout::lay_out;
+use super::layout::Layout;
 use super::lookup::BlockCopy;
 use super::position::{Lap, LogId, LogPosition};
 use super::recent::Recent;
@@ -138,7 +137,7 @@ pub struct Log<S: Storage> {
     pub(super) ring: RefCell<Ring<S::Log>>,
     /// What is written is laid out in these.
     pub(super) buffers: SpareBuffers,
-    pub(super) scratch: RefCell<Vec<u8>>,
+    pub(super) layout: Cell<Layout>,
     pub(super) fresh: RefCell<Fresh>,
     /// Entries of index blocks.
     pub(super) recent_entries: Recent<Vec<IndexEntry>>,
@@ -164,17 +163,18 @@ impl<S: Storage> Log<S> {
     /// # Errors
     /// Any error kills the log: what is durable is unknown from then on, and nothing is tried again.
     pub async fn append(&self, groups: &[Group]) -> Result<usize, LogError> {
+        let mut layout = self.layout.take();
         let (count, at, buffer) = {
             let mut ring = self.ring.borrow_mut();
             if ring.dead {
                 return Err(LogError::Dead);
             }
-            let count = self.how_many_fit(&ring, groups, self.shape.chunk_bytes);
+            let count = self.how_many_fit(&ring, groups, self.shape.chunk_bytes, &mut layout);
             if count == 0 {
                 return Ok(0);
             }
             let at = ring.cursor.end;
-            (count, at, self.encode(&mut ring, &groups[..count]))
+            (count, at, self.encode(&mut ring, groups, &layout))
         };
         self.write_and_flush(at, buffer).await?;
         let mut ring = self.ring.borrow_mut();
@@ -183,78 +183,90 @@ impl<S: Storage> Log<S> {
         let ChunkIndex::Open(index) = &mut *chunk.index.borrow_mut() else {
             panic!("the chunk being written has its index in memory");
         };
-        lay_out(&self.shape, &groups[..count], at, |block| {
-            if block.groups[0].kind == BlockKind::Records {
-                let mut records_at = directory_bytes(block.groups);
-                for group in block.groups {
-                    block.index(index, group.copies, &group.body, records_at);
-                    self.fresh.borrow_mut().add(
-                        chunk.lap,
-                        block.first_sector(),
-                        records_at as u32,
-                        &group.body,
-                    );
-                    records_at += group.body.len();
-                }
+        for block in
+            layout.blocks.iter().filter(|block| groups[block.groups.start].kind == BlockKind::Records)
+        {
+            let mut records_at = block.directory.len();
+            for group in &groups[block.groups.clone()] {
+                block.index(index, group.copies, &group.body, records_at);
+                self.fresh.borrow_mut().add(chunk.lap, block.first_sector(), records_at as u32, &group.body);
+                records_at += group.body.len();
             }
-        });
+        }
+        self.layout.set(layout);
         Ok(count)
     }
 
     /// How many of the groups leave a quarter of the current chunk free.
     pub fn how_many_leave_room(&self, groups: &[Group]) -> usize {
-        self.how_many_fit(&self.ring.borrow(), groups, self.shape.chunk_bytes / 4 * 3)
+        self.how_many_fit(&self.ring.borrow(), groups, self.shape.chunk_bytes / 4 * 3, &mut Layout::default())
     }
 
-    /// How many of the groups fit behind one another, the index of the chunk included.
-    fn how_many_fit(&self, ring: &Ring<S::Log>, groups: &[Group], limit_bytes: usize) -> usize {
+    /// How many of the groups fit behind one another, the index of the chunk included. If any do, `layout` is theirs.
+    fn how_many_fit(
+        &self,
+        ring: &Ring<S::Log>,
+        groups: &[Group],
+        limit_bytes: usize,
+        layout: &mut Layout,
+    ) -> usize {
         if !ring.writable {
             return 0;
         }
         let chunk = ring.chunks.back().expect("a chunk is being written");
         let ChunkIndex::Open(index) = &*chunk.index.borrow() else { return 0 };
-        let fit = |count: &usize| {
+        let mut fit = |count: &usize| {
             let records =
                 groups[..*count].iter().map(|group| group.record_count as usize).filter(|count| *count > 0);
             let room = index_room(
                 index.entry_count() + records.clone().sum::<usize>(),
                 index.group_count() + records.count(),
             );
-            lay_out(&self.shape, &groups[..*count], ring.cursor.end, |_| {}) + room <= limit_bytes
+            layout.lay_out(&self.shape, &groups[..*count], ring.cursor.end);
+            layout.end + room <= limit_bytes
         };
-        if fit(&groups.len()) { groups.len() } else { Vec::from_iter(1..groups.len()).partition_point(fit) }
+        if fit(&groups.len()) {
+            return groups.len();
+        }
+        let count = Vec::from_iter(1..groups.len()).partition_point(fit);
+        layout.lay_out(&self.shape, &groups[..count], ring.cursor.end);
+        count
     }
 
-    /// Lays the groups out behind the cursor, and moves it.
-    fn encode(&self, ring: &mut Ring<S::Log>, groups: &[Group]) -> IoBuf {
+    /// Encodes the groups that were laid out behind the cursor, and moves it.
+    fn encode(&self, ring: &mut Ring<S::Log>, groups: &[Group], layout: &Layout) -> IoBuf {
         let chunk = ring.chunks.back().expect("a chunk is being written");
         let (chunk_at, lap, cursor) = (self.chunk_at(chunk.place), chunk.lap, &mut ring.cursor);
-        let (start, scratch) = (cursor.end, &mut *self.scratch.borrow_mut());
-        let mut buffer = self.buffers.take(lay_out(&self.shape, groups, start, |_| {}) - start);
+        let mut buffer = self.buffers.take(layout.end - cursor.end);
         buffer.fill(0);
-        lay_out(&self.shape, groups, start, |block| {
-            let (group, payload) = (&block.groups[0], block.payload(scratch));
+        for block in &layout.blocks {
+            let (group, out) = (&groups[block.groups.start], &mut buffer[block.at - cursor.end..]);
+            let mut header = BlockHeader {
+                log_id: self.shape.log_id,
+                lap,
+                offset: chunk_at + block.at as u64,
+                flushed: cursor.flushed,
+                origin: ((block.stride / SECTOR_BYTES) as u64) << 32 | u64::from(block.first_sector()),
+                holders: group.copies,
+                node: NodeId::default(),
+                kind: group.kind,
+                length: block.payload_bytes as u32,
+                sequence: 0,
+                plain_bytes: group.packed.as_ref().map_or(0, |_| group.body.len() as u32),
+                flushed_blocks: cursor.flushed_blocks,
+            };
+            header.encode_common(out);
+            layout.put_payload(block, groups, &mut out[HEADER_BYTES..]);
+            for lane in 1..block.lanes {
+                out.copy_within(..HEADER_BYTES + block.payload_bytes, lane * block.stride);
+            }
             for (lane, slot) in (0..block.lanes).zip(group.copies.slots().chain(group.copies.slots())) {
-                let at = block.at + lane * block.stride;
-                let header = BlockHeader {
-                    log_id: self.shape.log_id,
-                    lap,
-                    offset: chunk_at + at as u64,
-                    flushed: cursor.flushed,
-                    origin: ((block.stride / SECTOR_BYTES) as u64) << 32 | u64::from(block.first_sector()),
-                    holders: group.copies,
-                    node: self.shape.nodes[slot],
-                    kind: group.kind,
-                    length: block.payload_bytes as u32,
-                    sequence: cursor.node_blocks[slot],
-                    plain_bytes: group.packed.as_ref().map_or(0, |_| group.body.len() as u32),
-                    flushed_blocks: cursor.flushed_blocks,
-                };
-                let out = &mut buffer[at - start..][..block_bytes(block.payload_bytes)];
-                header.encode(payload, self.shape.cipher.as_ref(), out);
+                (header.node, header.sequence) = (self.shape.nodes[slot], cursor.node_blocks[slot]);
+                header.finish_copy(self.shape.cipher.as_ref(), &mut out[lane * block.stride..]);
+                header.offset += block.stride as u64;
             }
             group.copies.slots().for_each(|slot| cursor.node_blocks[slot] += 1);
-        });
+        }
         ring.cursor.end += buffer.len();
         ring.cursor.usual_write_bytes = (ring.cursor.usual_write_bytes * 15 + buffer.len()) / 16;
         buffer
@@ -297,9 +309,10 @@ impl<S: Storage> Log<S> {
             let counts = if ring.writable { ring.cursor.node_blocks } else { self.last_counts(&ring) };
             state_groups(states, &counts)
         };
-        let bytes = lay_out(&self.shape, &groups, 0, |_| {});
-        if bytes + index_room(0, 0) > self.shape.chunk_bytes / 2 {
-            return Err(LogError::ChunkTooSmall(bytes));
+        let mut layout = Layout::default();
+        layout.lay_out(&self.shape, &groups, 0);
+        if layout.end + index_room(0, 0) > self.shape.chunk_bytes / 2 {
+            return Err(LogError::ChunkTooSmall(layout.end));
         }
         let buffer = {
             let mut ring = self.ring.borrow_mut();
@@ -323,7 +336,7 @@ impl<S: Storage> Log<S> {
             let usual_write_bytes = ring.cursor.usual_write_bytes;
             ring.cursor =
                 Cursor { flushed: self.position(ring.next_lap, 0), usual_write_bytes, ..Cursor::default() };
-            self.encode(ring, &groups)
+            self.encode(ring, &groups, &layout)
         };
         self.write_and_flush(0, buffer).await
     }

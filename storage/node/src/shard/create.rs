@@ -202,6 +202,7 @@ impl<S: Storage> Shard<S> {
             awake: Default::default(),
             swept_to: Default::default(),
             uneven: Default::default(),
+            slot_hints: std::array::from_fn(|_| Default::default()),
             is_shed_due: Default::default(),
             is_all_trusted: Default::default(),
             guessed_at: Default::default(),

@@ -295,6 +295,9 @@ impl<S: Storage> Shard<S> {
     pub(super) fn forget_givings(&self) {
         let (looks, is_starved) = (self.handle.looks(), self.starved.get());
         let mut giving = self.giving.borrow_mut();
+        if giving.is_empty() {
+            return;
+        }
         let sources: BTreeSet<SegmentId> = giving.iter().map(|g| g.segment).collect();
         giving.retain(|g| g.is_making || (!is_starved && looks <= g.asked_at + PATIENCE_LOOKS));
         let mut lowest = BTreeMap::new();

@@ -6,7 +6,7 @@
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PgId};
-use redoubt_protocol::{Address, Backoff, FillSource, Message, Origin, RequestId, SegmentCore};
+use redoubt_protocol::{Address, Append, Backoff, FillSource, Message, Origin, RequestId, SegmentCore};
 
 use super::{PEERS, Shard};
 
@@ -183,23 +183,24 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Counts whose records come in.
-    pub(super) fn count_records(&self, message: &Message) {
-        match message {
-            Message::Append(append) => {
-                let bytes = append.batch.as_ref().map_or(0, |batch| batch.bytes().len() as u64);
-                let packed = append.batch.as_ref().and_then(|batch| batch.packed());
-                self.count(|counters| {
-                    counters.writer_record_bytes += bytes;
-                    counters.writer_saved_bytes +=
-                        packed.map_or(0, |packed| bytes.saturating_sub(packed.len() as u64));
-                });
+    pub(super) fn count_records(&self, messages: &[Message]) {
+        self.count(|counters| {
+            for message in messages {
+                match message {
+                    Message::Append(Append { batch: Some(batch), .. }) => {
+                        let bytes = batch.bytes().len() as u64;
+                        counters.writer_record_bytes += bytes;
+                        if let Some(packed) = batch.packed() {
+                            counters.writer_saved_bytes += bytes.saturating_sub(packed.len() as u64);
+                        }
+                    }
+                    Message::Fill(fill) if fill.source == FillSource::Peer => {
+                        counters.peer_record_bytes += fill.batch.bytes().len() as u64;
+                    }
+                    _ => {}
+                }
             }
-            Message::Fill(fill) if fill.source == FillSource::Peer => {
-                let bytes = fill.batch.bytes().len() as u64;
-                self.count(|counters| counters.peer_record_bytes += bytes);
-            }
-            _ => {}
-        }
+        });
     }
 }
 

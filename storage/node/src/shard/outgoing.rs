@@ -12,6 +12,7 @@ pub struct Outgoing {
 
 impl Outgoing {
     /// Adds a message.
+    #[inline]
     pub fn push(&mut self, to: Origin, message: Message) {
         match self.by_origin.iter_mut().find(|(origin, _)| *origin == to) {
             Some((_, messages)) => messages.push(message),
@@ -20,6 +21,7 @@ impl Outgoing {
     }
 
     /// Takes what is for one origin.
+    #[inline]
     pub fn take(&mut self, to: Origin) -> Vec<Message> {
         let found = self.by_origin.iter_mut().find(|(origin, _)| *origin == to);
         found.map(|(_, messages)| std::mem::take(messages)).unwrap_or_default()

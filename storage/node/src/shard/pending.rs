@@ -75,6 +75,7 @@ pub enum Completed {
 
 impl Completed {
     /// The node's place, and the segment if it is about one.
+    #[inline]
     pub fn place(&self) -> (usize, SegmentId) {
         match *self {
             Self::Switch(slot) => (slot, SegmentId::new(0)),
@@ -86,6 +87,7 @@ impl Completed {
     }
 
     /// Whether this one, which sorts behind the other, says all that the other does.
+    #[inline]
     pub fn supersedes(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other) && self.place() == other.place()
     }
@@ -190,6 +192,7 @@ impl Pending {
     }
 
     /// Whether there is nothing to write.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.promises.is_empty() && self.records.is_empty() && self.carried.groups.is_empty()
     }
@@ -201,16 +204,19 @@ impl Pending {
 
     /// Takes everything.
     pub fn take(&mut self) -> Load {
-        // Promises keep their order: the last one in the log is the one that a restart finds.
-        let carried = std::mem::take(&mut self.carried.urgent_count);
-        let mut load = Load::default();
-        load.groups.extend(self.carried.groups.drain(..carried));
-        load.completes.extend(self.carried.completes.drain(..carried));
-        self.promises.drain(..).for_each(|intent| load.add(intent, &mut self.packer));
-        load.urgent_count = load.groups.len();
-        load.groups.append(&mut self.carried.groups);
-        load.completes.append(&mut self.carried.completes);
-        self.records.drain(..).for_each(|intent| load.add(intent, &mut self.packer));
+        let mut load = std::mem::take(&mut self.carried);
+        if !self.promises.is_empty() {
+            // Promises keep their order: the last one in the log is the one that a restart finds.
+            let mut groups = load.groups.split_off(load.urgent_count);
+            let mut completes = load.completes.split_off(load.urgent_count);
+            self.promises.drain(..).for_each(|intent| load.add(intent, &mut self.packer));
+            load.urgent_count = load.groups.len();
+            load.groups.append(&mut groups);
+            load.completes.append(&mut completes);
+        }
+        while let Some(intent) = self.records.pop_front() {
+            load.add(intent, &mut self.packer);
+        }
         load
     }
 
@@ -276,7 +282,7 @@ impl Load {
     pub fn complete(&mut self, count: usize, completed: &mut Vec<Completed>) {
         self.groups.drain(..count);
         self.urgent_count = self.urgent_count.saturating_sub(count);
-        for intent in self.completes.drain(..count).flatten() {
+        for intent in self.completes[..count].iter().flatten() {
             for slot in intent.copies.slots() {
                 let (segment, token) = (intent.segments[slot], intent.tokens[slot]);
                 completed.push(match intent.content {
@@ -292,6 +298,7 @@ impl Load {
                 });
             }
         }
+        self.completes.drain(..count);
     }
 }
 

@@ -1,8 +1,10 @@
 //! The foreground: messages in, one write and one flush for all of them, answers out.
 
-use futures_util::future::{Either, select};
+use std::future::poll_fn;
+use std::task::Poll;
+
 use redoubt_io::Storage;
-use redoubt_page::Lsn;
+use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
     Address, ControlState, CreateSegment, Message, Origin, Output, Refusal, Refused, RequestId, RestorePoint,
     SegmentCore, SegmentId,
@@ -13,8 +15,11 @@ use super::read_loop::Job;
 use super::taking::Arrival;
 use super::{PEERS, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
-use crate::inbox::Work;
+use crate::inbox::Changes;
 use crate::state::{put_history, put_segment};
+
+/// Room for more messages than this is given back after a turn.
+const KEPT_MESSAGES: usize = 1024;
 
 /// A segment whose first state is on its way to the log.
 pub(super) struct Creation {
@@ -26,23 +31,22 @@ pub(super) struct Creation {
 impl<S: Storage> Shard<S> {
     /// Takes messages and persists what they ask for, until the handle is closed.
     pub(super) async fn write_loop(&self) -> Result<(), ShardError> {
+        let (mut changes, mut completed) = (Changes::default(), Vec::new());
         loop {
             // While records wait for space, no more of them are fetched.
             let max_bytes = if self.starved.get() { 0 } else { self.load_bytes() };
-            let changes = self.handle.changes(max_bytes);
             // Records may wait for space, and repairs to be written. Promises and answers wait for neither.
-            let wanted = self.write_wanted.wait();
-            futures_util::pin_mut!(changes, wanted);
-            let work = match select(changes, wanted).await {
-                Either::Left((work, _)) => work,
-                Either::Right(_) => Work::Messages(Vec::new()),
-            };
-            let Work::Messages(messages) = work else { break };
-            let is_tick = messages.is_empty();
-            for (from, message) in messages {
-                self.take_message(from, message);
+            let is_open =
+                poll_fn(|context| match self.handle.poll_changes(context, max_bytes, &mut changes) {
+                    Poll::Pending => self.write_wanted.poll_wait(context).map(|()| true),
+                    ready => ready,
+                });
+            if !is_open.await {
+                break;
             }
-            if let Err(error) = self.persist().await {
+            let is_tick = changes.messages.is_empty();
+            self.take_messages(&mut changes);
+            if let Err(error) = self.persist(&mut completed).await {
                 self.die();
                 return Err(error);
             }
@@ -93,40 +97,55 @@ impl<S: Storage> Shard<S> {
         outgoing.deliver(&*self.outbound);
     }
 
-    pub(super) fn take_message(&self, from: Origin, message: Message) {
-        let to = message.address();
+    fn take_messages(&self, changes: &mut Changes) {
+        self.count_records(&changes.messages);
+        let mut woken = None;
+        for (at, message) in changes.messages.drain(..).enumerate() {
+            self.take_message(changes.origins[at], message, &mut woken);
+        }
+        changes.origins.clear();
+        changes.messages.shrink_to(KEPT_MESSAGES);
+    }
+
+    /// `woken` is the group that was woken last in this turn: the copies of a batch come one after another.
+    #[inline]
+    pub(super) fn take_message(&self, from: Origin, message: Message, woken: &mut Option<PgId>) {
         self.was_filled.set(self.was_filled.get() || matches!(message, Message::Fill(_)));
-        self.count_records(&message);
         self.open_reserve_if_asked(&message);
-        let Some(slot) = self.slot_of_segment(to.segment) else {
-            return match message {
-                Message::AskHeld(ask) => self.answer_held(from, ask),
-                Message::CreateSegment(create) if self.is_creation_blocked(&create) => {
-                    self.refuse_unknown(from, to)
-                }
-                Message::CreateSegment(create) => self.create_segment(from, *create),
-                Message::PageReply(reply) => self.take_page(&reply),
-                Message::Status(status) => {
-                    self.note_sound_peer(&status);
-                    self.take_peer_status(&status);
-                }
-                // It is asked again. A refusal would have the segment replaced, for which it leaves no room once it exists.
-                _ if self.creating.borrow().iter().any(|creation| creation.create.to == to) => {}
-                message if message.is_to_segment() => self.refuse_unknown(from, to),
-                _ => {}
-            };
+        let Some((slot, mut core)) = self.segment_mut(message.address().segment) else {
+            return self.take_message_without_segment(from, message);
         };
-        let mut segments = self.nodes[slot].segments.borrow_mut();
-        let core = segments.get_mut(&to.segment).expect("the segment was just found");
+        let pg = core.control().address.pg;
         // A peer's guess wakes nobody, or peers would keep one another awake.
-        if !matches!(message, Message::AskGaps(_) | Message::AskStatus(_)) {
-            self.wake(core.control().address.pg);
+        if !matches!(message, Message::AskGaps(_) | Message::AskStatus(_)) && woken.replace(pg) != Some(pg) {
+            self.wake(pg);
         }
         match message {
-            Message::ReadPage(read) if read.read_point == Lsn::MAX => self.give_page(slot, from, core, read),
+            Message::ReadPage(read) if read.read_point == Lsn::MAX => self.give_page(slot, from, &core, read),
             message => core.on_message(from, message),
         }
-        self.take_outputs(slot, core);
+        self.take_outputs(slot, &mut core);
+    }
+
+    #[cold]
+    fn take_message_without_segment(&self, from: Origin, message: Message) {
+        let to = message.address();
+        match message {
+            Message::AskHeld(ask) => self.answer_held(from, ask),
+            Message::CreateSegment(create) if self.is_creation_blocked(&create) => {
+                self.refuse_unknown(from, to)
+            }
+            Message::CreateSegment(create) => self.create_segment(from, *create),
+            Message::PageReply(reply) => self.take_page(&reply),
+            Message::Status(status) => {
+                self.note_sound_peer(&status);
+                self.take_peer_status(&status);
+            }
+            // It is asked again. A refusal would have the segment replaced, for which it leaves no room once it exists.
+            _ if self.creating.borrow().iter().any(|creation| creation.create.to == to) => {}
+            message if message.is_to_segment() => self.refuse_unknown(from, to),
+            _ => {}
+        }
     }
 
     fn refuse_unknown(&self, from: Origin, to: Address) {
@@ -255,7 +274,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Writes everything that is pending, as far as there is space for it.
-    async fn persist(&self) -> Result<(), ShardError> {
+    async fn persist(&self, completed: &mut Vec<Completed>) -> Result<(), ShardError> {
         // A chunk that was begun from the reserve takes records as soon as the reserve is whole again.
         let is_reserve_whole = self.log.free_chunks() >= RESERVED_CHUNKS;
         let may_go_on = !self.starved.get() || is_reserve_whole || self.pending.borrow().has_promises();
@@ -263,7 +282,6 @@ impl<S: Storage> Shard<S> {
             return Ok(());
         }
         self.starved.set(false);
-        let mut completed = Vec::new();
         while !self.pending.borrow().is_empty() {
             let mut load = self.pending.borrow_mut().take();
             // A chunk that was begun from the reserve is none for records: what frees space must be written.
@@ -280,10 +298,10 @@ impl<S: Storage> Shard<S> {
                 self.background_wanted.set();
             }
             self.count(|counters| counters.log_writes += u64::from(count > 0));
-            load.complete(count, &mut completed);
+            load.complete(count, completed);
             let (is_done, is_urgent) = (load.groups.is_empty(), load.urgent_count() > 0);
             self.pending.borrow_mut().carry(load);
-            self.complete(&mut completed);
+            self.complete(completed);
             if !is_done && (count == wanted && count > 0 || !self.make_room(is_urgent).await?) {
                 self.starved.set(true);
                 break;
