@@ -4,13 +4,15 @@
 //! nodes at the same LSN hold identical bytes. The one place where an implementation could be tempted to
 //! differ, the packing of items, happens at a point and in an order that the bytes alone decide.
 
-use crate::delta::decode_delta;
+use core::ops::Range;
+
+use crate::delta::visit_steps;
 use crate::ids::{Lsn, PageId};
-use crate::op::{Op, PatchTarget};
+use crate::op::{Op, Ops, PatchTarget};
 use crate::page::{
     AT_CHECKSUM, AT_FREE_END, AT_FREE_START, AT_GARBAGE, AT_KIND, AT_LSN, AT_PAGE_ID, AT_SLOT_COUNT,
-    AT_SPECIAL_START, AT_UNUSED_SLOTS, AT_VERSION, BLANK_KIND, MAX_ITEM_BYTES, MAX_SPECIAL_BYTES, PAGE_BYTES,
-    PAGE_HEADER_BYTES, PAGE_VERSION, Page, PageError, SLOT_BYTES,
+    AT_SPECIAL_START, AT_UNUSED_SLOTS, AT_VERSION, BLANK_KIND, MAX_SPECIAL_BYTES, PAGE_BYTES,
+    PAGE_HEADER_BYTES, PAGE_VERSION, Page, PageError, SLOT_BYTES, split_slot,
 };
 use crate::record::RecordRef;
 
@@ -117,17 +119,34 @@ pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<Applied, ApplyEr
     let first = ops.next().expect("a decoded record has an operation");
     if ops.is_empty() {
         apply_op(page, &first)?;
+    } else if only_first_can_fail(page, &first, ops.clone()) {
+        apply_op(page, &first)?;
+        ops.try_for_each(|op| apply_op(page, &op))?;
     } else {
-        // One operation is atomic by itself. For several, keep the page to go back to: a copy on the stack
-        // costs about as much as one operation, and a half-applied page would pass every later check.
-        let before: [u8; PAGE_BYTES] = *page.bytes();
-        if let Err(error) = apply_op(page, &first).and_then(|()| ops.try_for_each(|op| apply_op(page, &op))) {
-            *page.bytes_mut() = before;
-            return Err(error);
-        }
+        apply_or_restore(page, record.ops())?;
     }
     finish(page, header.lsn);
     Ok(Applied::Done)
+}
+
+/// Whether the rest are patches that fit now, and `first` leaves every item its slot and length. Commits and most updates are so.
+fn only_first_can_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> bool {
+    let Ok(space) = Space::load(page) else { return false };
+    matches!(first, Op::PatchBytes { .. } | Op::CopyItem { .. } | Op::InsertItem { shift: false, .. })
+        && rest.all(|op| match op {
+            Op::PatchBytes { target, offset, bytes } => {
+                space.patched(page, target, offset, bytes.len()).is_ok()
+            }
+            _ => false,
+        })
+}
+
+/// One operation is atomic by itself. For several, this keeps the page to go back to: a half-applied page would pass
+/// every later check.
+#[inline(never)]
+fn apply_or_restore(page: &mut Page, mut ops: Ops<'_>) -> Result<(), ApplyError> {
+    let before: [u8; PAGE_BYTES] = *page.bytes();
+    ops.try_for_each(|op| apply_op(page, &op)).inspect_err(|_| *page.bytes_mut() = before)
 }
 
 /// Moves the page to `lsn`, after the operations of that record were applied one by one.
@@ -165,13 +184,21 @@ pub fn apply_op(page: &mut Page, op: &Op<'_>) -> Result<(), ApplyError> {
     }
 }
 
-// Not inlined, so that the other operations do not pay for its stack.
-#[inline(never)]
 fn copy_item(page: &mut Page, slot: u16, source: u16, delta: &[u8]) -> Result<(), ApplyError> {
-    let (offset, len) = Space::load(page)?.item(page, source)?;
-    let mut buffer = [0; MAX_ITEM_BYTES];
-    let item = decode_delta(&page.bytes()[offset..offset + len], delta, &mut buffer);
-    insert_item(page, slot, item.ok_or(ApplyError::BadDelta(source))?, false)
+    let mut space = Space::load(page)?;
+    let (_, source_bytes) = space.item(page, source)?;
+    let len = visit_steps(source_bytes, delta, |_, _| ()).ok_or(ApplyError::BadDelta(source))?;
+    let mut at = space.insert(page, slot, len, false)?.start;
+    space.store(page);
+    // Making room may have moved the source.
+    let (from, _) = space.item(page, source)?;
+    let bytes = page.bytes_mut();
+    visit_steps(source_bytes, delta, |literal, part| {
+        bytes[at..at + literal.len()].copy_from_slice(literal);
+        bytes.copy_within(from + part.start..from + part.end, at + literal.len());
+        at += literal.len() + part.len();
+    });
+    Ok(())
 }
 
 fn initialise(page: &mut Page, kind: u8, special: &[u8]) -> Result<(), ApplyError> {
@@ -193,24 +220,8 @@ fn initialise(page: &mut Page, kind: u8, special: &[u8]) -> Result<(), ApplyErro
 
 fn insert_item(page: &mut Page, slot: u16, item: &[u8], shift: bool) -> Result<(), ApplyError> {
     let mut space = Space::load(page)?;
-    let index = usize::from(slot);
-    if index > space.slot_count {
-        return Err(space.no_such_slot(slot));
-    }
-    let reuse = !shift && index < space.slot_count;
-    if reuse && space.slot(page, index)?.is_some() {
-        return Err(ApplyError::SlotInUse(slot));
-    }
-    if reuse {
-        space.unused_slots = space.unused_slots.checked_sub(1).ok_or(COUNTERS)?;
-    }
-    space.make_room(page, item.len() + if reuse { 0 } else { SLOT_BYTES }, None)?;
-    if !reuse {
-        let at = PAGE_HEADER_BYTES + index * SLOT_BYTES;
-        page.bytes_mut().copy_within(at..space.free_start, at + SLOT_BYTES);
-        space.set_slot_count(space.slot_count + 1);
-    }
-    space.place(page, index, item);
+    let place = space.insert(page, slot, item.len(), shift)?;
+    page.bytes_mut()[place].copy_from_slice(item);
     space.store(page);
     Ok(())
 }
@@ -229,7 +240,8 @@ fn replace_item(page: &mut Page, slot: u16, item: &[u8]) -> Result<(), ApplyErro
     } else {
         space.release(offset, old_len)?;
         space.make_room(page, item.len(), Some(index))?;
-        space.place(page, index, item);
+        let place = space.place(page, index, item.len());
+        page.bytes_mut()[place].copy_from_slice(item);
     }
     space.store(page);
     Ok(())
@@ -253,17 +265,8 @@ fn delete_item(page: &mut Page, slot: u16, shift: bool) -> Result<(), ApplyError
 }
 
 fn patch_bytes(page: &mut Page, target: PatchTarget, offset: u16, patch: &[u8]) -> Result<(), ApplyError> {
-    let space = Space::load(page)?;
-    let (target_start, len_bytes) = match target {
-        PatchTarget::Slot(slot) => space.item(page, slot)?,
-        PatchTarget::Special => (space.special_start, PAGE_BYTES - space.special_start),
-    };
-    let start = usize::from(offset);
-    let end = start + patch.len();
-    if end > len_bytes {
-        return Err(ApplyError::PatchOutside { start, end, len_bytes });
-    }
-    page.bytes_mut()[target_start + start..target_start + end].copy_from_slice(patch);
+    let place = Space::load(page)?.patched(page, target, offset, patch.len())?;
+    page.bytes_mut()[place].copy_from_slice(patch);
     Ok(())
 }
 
@@ -285,6 +288,8 @@ fn truncate_items(page: &mut Page, from_slot: u16) -> Result<(), ApplyError> {
     Ok(())
 }
 
+// Not inlined, so that the other operations do not pay for its stack.
+#[inline(never)]
 fn full_image(page: &mut Page, image: &[u8; PAGE_BYTES]) -> Result<(), ApplyError> {
     let before: [u8; PAGE_BYTES] = *page.bytes();
     let (page_id, lsn) = (page.page_id(), page.lsn());
@@ -325,7 +330,7 @@ impl Space {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn load(page: &Page) -> Result<Self, ApplyError> {
         let version = page.bytes()[AT_VERSION];
         if version != PAGE_VERSION {
@@ -353,7 +358,7 @@ impl Space {
         if ordered { Ok(space) } else { Err(PageError::Structure("boundaries").into()) }
     }
 
-    #[inline]
+    #[inline(always)]
     fn store(&self, page: &mut Page) {
         page.put_u16(AT_SLOT_COUNT, to_u16(self.slot_count));
         page.put_u16(AT_UNUSED_SLOTS, to_u16(self.unused_slots));
@@ -372,7 +377,7 @@ impl Space {
     }
 
     /// Where the item of a slot below the slot count is, or nothing when the slot is unused.
-    #[inline]
+    #[inline(always)]
     fn slot(&self, page: &Page, index: usize) -> Result<Option<(usize, usize)>, ApplyError> {
         assert!(index < self.slot_count, "callers check the slot");
         let (offset, len) = page.slot_at(to_u16(index)).ok_or(PageError::Structure("slot array"))?;
@@ -386,12 +391,62 @@ impl Space {
     }
 
     /// Where the item of any slot is; an error when there is none.
-    #[inline]
+    #[inline(always)]
     fn item(&self, page: &Page, slot: u16) -> Result<(usize, usize), ApplyError> {
         if usize::from(slot) >= self.slot_count {
             return Err(self.no_such_slot(slot));
         }
         self.slot(page, usize::from(slot))?.ok_or(ApplyError::SlotUnused(slot))
+    }
+
+    /// The bytes of the page that a patch overwrites.
+    #[inline(always)]
+    fn patched(
+        &self,
+        page: &Page,
+        target: PatchTarget,
+        offset: u16,
+        len: usize,
+    ) -> Result<Range<usize>, ApplyError> {
+        let (target_start, len_bytes) = match target {
+            PatchTarget::Slot(slot) => self.item(page, slot)?,
+            PatchTarget::Special => (self.special_start, PAGE_BYTES - self.special_start),
+        };
+        let start = usize::from(offset);
+        let end = start + len;
+        if end > len_bytes {
+            return Err(ApplyError::PatchOutside { start, end, len_bytes });
+        }
+        Ok(target_start + start..target_start + end)
+    }
+
+    /// Adds an item of `len` bytes, which the caller writes where the answer says.
+    #[inline(always)]
+    fn insert(
+        &mut self,
+        page: &mut Page,
+        slot: u16,
+        len: usize,
+        shift: bool,
+    ) -> Result<Range<usize>, ApplyError> {
+        let index = usize::from(slot);
+        if index > self.slot_count {
+            return Err(self.no_such_slot(slot));
+        }
+        let reuse = !shift && index < self.slot_count;
+        if reuse && self.slot(page, index)?.is_some() {
+            return Err(ApplyError::SlotInUse(slot));
+        }
+        if reuse {
+            self.unused_slots = self.unused_slots.checked_sub(1).ok_or(COUNTERS)?;
+        }
+        self.make_room(page, len + if reuse { 0 } else { SLOT_BYTES }, None)?;
+        if !reuse {
+            let at = PAGE_HEADER_BYTES + index * SLOT_BYTES;
+            page.bytes_mut().copy_within(at..self.free_start, at + SLOT_BYTES);
+            self.set_slot_count(self.slot_count + 1);
+        }
+        Ok(self.place(page, index, len))
     }
 
     /// Gives an item's bytes back: to the free space when they border on it, else to the garbage.
@@ -431,39 +486,68 @@ impl Space {
     /// Clearing keeps deleted rows from outliving a compaction, and images compressible.
     #[inline(never)]
     fn compact(&mut self, page: &mut Page, without: Option<usize>) -> Result<(), ApplyError> {
-        let mut live_bytes = 0;
-        for index in (0..self.slot_count).filter(|&index| Some(index) != without) {
-            live_bytes += self.slot(page, index)?.map_or(0, |(_, len)| len);
+        let mut before: [u8; PAGE_BYTES] = *page.bytes();
+        let left_out = without.map(|index| (index, page.slots()[index]));
+        if let Some(index) = without {
+            before[PAGE_HEADER_BYTES..].as_chunks_mut().0[index] = [0; SLOT_BYTES];
         }
-        // Exact unless items overlap or the counters are wrong; either would make nodes differ from here on.
-        if live_bytes + self.garbage != self.special_start - self.free_end {
-            return Err(COUNTERS);
-        }
-        let mut packed = [0; PAGE_BYTES];
-        let mut end = self.special_start;
-        for index in (0..self.slot_count).filter(|&index| Some(index) != without) {
-            if let Some((offset, len)) = self.slot(page, index)? {
-                end -= len;
-                packed[end..end + len].copy_from_slice(&page.bytes()[offset..offset + len]);
-                put_slot(page, index, if len == 0 { self.special_start } else { end }, len);
+        let Some(end) = self.pack(&before, page.bytes_mut()) else {
+            if let Some((index, entry)) = left_out {
+                before[PAGE_HEADER_BYTES..].as_chunks_mut().0[index] = entry;
             }
-        }
-        page.bytes_mut()[self.free_start..self.special_start]
-            .copy_from_slice(&packed[self.free_start..self.special_start]);
+            *page.bytes_mut() = before;
+            let mut others = (0..self.slot_count).filter(|&index| Some(index) != without);
+            return Err(others.find_map(|index| self.slot(page, index).err()).unwrap_or(COUNTERS));
+        };
+        page.bytes_mut()[self.free_start..end].fill(0);
         self.free_end = end;
         self.garbage = 0;
         Ok(())
     }
 
-    /// Writes an item into the free space, which has room, and points its slot there.
-    #[inline]
-    fn place(&mut self, page: &mut Page, index: usize, item: &[u8]) {
-        self.free_end -= item.len();
+    /// Moves the items and points their slots to them; returns where they begin. Nothing for a damaged page, which is
+    /// then changed in part.
+    ///
+    /// Most items still follow each other as the last compaction left them. Such a run is checked and moved as one.
+    fn pack(&self, before: &[u8; PAGE_BYTES], page: &mut [u8; PAGE_BYTES]) -> Option<usize> {
+        let Self { free_start, free_end, special_start, garbage, .. } = *self;
+        let (front, items) = page.split_at_mut(free_start);
+        let mut move_run = |run: Range<usize>, to: usize| {
+            let bytes = before[..special_start].get(run.clone()).filter(|_| run.start >= free_end)?;
+            if run.start != to {
+                items.get_mut(to.checked_sub(free_start)?..)?.get_mut(..bytes.len())?.copy_from_slice(bytes);
+            }
+            Some(())
+        };
+        let (mut run, mut end) = (special_start..special_start, special_start);
+        let new_slots = front[PAGE_HEADER_BYTES..].as_chunks_mut::<SLOT_BYTES>().0;
+        for (new, old) in new_slots.iter_mut().zip(before[PAGE_HEADER_BYTES..].as_chunks().0) {
+            let (offset, len) = split_slot(*old);
+            if offset == 0 {
+                continue;
+            }
+            if offset + len != run.start {
+                move_run(run.clone(), end)?;
+                run.end = offset + len;
+            }
+            (run.start, end) = (offset, end.checked_sub(len)?);
+            // Both are within the page; the cast is exact.
+            new[..2].copy_from_slice(&(if len == 0 { special_start } else { end } as u16).to_le_bytes());
+        }
+        move_run(run, end)?;
+        // Exact unless items overlap or the counters are wrong; either would make nodes differ from here on.
+        (end == free_end + garbage).then_some(end)
+    }
+
+    /// Takes an item's bytes from the free space, which has room, and points its slot there.
+    #[inline(always)]
+    fn place(&mut self, page: &mut Page, index: usize, len: usize) -> Range<usize> {
+        self.free_end -= len;
         assert!(self.free_start <= self.free_end, "room was made");
-        page.bytes_mut()[self.free_end..self.free_end + item.len()].copy_from_slice(item);
         // An item without bytes could be passed by the free space when its neighbours go, and would then
         // seem to lie outside the items; at their end it cannot.
-        put_slot(page, index, if item.is_empty() { self.special_start } else { self.free_end }, item.len());
+        put_slot(page, index, if len == 0 { self.special_start } else { self.free_end }, len);
+        self.free_end..self.free_end + len
     }
 
     /// Drops unused slots from the array's end; a page without slots has all its space back.
@@ -490,6 +574,6 @@ fn put_slot(page: &mut Page, index: usize, offset: usize, len: usize) {
 /// Offsets, lengths and counts within a page are at most [`PAGE_BYTES`]; the cast is exact.
 #[inline]
 fn to_u16(value: usize) -> u16 {
-    assert!(value <= PAGE_BYTES, "{value} is not within a page");
+    assert!(value <= PAGE_BYTES, "the number is within a page");
     value as u16
 }

@@ -3,6 +3,7 @@
 //! A delta is a sequence of steps. Each has literal bytes (length, bytes), then a range of the source (offset, length).
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use crate::page::MAX_ITEM_BYTES;
 use crate::varint::{Reader, put_varint};
@@ -14,12 +15,24 @@ const MIN_MATCH_BYTES: usize = 8;
 pub fn encode_delta(source: &[u8], item: &[u8], out: &mut Vec<u8>) {
     let (mut literal_start, mut at) = (0, 0);
     while let Some(wanted) = item[at..].first_chunk::<MIN_MATCH_BYTES>() {
-        let matches = |offset: &usize| source.get(*offset..).and_then(<[u8]>::first_chunk) == Some(wanted);
-        let from_end = source.len().checked_sub(item.len() - at);
-        let Some(offset) = Some(at).filter(matches).or_else(|| from_end.filter(matches)) else {
-            at += 1;
-            continue;
+        // No match begins at or before the last byte that differs, so that many bytes are passed over.
+        let bytes_to_skip = |offset: usize| match source.get(offset..).and_then(<[u8]>::first_chunk) {
+            Some(found) => {
+                let difference = u64::from_le_bytes(*found) ^ u64::from_le_bytes(*wanted);
+                MIN_MATCH_BYTES - difference.leading_zeros() as usize / 8
+            }
+            None => MIN_MATCH_BYTES,
         };
+        let (mut offset, mut skip) = (at, bytes_to_skip(at));
+        if skip > 0 && source.len() != item.len() {
+            let left = item.len() - at;
+            offset = source.len().abs_diff(left);
+            skip = skip.min(if left <= source.len() { bytes_to_skip(offset) } else { offset });
+        }
+        if skip > 0 {
+            at += skip;
+            continue;
+        }
         let len = common_prefix(&source[offset..], &item[at..]);
         put_step(out, &item[literal_start..at], offset, len);
         at += len;
@@ -30,19 +43,26 @@ pub fn encode_delta(source: &[u8], item: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Builds the item in `out`. Nothing when the delta is malformed, reaches outside the source, or makes too long an item.
-pub fn decode_delta<'a>(source: &[u8], delta: &[u8], out: &'a mut [u8; MAX_ITEM_BYTES]) -> Option<&'a [u8]> {
-    let (mut reader, mut end) = (Reader::new(delta), 0);
+/// Shows each step, and returns the item's length. Nothing when the delta is malformed, reaches outside the source, or
+/// makes too long an item.
+#[inline]
+pub(crate) fn visit_steps(
+    source_bytes: usize,
+    delta: &[u8],
+    mut visit: impl FnMut(&[u8], Range<usize>),
+) -> Option<usize> {
+    let (mut reader, mut item_bytes) = (Reader::new(delta), 0);
     while !reader.is_empty() {
         let literal = reader.slice("literal length", MAX_ITEM_BYTES).ok()?;
         let offset = usize::from(reader.u16("source offset").ok()?);
         let len = usize::from(reader.u16("source length").ok()?);
-        for part in [literal, source.get(offset..offset + len)?] {
-            out.get_mut(end..end + part.len())?.copy_from_slice(part);
-            end += part.len();
+        item_bytes += literal.len() + len;
+        if offset + len > source_bytes || item_bytes > MAX_ITEM_BYTES {
+            return None;
         }
+        visit(literal, offset..offset + len);
     }
-    Some(&out[..end])
+    Some(item_bytes)
 }
 
 fn put_step(out: &mut Vec<u8>, literal: &[u8], offset: usize, len: usize) {

@@ -11,6 +11,7 @@ macro_rules! number {
 
         impl $name {
             /// The bare number.
+            #[inline]
             pub const fn get(self) -> $inner {
                 self.0
             }
@@ -28,6 +29,7 @@ macro_rules! unrestricted {
     ($name:ident($inner:ty)) => {
         impl $name {
             /// Wraps the bare number; every value is allowed.
+            #[inline]
             pub const fn new(value: $inner) -> Self {
                 Self(value)
             }
@@ -52,6 +54,7 @@ impl Lsn {
     ///
     /// # Panics
     /// When the numbers are exhausted, which at a billion records a second takes five centuries.
+    #[inline]
     pub const fn next(self) -> Self {
         match self.0.checked_add(1) {
             Some(value) => Self(value),
@@ -60,6 +63,7 @@ impl Lsn {
     }
 
     /// This number moved up by `count` records, or nothing on overflow.
+    #[inline]
     pub const fn checked_add(self, count: u64) -> Option<Self> {
         match self.0.checked_add(count) {
             Some(value) => Some(Self(value)),
@@ -68,6 +72,7 @@ impl Lsn {
     }
 
     /// This number moved down by `count` records, or nothing below zero.
+    #[inline]
     pub const fn checked_sub(self, count: u64) -> Option<Self> {
         match self.0.checked_sub(count) {
             Some(value) => Some(Self(value)),
@@ -76,6 +81,7 @@ impl Lsn {
     }
 
     /// How many records lie in `(earlier, self]`; zero when `earlier` is not earlier.
+    #[inline]
     pub const fn records_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
@@ -94,6 +100,7 @@ impl PageId {
     ///
     /// # Panics
     /// When `value` is 2^48 or more; numbers that come from outside go through [`PageId::try_new`].
+    #[inline]
     pub const fn new(value: u64) -> Self {
         match Self::try_new(value) {
             Some(id) => id,
@@ -102,6 +109,7 @@ impl PageId {
     }
 
     /// Wraps a number, or refuses it when it is 2^48 or more.
+    #[inline]
     pub const fn try_new(value: u64) -> Option<Self> {
         if value <= Self::MAX.0 { Some(Self(value)) } else { None }
     }
@@ -135,6 +143,7 @@ macro_rules! epoch {
             ///
             /// # Panics
             /// When the numbers are exhausted.
+            #[inline]
             pub const fn next(self) -> Self {
                 match self.0.checked_add(1) {
                     Some(value) => Self(value),

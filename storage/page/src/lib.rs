@@ -25,7 +25,7 @@ mod varint;
 
 pub use apply::{Applied, ApplyError, apply, apply_op, finish};
 pub use checksum::page_checksum;
-pub use delta::{decode_delta, encode_delta};
+pub use delta::encode_delta;
 pub use describe::{describe, describe_op, describe_page};
 pub use ids::{Lsn, MembershipEpoch, PageId, PageKind, PgId, VolumeEpoch};
 pub use op::{Op, Ops, OpsBuf, PatchTarget};

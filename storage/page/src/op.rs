@@ -151,6 +151,7 @@ impl<'a> Op<'a> {
     }
 
     /// Reads one operation off the front.
+    #[inline(always)]
     pub(crate) fn decode(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
         const SHIFTED_INSERT: u8 = TAG_INSERT | TAG_VARIANT;
         const SHIFTED_DELETE: u8 = TAG_DELETE | TAG_VARIANT;
@@ -223,21 +224,25 @@ impl OpsBuf {
     ///
     /// # Panics
     /// When an item or special area is longer than a page can hold; such an operation could not be applied.
+    #[inline]
     pub fn push(&mut self, op: &Op<'_>) {
         op.encode(&mut self.bytes);
     }
 
     /// Whether nothing was pushed.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
     /// The encoded length; a record takes up to [`crate::MAX_OPS_BYTES`].
+    #[inline]
     pub fn len_bytes(&self) -> usize {
         self.bytes.len()
     }
 
     /// The encoded operations.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -248,6 +253,7 @@ impl OpsBuf {
     }
 
     /// Forgets the operations and keeps the allocation.
+    #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
     }
@@ -279,11 +285,13 @@ impl<'a> Ops<'a> {
     }
 
     /// Over bytes that [`Ops::checked`] has accepted before.
+    #[inline]
     pub(crate) const fn trusted(bytes: &'a [u8]) -> Self {
         Self { reader: Reader::new(bytes) }
     }
 
     /// Whether no operation is left.
+    #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.reader.is_empty()
     }
@@ -292,7 +300,6 @@ impl<'a> Ops<'a> {
 impl<'a> Iterator for Ops<'a> {
     type Item = Op<'a>;
 
-    #[inline]
     fn next(&mut self) -> Option<Op<'a>> {
         if self.reader.is_empty() {
             return None;
@@ -301,10 +308,12 @@ impl<'a> Iterator for Ops<'a> {
     }
 }
 
+#[inline(always)]
 fn item<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
     reader.slice("item length", MAX_ITEM_BYTES)
 }
 
+#[inline]
 fn put_slice(out: &mut Vec<u8>, bytes: &[u8]) {
     assert!(bytes.len() <= MAX_SPECIAL_BYTES, "nothing on a page has {} bytes", bytes.len());
     put_varint(out, bytes.len() as u64);

@@ -129,6 +129,7 @@ impl Page {
     }
 
     /// The whole image.
+    #[inline]
     pub fn bytes(&self) -> &[u8; PAGE_BYTES] {
         &self.bytes
     }
@@ -186,8 +187,14 @@ impl Page {
     }
 
     /// The items in slot order, with their slots; unused slots are skipped.
+    #[inline]
     pub fn items(&self) -> impl Iterator<Item = (u16, &[u8])> {
-        (0..self.slot_count()).filter_map(|slot| Some((slot, self.item(slot)?)))
+        self.slots().iter().enumerate().filter_map(|(slot, &entry)| {
+            let (offset, len) = split_slot(entry);
+            let item = self.bytes.get(offset..offset + len).filter(|_| offset >= PAGE_HEADER_BYTES)?;
+            // There are no more slots than their count says; the cast is exact.
+            Some((slot as u16, item))
+        })
     }
 
     /// The special area at the end of the page; empty when the page is not initialised.
@@ -223,7 +230,12 @@ impl Page {
         if self.unused_slot_count() == 0 {
             return None;
         }
-        (0..self.slot_count()).find(|&slot| matches!(self.slot_at(slot), Some((0, _))))
+        const GROUP: usize = 16;
+        let (slots, is_unused) = (self.slots(), |entry: &[u8; SLOT_BYTES]| split_slot(*entry).0 == 0);
+        // A group is tested without a branch for each slot.
+        let is_full = |group: &&[_; GROUP]| group.iter().fold(true, |all, entry| all & !is_unused(entry));
+        let first = GROUP * slots.as_chunks().0.iter().take_while(is_full).count();
+        slots[first..].iter().position(is_unused).map(|at| (first + at) as u16)
     }
 
     /// Writes the checksum; the last step before the image leaves memory.
@@ -353,10 +365,14 @@ impl Page {
     #[inline]
     pub(crate) fn slot_at(&self, slot: u16) -> Option<(usize, usize)> {
         let at = PAGE_HEADER_BYTES + usize::from(slot) * SLOT_BYTES;
-        let bytes = self.bytes.get(at..at + SLOT_BYTES)?;
-        let offset = u16::from_le_bytes([bytes[0], bytes[1]]);
-        let len = u16::from_le_bytes([bytes[2], bytes[3]]);
-        Some((usize::from(offset), usize::from(len)))
+        Some(split_slot(self.bytes.get(at..at + SLOT_BYTES)?.try_into().ok()?))
+    }
+
+    /// The slot array, as far as it lies on the page.
+    #[inline]
+    pub(crate) fn slots(&self) -> &[[u8; SLOT_BYTES]] {
+        let all = self.bytes[PAGE_HEADER_BYTES..].as_chunks().0;
+        &all[..all.len().min(self.slot_count().into())]
     }
 
     #[inline]
@@ -380,6 +396,7 @@ impl Page {
         u32::from_le_bytes(field)
     }
 
+    #[inline]
     pub(crate) fn put_u32(&mut self, at: usize, value: u32) {
         self.bytes[at..at + 4].copy_from_slice(&value.to_le_bytes());
     }
@@ -407,6 +424,13 @@ impl fmt::Debug for Page {
             .field("free_bytes", &self.free_bytes())
             .finish_non_exhaustive()
     }
+}
+
+/// A slot's offset and length.
+#[inline]
+pub(crate) fn split_slot(entry: [u8; SLOT_BYTES]) -> (usize, usize) {
+    let word = u32::from_le_bytes(entry);
+    ((word & 0xffff) as usize, (word >> 16) as usize)
 }
 
 /// Zeroes on the heap directly, without 8 KiB of stack in unoptimised builds.

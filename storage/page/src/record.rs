@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 
 use crate::ids::{Lsn, PageId, PgId};
 use crate::op::{Op, Ops};
-use crate::varint::{DecodeError, MAX_VARINT_BYTES, Reader, put_varint, varint_len};
+use crate::varint::{DecodeError, MAX_VARINT_BYTES, Reader, put_varint, varint_len, write_varint};
 
 /// The longest encoded record, length field included.
 pub const MAX_RECORD_BYTES: usize = 64 * 1024;
@@ -38,6 +38,7 @@ impl RecordFlags {
     pub const CPL: Self = Self(1);
 
     /// Whether this is a consistency point.
+    #[inline]
     pub const fn is_cpl(self) -> bool {
         self.0 & Self::CPL.0 != 0
     }
@@ -75,6 +76,7 @@ pub struct RecordHeader {
 }
 
 impl RecordHeader {
+    #[inline]
     fn body_bytes(&self) -> usize {
         1 + varint_len(self.lsn.get())
             + varint_len(self.page_id.get())
@@ -105,18 +107,22 @@ pub fn encode_record(header: &RecordHeader, ops: &[u8], out: &mut Vec<u8>) {
         "record {} follows itself or a later one: {header:?}",
         header.lsn
     );
-    let body_bytes = header.body_bytes() + ops.len();
+    let mut fields = [0; MAX_RECORD_HEADER_BYTES];
+    fields[0] = header.flags.bits();
+    let mut end = 1;
+    let [in_pg, in_page, in_volume] = header.previous().map(|prev| header.lsn.records_since(prev));
+    for value in [header.lsn.get(), header.page_id.get(), header.pg.get().into(), in_pg, in_page, in_volume] {
+        write_varint(value, |byte| {
+            fields[end] = byte;
+            end += 1;
+        });
+    }
+    let body_bytes = end + ops.len();
     let record_bytes = varint_len(body_bytes as u64) + body_bytes;
     assert!(record_bytes <= MAX_RECORD_BYTES, "record {} has {record_bytes} bytes", header.lsn);
     out.reserve(record_bytes);
     put_varint(out, body_bytes as u64);
-    out.push(header.flags.bits());
-    put_varint(out, header.lsn.get());
-    put_varint(out, header.page_id.get());
-    put_varint(out, u64::from(header.pg.get()));
-    for prev in header.previous() {
-        put_varint(out, header.lsn.records_since(prev));
-    }
+    out.extend_from_slice(&fields[..end]);
     out.extend_from_slice(ops);
 }
 
@@ -130,42 +136,50 @@ pub struct RecordRef<'a> {
 
 impl<'a> RecordRef<'a> {
     /// Where it stands.
+    #[inline]
     pub const fn header(&self) -> &RecordHeader {
         &self.header
     }
 
     /// Its number.
+    #[inline]
     pub const fn lsn(&self) -> Lsn {
         self.header.lsn
     }
 
     /// The page it changes.
+    #[inline]
     pub const fn page_id(&self) -> PageId {
         self.header.page_id
     }
 
     /// Its operations, in order; at least one.
+    #[inline]
     pub fn ops(&self) -> Ops<'a> {
         Ops::trusted(self.ops)
     }
 
     /// Whether it applies to any older version of its page: a discard, or a clone's first record for an inherited page.
+    #[inline]
     pub fn stands_alone(&self) -> bool {
         self.header.prev_page_lsn == Lsn::ZERO
             && matches!(self.ops().next(), Some(Op::FullImage { .. } | Op::Discard))
     }
 
     /// Whether all it does is to discard its page.
+    #[inline]
     pub fn is_discard(&self) -> bool {
         self.ops.len() == 1 && self.stands_alone()
     }
 
     /// Its operations as they are encoded.
+    #[inline]
     pub const fn ops_bytes(&self) -> &'a [u8] {
         self.ops
     }
 
     /// The whole encoded record.
+    #[inline]
     pub const fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
@@ -229,6 +243,7 @@ fn delimit_record(bytes: &[u8]) -> Result<(RecordRef<'_>, &[u8]), DecodeError> {
     Ok((RecordRef { header, ops, bytes: &bytes[..record_bytes] }, outer.rest()))
 }
 
+#[inline(always)]
 fn decode_header(reader: &mut Reader<'_>) -> Result<RecordHeader, DecodeError> {
     let bits = reader.byte()?;
     let flags = RecordFlags::from_bits(bits).ok_or(DecodeError::UnknownFlags(bits))?;
@@ -240,20 +255,22 @@ fn decode_header(reader: &mut Reader<'_>) -> Result<RecordHeader, DecodeError> {
     let page_id = PageId::try_new(page).ok_or(DecodeError::OutOfRange { field: "page id", value: page })?;
     // The bound makes the cast exact.
     let pg = PgId::new(reader.bounded("protection group", u64::from(u32::MAX))? as u32);
-    let mut previous = |field| {
-        let distance = reader.varint()?;
-        let prev = if distance == 0 { None } else { lsn.checked_sub(distance) };
-        prev.ok_or(DecodeError::OutOfRange { field, value: distance })
-    };
     Ok(RecordHeader {
         lsn,
         page_id,
         pg,
-        prev_pg_lsn: previous("distance in the protection group")?,
-        prev_page_lsn: previous("distance in the page")?,
-        prev_volume_lsn: previous("distance in the volume")?,
+        prev_pg_lsn: decode_previous(reader, lsn, "distance in the protection group")?,
+        prev_page_lsn: decode_previous(reader, lsn, "distance in the page")?,
+        prev_volume_lsn: decode_previous(reader, lsn, "distance in the volume")?,
         flags,
     })
+}
+
+#[inline(always)]
+fn decode_previous(reader: &mut Reader<'_>, lsn: Lsn, field: &'static str) -> Result<Lsn, DecodeError> {
+    let distance = reader.varint()?;
+    let prev = if distance == 0 { None } else { lsn.checked_sub(distance) };
+    prev.ok_or(DecodeError::OutOfRange { field, value: distance })
 }
 
 /// Iterates over concatenated encoded records. After an error, which says that the bytes cannot be

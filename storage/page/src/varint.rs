@@ -40,19 +40,27 @@ pub enum DecodeError {
 pub(crate) const MAX_VARINT_BYTES: usize = 10;
 
 /// How many bytes `value` takes.
+#[inline]
 pub(crate) const fn varint_len(value: u64) -> usize {
     let bits = 64 - (value | 1).leading_zeros() as usize;
-    bits.div_ceil(7)
+    // A seventh, rounded up, without a division; exact up to 64.
+    (bits * 9 + 64) / 64
 }
 
 /// Appends `value`.
 #[inline]
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+pub(crate) fn put_varint(out: &mut Vec<u8>, value: u64) {
+    write_varint(value, |byte| out.push(byte));
+}
+
+/// Hands over the bytes of `value`.
+#[inline(always)]
+pub(crate) fn write_varint(mut value: u64, mut put: impl FnMut(u8)) {
     while value >= 0x80 {
-        out.push(value as u8 | 0x80);
+        put(value as u8 | 0x80);
         value >>= 7;
     }
-    out.push(value as u8);
+    put(value as u8);
 }
 
 /// A cursor over untrusted bytes. Every method either consumes what it returns or fails; none panics.
@@ -62,14 +70,17 @@ pub(crate) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    #[inline]
     pub(crate) const fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 
+    #[inline]
     pub(crate) const fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
+    #[inline]
     pub(crate) const fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
@@ -88,14 +99,25 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn varint(&mut self) -> Result<u64, DecodeError> {
-        let first = self.byte()?;
-        if first < 0x80 { Ok(u64::from(first)) } else { self.long_varint(first) }
+        let digit = |byte: u8, place: u32| u64::from(byte & 0x7f) << (7 * place);
+        let value;
+        (value, self.rest) = match *self.rest {
+            [a @ ..0x80, ref rest @ ..] => (u64::from(a), rest),
+            [a, b @ 1..0x80, ref rest @ ..] => (digit(a, 0) | digit(b, 1), rest),
+            [a, b @ 0x80..=0xff, c @ 1..0x80, ref rest @ ..] => {
+                (digit(a, 0) | digit(b, 1) | digit(c, 2), rest)
+            }
+            _ => self.long_varint()?,
+        };
+        Ok(value)
     }
 
-    fn long_varint(&mut self, first: u8) -> Result<u64, DecodeError> {
-        let mut value = u64::from(first & 0x7f);
+    /// A number of more than one byte, and what follows it. It takes a copy, so that the caller's cursor can stay in registers.
+    #[inline(never)]
+    fn long_varint(mut self) -> Result<(u64, &'a [u8]), DecodeError> {
+        let mut value = u64::from(self.byte()? & 0x7f);
         let mut shift = 7;
         loop {
             let byte = self.byte()?;
@@ -107,27 +129,27 @@ impl<'a> Reader<'a> {
             value |= digit << shift;
             if byte < 0x80 {
                 // A zero in the last place is a digit that need not be there.
-                return if byte == 0 { Err(DecodeError::BadInteger) } else { Ok(value) };
+                return if byte == 0 { Err(DecodeError::BadInteger) } else { Ok((value, self.rest)) };
             }
             shift += 7;
         }
     }
 
     /// A number of at most `max`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn bounded(&mut self, field: &'static str, max: u64) -> Result<u64, DecodeError> {
         let value = self.varint()?;
         if value <= max { Ok(value) } else { Err(DecodeError::OutOfRange { field, value }) }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn u16(&mut self, field: &'static str) -> Result<u16, DecodeError> {
         // The bound makes the cast exact.
         Ok(self.bounded(field, u64::from(u16::MAX))? as u16)
     }
 
     /// A length of at most `max`, then that many bytes.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn slice(&mut self, field: &'static str, max: usize) -> Result<&'a [u8], DecodeError> {
         let len = self.bounded(field, max as u64)? as usize;
         self.take(len)
@@ -150,6 +172,7 @@ mod tests {
             assert_eq!(reader.varint(), Ok(value));
             assert!(reader.is_empty());
         }
+        assert!((0..64).all(|bit| varint_len(1 << bit) == bit / 7 + 1));
         assert_eq!(varint_len(u64::MAX), MAX_VARINT_BYTES);
     }
 

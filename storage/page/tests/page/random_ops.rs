@@ -215,6 +215,28 @@ fn a_record_refused_in_its_middle_changes_nothing() {
     assert!(changed == page);
 }
 
+#[test]
+fn a_record_whose_last_patch_is_refused_changes_nothing() {
+    let mut page = Page::absent(PAGE_ID);
+    let insert = |slot, bytes: &'static [u8], shift| Op::InsertItem { slot, bytes, shift };
+    let patch = |bytes: &'static [u8]| Op::PatchBytes { target: PatchTarget::Slot(0), offset: 0, bytes };
+    for op in [Op::Discard, insert(0, b"four", false)] {
+        apply_op(&mut page, &op).expect("it fits");
+    }
+    for pair in [
+        [patch(b"x"), patch(b"too long")],
+        [insert(1, b"x", false), patch(b"too long")],
+        [insert(0, b"x", true), patch(b"FOUR")],
+        [Op::ReplaceItem { slot: 0, bytes: b"x" }, patch(b"FOUR")],
+    ] {
+        let (mut ops, mut bytes, mut changed) = (OpsBuf::new(), Vec::new(), page.clone());
+        pair.iter().for_each(|op| ops.push(op));
+        encode_record(&header(page.lsn().next(), page.lsn()), ops.as_bytes(), &mut bytes);
+        let refused = apply(&mut changed, &decode_record(&bytes).expect("what was encoded decodes"));
+        assert!(matches!(refused, Err(ApplyError::PatchOutside { .. })) && changed == page, "{pair:?}");
+    }
+}
+
 /// Where items land is part of the format: two versions of this code, on two nodes, must agree to the
 /// byte. This sum over many pages changes when placement, packing or clearing does.
 #[test]
