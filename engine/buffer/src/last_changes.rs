@@ -36,6 +36,7 @@ impl LastChanges {
     }
 
     /// To be called while nobody can read the page.
+    #[inline]
     pub(crate) fn note(&self, page: PageId, lsn: Lsn) {
         if let Some(root) = self.root.get()
             && let Some(upper) = child(root, page, 3).get()

@@ -75,6 +75,7 @@ impl BufferPool {
 }
 
 impl<'p> Mtr<'p> {
+    #[inline]
     pub(crate) fn begin(pool: &'p BufferPool, max_records: usize, max_bytes: usize) -> PgResult<Self> {
         assert!(max_records <= MAX_MTR_PAGES, "an MTR changes at most {MAX_MTR_PAGES} pages");
         assert!(max_bytes <= MAX_MTR_BYTES, "an MTR has at most {MAX_MTR_BYTES} bytes");
@@ -203,6 +204,7 @@ impl<'p> Mtr<'p> {
     }
 
     /// Whether anything was changed.
+    #[inline]
     pub fn is_changed(&self) -> bool {
         self.used > 0
     }
@@ -250,11 +252,13 @@ impl<'p> Mtr<'p> {
         appended.cpl
     }
 
+    #[inline]
     fn adopt(&mut self, latch: WriteLatch) -> Latched {
         self.pages.push(LatchedPage { latch: Some(latch), change: None, before: None });
         Latched(self.pages.len() - 1)
     }
 
+    #[inline]
     fn assert_not_latched(&self, pin: &PinnedPage) {
         assert!(
             self.pages.iter().flat_map(|page| &page.latch).all(|latch| latch.guard.page_id() != pin.id()),
@@ -263,6 +267,7 @@ impl<'p> Mtr<'p> {
     }
 
     /// Do is redo, checked: the records applied to the images before give the images now, byte for byte.
+    #[cold]
     fn check_against_redo(&self) {
         use redoubt_page::{PgId, RecordFlags, RecordHeader, apply, decode_record, encode_record};
         for page in &self.pages {
@@ -287,6 +292,7 @@ impl<'p> Mtr<'p> {
         }
     }
 
+    #[inline]
     fn forget_changes(&mut self) {
         for change in &mut self.changes[..self.used] {
             change.ops.clear();

@@ -108,8 +108,8 @@ impl RowLocks {
         let inner = &txn.manager().inner;
         let own = txn.backend().id();
         let mut shard = self.shard(key);
-        let is_new = !shard.contains_key(&key);
         let holders = shard.entry(key).or_default();
+        let is_new = holders.is_empty();
         holders.retain(|holder| inner.is_running(holder.xid) || self.note_end(inner, key, holder));
         let others = |holder: &&Holder| holder.backend != own && holder.mode.conflicts_with(mode);
         let in_the_way: Vec<Xid> = holders.iter().filter(others).map(|holder| holder.xid).collect();
@@ -194,10 +194,14 @@ impl RowLocks {
         if self.rows.load(Ordering::Acquire) == 0 {
             return;
         }
+        let is_others = |holder: &Holder| holder.backend != txn.backend().id();
+        if !self.shard(from).get(&from).is_some_and(|holders| holders.iter().any(is_others)) {
+            return;
+        }
         let inner = &txn.manager().inner;
         let _no_transfer = self.transfers.read();
         let holders: Vec<Holder> = self.shard(from).get(&from).cloned().unwrap_or_default();
-        for holder in holders.into_iter().filter(|holder| holder.backend != txn.backend().id()) {
+        for holder in holders.into_iter().filter(is_others) {
             let Some(backend) = inner.backends.find(holder.backend) else { continue };
             self.grant(&backend, holder.xid, to, holder.mode);
             if !inner.is_running(holder.xid) {
@@ -251,6 +255,9 @@ impl RowLocks {
         loop {
             let released: Vec<HeldRowLock> = {
                 let mut held = backend.row_locks.lock();
+                if held.is_empty() {
+                    return;
+                }
                 held.extract_if(.., |held| held.depth > depth).collect()
             };
             if released.is_empty() {

@@ -71,6 +71,7 @@ pub struct ViewCache {
 }
 
 impl Default for ViewCache {
+    #[inline]
     fn default() -> Self {
         Self { xid: Xid::INVALID, view: View::Invisible }
     }
@@ -101,6 +102,7 @@ impl Snapshot {
     }
 
     /// Its own transaction's commands below this one are seen.
+    #[inline]
     pub fn command(&self) -> CommandId {
         self.command
     }
@@ -148,6 +150,16 @@ impl Snapshot {
     /// When a status page has to be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
     pub fn view(&self, xid: Xid) -> Result<View, StatusMissing> {
+        if self.is_recent_durable_commit(xid) { Ok(View::Committed) } else { self.view_by_state(xid) }
+    }
+
+    #[inline]
+    fn is_recent_durable_commit(&self, xid: Xid) -> bool {
+        xid < self.shared.xmax && self.shared.directory.has_committed_by(xid, self.shared.durable)
+    }
+
+    #[inline(never)]
+    fn view_by_state(&self, xid: Xid) -> Result<View, StatusMissing> {
         if xid.is_normal() && xid < self.shared.xmax {
             return match self.shared.directory.state(xid) {
                 Some(XidState::Committed(lsn)) if lsn <= self.shared.durable => Ok(View::Committed),
@@ -182,7 +194,6 @@ impl Snapshot {
         View::Own
     }
 
-    #[cold]
     fn view_from_status(&self, xid: Xid) -> Result<View, StatusMissing> {
         // It left the table before the snapshot was taken, so it was settled by then.
         let committed = self.shared.txns.status.has_committed(&self.shared.txns.space, xid)?;
@@ -195,7 +206,7 @@ impl Snapshot {
         if own_first == 0 || xid.get() < own_first {
             return View::Invisible;
         }
-        match self.shared.txns.table.state(xid) {
+        match self.shared.directory.state(xid).or_else(|| self.shared.txns.table.state(xid)) {
             Some(XidState::Running(backend)) if backend == self.shared.backend.id() => self.view_of_own(),
             _ => View::Invisible,
         }
@@ -207,6 +218,22 @@ impl Snapshot {
     /// When a status page has to be loaded first; see [`crate::TxnManager::load_status`].
     #[inline]
     pub fn sees(&self, stamps: &Stamps, cache: &mut ViewCache) -> Result<bool, StatusMissing> {
+        if stamps.xmax.is_valid() {
+            // Its maker has then committed no later, and so has nothing to reveal.
+            if self.is_recent_durable_commit(stamps.xmax) {
+                return Ok(false);
+            }
+        } else if stamps.xmin == cache.xid && cache.view == View::Committed
+            || self.is_recent_durable_commit(stamps.xmin)
+        {
+            *cache = ViewCache { xid: stamps.xmin, view: View::Committed };
+            return Ok(true);
+        }
+        self.sees_by_views(*stamps, cache)
+    }
+
+    #[inline(never)]
+    fn sees_by_views(&self, stamps: Stamps, cache: &mut ViewCache) -> Result<bool, StatusMissing> {
         let made = if stamps.xmin == cache.xid {
             cache.view
         } else {
@@ -286,6 +313,7 @@ impl Horizon {
     ///
     /// # Errors
     /// When a status page has to be loaded first; see [`crate::TxnManager::load_status`].
+    #[inline]
     pub fn all_see(&self, xid: Xid) -> Result<bool, StatusMissing> {
         if !xid.is_normal() {
             return Ok(xid.is_valid());
@@ -302,6 +330,7 @@ impl Horizon {
     ///
     /// # Errors
     /// When a status page has to be loaded first; see [`crate::TxnManager::load_status`].
+    #[inline]
     pub fn has_committed(&self, xid: Xid) -> Result<bool, StatusMissing> {
         match self.directory.state(xid) {
             Some(state) => Ok(matches!(state, XidState::Committed(_))),
@@ -316,6 +345,7 @@ impl Horizon {
     ///
     /// # Errors
     /// When a status page has to be loaded first; see [`crate::TxnManager::load_status`].
+    #[inline]
     pub fn none_sees(&self, xid: Xid) -> Result<bool, StatusMissing> {
         if !xid.is_normal() {
             return Ok(!xid.is_valid());

@@ -9,6 +9,7 @@ mod history;
 mod summary;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use redoubt_buffer::{
     BlockNo, Lsn, Mtr, PinnedPage, RelKey, Relation, Space, TRANSACTION_STATUS_NODE, kinds,
@@ -30,6 +31,10 @@ const AT_BLOCK: usize = AT_BITS + BITS_BYTES;
 pub(crate) const PAGE_XIDS: u64 = BITS_BYTES as u64 * 4;
 
 const COMMITTED: u8 = 0b01;
+/// The length of [`StatusLog::known_commits`].
+const KNOWN_COMMITS: usize = 4096;
+/// The most bytes of bits in one patch.
+const PATCH_BYTES: usize = 64;
 
 /// The status of an old transaction is on a page that is not in memory; see [`crate::TxnManager::load_status`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +48,9 @@ pub(crate) struct StatusLog {
     relation: Arc<Relation>,
     history: History,
     cache: SummaryCache,
+    /// Transactions that were found committed, direct-mapped by number. They do what PostgreSQL's hint bits do: the next
+    /// look at such a row takes no lock and writes nothing.
+    known_commits: Box<[AtomicU64; KNOWN_COMMITS]>,
 }
 
 impl StatusLog {
@@ -53,7 +61,9 @@ impl StatusLog {
             Some(relation) => relation,
             None => space.create_relation(key, 0)?,
         };
-        Ok(Self { relation, history: History::default(), cache: SummaryCache::default() })
+        // An empty cell holds a number that belongs in another one.
+        let known_commits = Box::new(std::array::from_fn(|at| AtomicU64::new(at as u64 + 1)));
+        Ok(Self { relation, history: History::default(), cache: SummaryCache::default(), known_commits })
     }
 
     /// Makes sure that there is a page for `xid`.
@@ -71,7 +81,20 @@ impl StatusLog {
     }
 
     /// Whether `xid`, which is not running, has committed. Never blocks.
+    #[inline]
     pub(crate) fn has_committed(&self, space: &Space, xid: Xid) -> Result<bool, StatusMissing> {
+        let cell = &self.known_commits[xid.get() as usize % KNOWN_COMMITS];
+        if cell.load(Ordering::Relaxed) != xid.get() {
+            if !self.look_up(space, xid)? {
+                return Ok(false);
+            }
+            cell.store(xid.get(), Ordering::Relaxed);
+        }
+        Ok(true)
+    }
+
+    #[inline(never)]
+    fn look_up(&self, space: &Space, xid: Xid) -> Result<bool, StatusMissing> {
         let missing = StatusMissing { xid };
         if block_of(xid) >= self.relation.nblocks() {
             // Below the ceiling, but none of its neighbours was ever used.
@@ -129,7 +152,7 @@ impl StatusLog {
             groups.push((space.pin(&self.relation, block_of(group[0]))?, group));
         }
         let max_bytes: usize =
-            groups.iter().map(|(_, group)| 64 + (group.len() * 16).min(BITS_BYTES + 64)).sum();
+            groups.iter().map(|(_, group)| 64 + (group.len() * 16).min(2 * BITS_BYTES)).sum();
         let (more_pages, more_bytes) = logged.map_or((1, 32), |item| (2, 96 + item.bytes.len()));
         let mut mtr = space.pool().begin_mtr(groups.len() + more_pages, max_bytes + more_bytes)?;
         if is_exclusive {
@@ -169,10 +192,11 @@ fn mark_committed(mtr: &mut Mtr<'_>, pin: &PinnedPage, group: &[Xid], time_us: i
     let target = PatchTarget::Special;
     mtr.change(page, &Op::PatchBytes { target, offset: 0, bytes: &time_us.to_le_bytes() });
     // Numbers of one transaction are mostly neighbours: runs of bytes are cheaper than single ones.
-    for run in group.chunk_by(|a, b| b.get() - a.get() <= 16) {
+    let patch_of = |xid: &Xid| place_of(*xid).0 / PATCH_BYTES;
+    for run in group.chunk_by(|a, b| b.get() - a.get() <= 16 && patch_of(a) == patch_of(b)) {
         let (first, _) = place_of(run[0]);
         let (last, _) = place_of(run[run.len() - 1]);
-        let mut bytes = [0; BITS_BYTES];
+        let mut bytes = [0; PATCH_BYTES];
         let bytes = &mut bytes[..last - first + 1];
         bytes.copy_from_slice(&mtr.page(page).special()[first..=last]);
         for &xid in run {

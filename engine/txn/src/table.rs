@@ -44,9 +44,7 @@ pub enum XidState {
 }
 
 /// The state words of some consecutive transactions.
-struct Chunk {
-    words: Box<[AtomicU64]>,
-}
+type Chunk = [AtomicU64; CHUNK_XIDS as usize];
 
 /// All chunks at one time.
 #[derive(Clone)]
@@ -68,6 +66,14 @@ impl Directory {
         }
     }
 
+    /// Whether `xid` is kept here and has committed at or below `lsn`.
+    #[inline]
+    pub(crate) fn has_committed_by(&self, xid: Xid, lsn: Lsn) -> bool {
+        // Positions are below the words of running and failed transactions, and 0 wraps to above them.
+        self.word(xid)
+            .is_some_and(|word| word.load(Ordering::Acquire).wrapping_sub(1) < lsn.get().min(RUNNING - 1))
+    }
+
     /// Whether no chunk from that of `xid` on has been dropped.
     pub(crate) fn reaches_back_to(&self, xid: Xid) -> bool {
         xid.get() / CHUNK_XIDS >= self.first_chunk
@@ -75,9 +81,9 @@ impl Directory {
 
     #[inline]
     fn word(&self, xid: Xid) -> Option<&AtomicU64> {
-        let chunk = (xid.get() / CHUNK_XIDS).checked_sub(self.first_chunk)?;
+        let chunk = (xid.get() / CHUNK_XIDS).wrapping_sub(self.first_chunk);
         let chunk = self.chunks.get(usize::try_from(chunk).ok()?)?;
-        Some(&chunk.words[(xid.get() % CHUNK_XIDS) as usize])
+        Some(&chunk[(xid.get() % CHUNK_XIDS) as usize])
     }
 }
 
@@ -96,16 +102,19 @@ impl CommitTable {
         Self { stripes: (0..STRIPES).map(|_| Stripe(RwLock::new(Arc::new(directory.clone())))).collect() }
     }
 
+    #[inline]
     fn current(&self) -> &RwLock<Arc<Directory>> {
         &self.stripes[STRIPE.with(|stripe| *stripe)].0
     }
 
     /// The directory of now.
+    #[inline]
     pub(crate) fn directory(&self) -> Arc<Directory> {
         self.current().read().clone()
     }
 
     /// Looks without keeping the directory.
+    #[inline]
     pub(crate) fn state(&self, xid: Xid) -> Option<XidState> {
         self.current().read().state(xid)
     }
@@ -157,7 +166,8 @@ impl CommitTable {
 }
 
 fn new_chunk() -> Arc<Chunk> {
-    Arc::new(Chunk { words: (0..CHUNK_XIDS).map(|_| AtomicU64::new(0)).collect() })
+    let words: Arc<[AtomicU64]> = (0..CHUNK_XIDS).map(|_| AtomicU64::new(0)).collect();
+    words.try_into().expect("there is a word for each transaction")
 }
 
 #[cfg(test)]

@@ -22,21 +22,25 @@ impl Xid {
     pub const MAX: Self = Self(u64::MAX);
 
     /// Wraps the bare number.
+    #[inline]
     pub const fn new(number: u64) -> Self {
         Self(number)
     }
 
     /// The bare number.
+    #[inline]
     pub const fn get(self) -> u64 {
         self.0
     }
 
     /// Whether it is a transaction at all.
+    #[inline]
     pub const fn is_valid(self) -> bool {
         self.0 != 0
     }
 
     /// Whether it was given out, so that its fate is on a status page.
+    #[inline]
     pub const fn is_normal(self) -> bool {
         self.0 >= Self::FIRST_NORMAL.0
     }
@@ -65,11 +69,13 @@ impl CommandId {
     pub const MAX: Self = Self(u32::MAX);
 
     /// Wraps the bare number.
+    #[inline]
     pub const fn new(number: u32) -> Self {
         Self(number)
     }
 
     /// The bare number.
+    #[inline]
     pub const fn get(self) -> u32 {
         self.0
     }

@@ -128,6 +128,7 @@ impl Relation {
     }
 
     /// Which relation fork this is.
+    #[inline]
     pub fn key(&self) -> RelKey {
         self.key
     }
@@ -268,6 +269,7 @@ impl Relation {
         })
     }
 
+    #[cold]
     fn no_such_block(&self, block: BlockNo) -> PgError {
         let RelNode(node) = self.key.node;
         let message =
