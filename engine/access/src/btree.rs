@@ -11,6 +11,7 @@ mod descend;
 mod hinted;
 mod insert;
 mod item;
+mod leaf_hint;
 mod long_keys;
 mod neighbours;
 mod node;
@@ -22,7 +23,8 @@ mod vacuum;
 
 pub use build::BulkBuilder;
 pub(crate) use hinted::Hints;
-pub use insert::Inserted;
+pub use insert::{Inserted, NewEntry};
+pub use leaf_hint::LeafHint;
 pub use long_keys::LongKey;
 pub use read_ahead::Lookups;
 pub use scan::{BTreeScan, ColumnEnd, ColumnFilter, IndexEntry, KeyRange, ScanMark, Skip};
@@ -116,11 +118,13 @@ impl BTree {
     }
 
     /// Its storage's number.
+    #[inline]
     pub fn node(&self) -> RelNode {
         self.main.key().node
     }
 
     /// How many blocks it has.
+    #[inline]
     pub fn nblocks(&self) -> BlockNo {
         self.main.nblocks()
     }
@@ -130,6 +134,7 @@ impl BTree {
         self.cached_root().1
     }
 
+    #[inline]
     fn pool(&self) -> &BufferPool {
         self.space.pool()
     }
@@ -221,12 +226,14 @@ fn full_key(key: &[u8], tid: Tid, out: &mut Vec<u8>) {
     out.extend(tid_bytes(tid));
 }
 
+#[inline]
 fn tid_bytes(tid: Tid) -> [u8; TID_BYTES] {
     let ([a, b, c, d], [high, low]) = (tid.block.to_be_bytes(), tid.slot.to_be_bytes());
     [a, b, c, d, high, low]
 }
 
 /// The place at the end of an entry's key.
+#[inline]
 fn tid_of(full_key: &[u8]) -> Tid {
     let bytes = full_key.last_chunk::<TID_BYTES>().expect("an entry ends with a place");
     let [a, b, c, d, high, low] = *bytes;

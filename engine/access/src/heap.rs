@@ -123,35 +123,42 @@ impl Heap {
     }
 
     /// The number for a change here. A long value changes only with its row, which decides whether the commit waits.
+    #[inline]
     fn xid_of(&self, txn: &Txn) -> PgResult<Xid> {
         if self.is_temporary() || self.is_overflow { txn.xid_for_temporary_work() } else { txn.xid() }
     }
 
     /// Its storage's number.
+    #[inline]
     pub fn node(&self) -> RelNode {
         self.main.key().node
     }
 
     /// What messages call it.
+    #[inline]
     pub fn table(&self) -> TableId {
         self.table
     }
 
     /// How many blocks it has.
+    #[inline]
     pub fn nblocks(&self) -> BlockNo {
         self.main.nblocks()
     }
 
     /// How it has been read.
+    #[inline]
     pub fn reads(&self) -> &redoubt_buffer::Reads {
         &self.main.reads
     }
 
     /// How many dead versions updates have pruned since the last call without leaving work for vacuum.
+    #[inline]
     pub fn take_pruned(&self) -> u32 {
         if self.pruned.load(Ordering::Relaxed) == 0 { 0 } else { self.pruned.swap(0, Ordering::Relaxed) }
     }
 
+    #[inline]
     fn pool(&self) -> &BufferPool {
         self.space.pool()
     }
@@ -175,7 +182,11 @@ impl Heap {
     }
 
     fn set_target(&self, backend: u32, block: BlockNo) {
-        self.targets[backend as usize % TARGETS].store(block, Ordering::Relaxed);
+        // All targets share a cache line, which an insertion into the same block need not take from other cores.
+        let target = &self.targets[backend as usize % TARGETS];
+        if target.load(Ordering::Relaxed) != block {
+            target.store(block, Ordering::Relaxed);
+        }
     }
 
     /// Calls `attempt` until it does not ask for a status page. `attempt` has released its latches by then.

@@ -43,7 +43,7 @@ pub use brin::{Brin, BrinSummaries};
 pub use btree::check::TreeCheck;
 pub use btree::{
     BTree, BTreeScan, BulkBuilder, ColumnEnd, ColumnFilter, IndexEntry, IndexVacuum, Inserted, KeyRange,
-    LongKey, Lookups, MAX_ENTRY_BYTES, ScanMark, Skip, Unique,
+    LeafHint, LongKey, Lookups, MAX_ENTRY_BYTES, NewEntry, ScanMark, Skip, Unique,
 };
 pub use census::{Census, Items, visit_blocks};
 pub use engine::Engine;

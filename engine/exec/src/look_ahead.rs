@@ -65,6 +65,16 @@ impl LookAhead {
         self.input.rescan(x, changed)
     }
 
+    /// As [`PlanState::reset`].
+    pub(crate) fn reset(&mut self, plan: &redoubt_plan::Plan) {
+        self.handed_over = None;
+        if self.early.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
+            self.input = PlanState::new(plan, self.input.id());
+        } else {
+            self.input.reset(plan);
+        }
+    }
+
     #[inline(never)]
     fn next_early(&mut self, x: &mut Exec<'_>, was_cold: bool) -> PgResult<bool> {
         let mut early = self.early.take().unwrap_or_default();

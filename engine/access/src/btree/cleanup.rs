@@ -34,6 +34,10 @@ enum Class {
 }
 
 impl Class {
+    fn bit(self) -> u8 {
+        1 << self as u8
+    }
+
     fn is_of_lists(self) -> bool {
         matches!(self, Class::ShortLists | Class::LongLists)
     }
@@ -73,10 +77,10 @@ impl BTree {
     ) -> PgResult<()> {
         let wanted = bytes + SPARE_BYTES;
         let has_room = || leaf.pin.read().fits(wanted);
-        let has_duplicates =
-            classified(Node::new(&leaf.pin.read())?).any(|(class, _)| class != Class::Unique);
+        let classes = classified(Node::new(&leaf.pin.read())?).fold(0, |all, (class, _)| all | class.bit());
+        let has_duplicates = classes & !Class::Unique.bit() != 0;
         for class in [Class::Duplicates, Class::ShortLists, Class::LongLists, Class::Unique] {
-            if let Some(heap) = heap.filter(|_| (has_duplicates || class == Class::Unique) && !has_room()) {
+            if let Some(heap) = heap.filter(|_| classes & class.bit() != 0 && !has_room()) {
                 self.delete_bottom_up(leaf, heap, class)?;
             }
         }
@@ -179,6 +183,12 @@ pub(super) fn without(
 ) -> Edits {
     let (mut edits, mut tids) = (Edits::new(), Vec::new());
     for (slot, item) in (FIRST..).zip(node.leaf_items(FIRST)).filter(|(_, item)| is_concerned(*item)) {
+        if !item.is_list() {
+            if is_dead(item.first) {
+                edits.push((slot, None));
+            }
+            continue;
+        }
         tids.clear();
         tids.extend(item.tids());
         let before = tids.len();

@@ -8,7 +8,7 @@ use crate::btree::descend::right_of;
 use crate::btree::item::{LeafItem, MAX_LIST_BYTES, first_full_key};
 use crate::btree::long_keys::{HEAD_BYTES, LongKey, identity};
 use crate::btree::node::Node;
-use crate::btree::{BTree, MAX_ENTRY_BYTES, corrupted, full_key};
+use crate::btree::{BTree, LeafHint, MAX_ENTRY_BYTES, corrupted, full_key};
 use crate::heap::Heap;
 use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
@@ -22,6 +22,27 @@ pub enum Inserted {
     Conflict(Tid),
     /// It is in, and there may be another with the same key: to be checked again at the end.
     PerhapsDuplicate,
+}
+
+/// A row version's entry.
+#[derive(Clone, Copy, Debug)]
+pub struct NewEntry<'a> {
+    /// What it is found by.
+    pub key: &'a [u8],
+    /// The version's place.
+    pub tid: Tid,
+    /// What is stored along.
+    pub payload: &'a [u8],
+    /// The version that the caller has just replaced by this one, or [`Tid::INVALID`]. A unique check need not judge it.
+    pub replaced: Tid,
+}
+
+impl<'a> NewEntry<'a> {
+    /// For a version that replaces none.
+    #[inline]
+    pub fn new(key: &'a [u8], tid: Tid, payload: &'a [u8]) -> Self {
+        Self { key, tid, payload, replaced: Tid::INVALID }
+    }
 }
 
 /// An entry on its way in.
@@ -78,7 +99,7 @@ impl BTree {
     /// `54000` when the payload is too long, `XX002` when the index is damaged or has the entry already, or what the
     /// volume says.
     pub fn insert(&self, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
-        self.insert_key(None, key, tid, payload)
+        self.insert_near(None, NewEntry::new(key, tid, payload), &mut LeafHint::default())
     }
 
     /// As [`BTree::insert`], where all entries are for rows of `heap`: a full leaf first gives up those of dead rows.
@@ -86,26 +107,29 @@ impl BTree {
     /// # Errors
     /// As there.
     pub fn insert_row(&self, heap: &Heap, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
-        self.insert_key(Some(heap), key, tid, payload)
+        self.insert_near(Some(heap), NewEntry::new(key, tid, payload), &mut LeafHint::default())
     }
 
-    fn insert_key(&self, heap: Option<&Heap>, key: &[u8], tid: Tid, payload: &[u8]) -> PgResult<()> {
-        match LongKey::new(key) {
-            Some(long) => self.insert_long(heap, long, tid),
-            None => self.insert_entry(heap, key, tid, payload),
+    /// Either of the two, for one of a series of insertions.
+    ///
+    /// # Errors
+    /// As [`BTree::insert`].
+    pub fn insert_near(&self, heap: Option<&Heap>, new: NewEntry<'_>, hint: &mut LeafHint) -> PgResult<()> {
+        match LongKey::new(new.key) {
+            Some(long) => self.insert_long(heap, long, new.tid),
+            None => self.insert_entry(heap, new, hint),
         }
     }
 
     pub(super) fn insert_entry(
         &self,
         heap: Option<&Heap>,
-        key: &[u8],
-        tid: Tid,
-        payload: &[u8],
+        new: NewEntry<'_>,
+        hint: &mut LeafHint,
     ) -> PgResult<()> {
-        let entry = &Entry::new(key, tid, payload)?;
+        let entry = &Entry::new(new.key, new.tid, new.payload)?;
         let mut steps = LinkSteps::default();
-        let mut found = self.find(entry.full(), 0)?;
+        let mut found = self.find_near(entry.full(), hint)?;
         loop {
             let mut mtr = self.pool().begin_mtr(1, entry.mtr_bytes())?;
             let page = mtr.latch(&found.pin);
@@ -161,11 +185,22 @@ impl BTree {
 
     /// Puts the entry on a latched leaf to which it belongs, if it fits.
     pub(super) fn try_insert(&self, mtr: &mut Mtr<'_>, page: Latched, entry: &Entry) -> PgResult<Attempt> {
+        let slot = Node::new(mtr.page(page))?.seek(entry.full());
+        self.try_insert_at(mtr, page, slot, entry)
+    }
+
+    /// The same, where `slot` is what [`Node::seek`] says of the entry.
+    pub(super) fn try_insert_at(
+        &self,
+        mtr: &mut Mtr<'_>,
+        page: Latched,
+        slot: u16,
+        entry: &Entry,
+    ) -> PgResult<Attempt> {
         let node = Node::new(mtr.page(page))?;
         if node.has_incomplete_split() {
             return Ok(Attempt::FinishSplit);
         }
-        let slot = node.seek(entry.full());
         if slot < node.end() && node.leaf_key(slot) <= entry.full() {
             return insert_into_list(mtr, page, slot, entry);
         }

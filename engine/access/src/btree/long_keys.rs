@@ -17,7 +17,7 @@ use redoubt_functions::{interrupts, memory};
 use redoubt_txn::Txn;
 use sha2::{Digest, Sha256};
 
-use crate::btree::{BTree, Inserted, MAX_ENTRY_BYTES, TID_BYTES, Unique, tid_bytes};
+use crate::btree::{BTree, Inserted, LeafHint, MAX_ENTRY_BYTES, NewEntry, TID_BYTES, Unique, tid_bytes};
 use crate::compression::{compress, expand};
 use crate::heap::Heap;
 use crate::tuple::Tid;
@@ -83,7 +83,7 @@ fn chunks_of(tid: Tid) -> Vec<u8> {
 impl BTree {
     #[cold]
     pub(super) fn insert_long(&self, heap: Option<&Heap>, key: LongKey<'_>, tid: Tid) -> PgResult<()> {
-        self.insert_entry(heap, &key.digest(), tid, &[])?;
+        self.insert_entry(heap, NewEntry::new(&key.digest(), tid, &[]), &mut LeafHint::default())?;
         self.insert_parts(heap, key, tid)
     }
 
@@ -104,7 +104,10 @@ impl BTree {
     }
 
     fn insert_parts(&self, heap: Option<&Heap>, key: LongKey<'_>, tid: Tid) -> PgResult<()> {
-        key.parts(tid).iter().try_for_each(|(key, payload)| self.insert_entry(heap, key, tid, payload))
+        let hint = &mut LeafHint::default();
+        key.parts(tid)
+            .iter()
+            .try_for_each(|(key, payload)| self.insert_entry(heap, NewEntry::new(key, tid, payload), hint))
     }
 
     /// The keys with one head, each with the ascending places that are `wanted`.

@@ -9,13 +9,13 @@ use redoubt_error::PgResult;
 use redoubt_txn::{Txn, Xid};
 use rustc_hash::FxHashSet;
 
-use crate::btree::BTree;
 use crate::btree::cleanup::{VacuumCycle, WORTH_JUDGING};
 use crate::btree::descend::{Found, right_of};
 use crate::btree::insert::{Attempt, Entry, Inserted};
 use crate::btree::item::LeafItem;
 use crate::btree::long_keys::{LongKey, identity};
 use crate::btree::node::Node;
+use crate::btree::{BTree, LeafHint, NewEntry};
 use crate::heap::{Heap, Liveness};
 use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
@@ -33,7 +33,6 @@ pub enum Unique {
 /// Latched neighbouring leaves that hold all entries with one key.
 struct Run<'p> {
     mtr: Mtr<'p>,
-    found: Vec<Found>,
     pages: Vec<Latched>,
 }
 
@@ -50,12 +49,12 @@ impl Judged {
 
     /// Those of the places just read that have to be judged. Nothing if a vacuum has ended: a dead row's place may be
     /// another's now, so the check starts over.
-    fn unknown(&mut self, tree: &BTree, mut places: Vec<Tid>, except: Tid) -> Option<Vec<Tid>> {
+    fn unknown(&mut self, tree: &BTree, mut places: Vec<Tid>, except: [Tid; 2]) -> Option<Vec<Tid>> {
         if self.cycle != tree.vacuum_cycle() {
             *self = Self::new(tree);
             return None;
         }
-        places.retain(|found| *found != except && !self.dead.contains(found));
+        places.retain(|found| !except.contains(found) && !self.dead.contains(found));
         Some(places)
     }
 }
@@ -74,17 +73,35 @@ impl BTree {
         payload: &[u8],
         unique: Unique,
     ) -> PgResult<Inserted> {
+        self.insert_unique_near(txn, heap, NewEntry::new(key, tid, payload), unique, &mut LeafHint::default())
+    }
+
+    /// The same for one of a series of insertions.
+    ///
+    /// # Errors
+    /// As [`BTree::insert_unique`].
+    pub fn insert_unique_near(
+        &self,
+        txn: &Txn,
+        heap: &Heap,
+        NewEntry { key, tid, payload, replaced }: NewEntry<'_>,
+        unique: Unique,
+        hint: &mut LeafHint,
+    ) -> PgResult<Inserted> {
         if let Some(long) = LongKey::new(key) {
             return self.insert_long_unique(txn, heap, long, tid, unique);
         }
         let entry = Entry::new(key, tid, payload)?;
         let mut judged = Judged::new(self);
+        let mut found = vec![self.find_near(key, hint)?];
         loop {
-            let mut run = self.latch_run(key, entry.mtr_bytes())?;
-            let Some(new) = judged.unknown(self, run.places(key)?, tid) else { continue };
+            let mut run = self.latch_run(key, &mut found, entry.mtr_bytes())?;
+            let (places, end) = run.places(key)?;
+            let is_last = run.pages.len() == 1 && places.last().is_none_or(|last| *last < tid);
+            let Some(new) = judged.unknown(self, places, [tid, replaced]) else { continue };
             if new.is_empty() || unique == Unique::Deferred {
-                let at = run.place_of(entry.full())?;
-                match self.try_insert(&mut run.mtr, run.pages[at], &entry)? {
+                let (at, slot) = if is_last { (0, end) } else { run.place_of(entry.full())? };
+                match self.try_insert_at(&mut run.mtr, run.pages[at], slot, &entry)? {
                     Attempt::Done => {
                         run.mtr.commit();
                         let duplicate =
@@ -96,19 +113,18 @@ impl BTree {
                         return Ok(if duplicate { Inserted::PerhapsDuplicate } else { Inserted::Done });
                     }
                     Attempt::FinishSplit => {
-                        let block = run.found[at].block;
                         drop(run);
-                        self.finish_split(block)?;
+                        self.finish_split(found[at].block)?;
                     }
                     Attempt::Full(bytes) => {
-                        drop(run.mtr);
-                        self.make_room(&run.found[at], Some(heap), entry.full(), bytes)?;
+                        drop(run);
+                        self.make_room(&found[at], Some(heap), entry.full(), bytes)?;
                     }
                 }
                 continue;
             }
             drop(run);
-            if let Some(other) = self.resolve(txn, heap, key, &new, &mut judged.dead)? {
+            if let Some(other) = self.resolve(txn, heap, key, &new, &mut judged)? {
                 return Ok(Inserted::Conflict(other));
             }
         }
@@ -122,11 +138,11 @@ impl BTree {
         let key = &*identity(key);
         let mut judged = Judged::new(self);
         loop {
-            let Some(new) = judged.unknown(self, self.places(key)?, except) else { continue };
+            let Some(new) = judged.unknown(self, self.places(key)?, [except; 2]) else { continue };
             if new.is_empty() {
                 return Ok(None);
             }
-            if let Some(other) = self.resolve(txn, heap, key, &new, &mut judged.dead)? {
+            if let Some(other) = self.resolve(txn, heap, key, &new, &mut judged)? {
                 return Ok(Some(other));
             }
         }
@@ -145,12 +161,12 @@ impl BTree {
         except: Tid,
     ) -> PgResult<Option<(Tid, Option<Xid>)>> {
         let key = &*identity(key);
+        let cycle = self.vacuum_cycle();
         for tid in self.places(key)? {
             match heap.liveness(txn, tid)? {
                 _ if tid == except => {}
                 Liveness::Dead => {}
-                // As in `resolve`: the entry must still be there, or another row was judged.
-                Liveness::Live(_) if !self.places(key)?.contains(&tid) => {
+                Liveness::Live(_) if !self.is_same_row(key, tid, cycle)? => {
                     return self.find_rival(txn, heap, key, except);
                 }
                 Liveness::Live(at) => return Ok(Some((at, None))),
@@ -160,21 +176,19 @@ impl BTree {
         Ok(None)
     }
 
-    /// Judges rows, waiting if need be: one that lives is the answer; the others go to `dead`.
+    /// Judges rows, waiting if need be: one that lives is the answer; the others go to `judged`.
     fn resolve(
         &self,
         txn: &Txn,
         heap: &Heap,
         key: &[u8],
         rows: &[Tid],
-        dead: &mut FxHashSet<Tid>,
+        judged: &mut Judged,
     ) -> PgResult<Option<Tid>> {
         for &tid in rows {
             match heap.liveness(txn, tid)? {
-                Liveness::Dead => drop(dead.insert(tid)),
-                // Vacuum removes an entry before its row's place is used again. So if the entry is still here, it was
-                // its row that was judged.
-                Liveness::Live(at) if self.places(key)?.contains(&tid) => return Ok(Some(at)),
+                Liveness::Dead => drop(judged.dead.insert(tid)),
+                Liveness::Live(at) if self.is_same_row(key, tid, judged.cycle)? => return Ok(Some(at)),
                 Liveness::Live(_) => return Ok(None),
                 Liveness::Undecided(xid, _) => {
                     txn.wait_for(xid)?;
@@ -183,6 +197,11 @@ impl BTree {
             }
         }
         Ok(None)
+    }
+
+    /// Whether the place in an entry that was read after `cycle` has not been given to another row; README, rules 7 and 8.
+    fn is_same_row(&self, key: &[u8], tid: Tid, cycle: VacuumCycle) -> PgResult<bool> {
+        Ok(self.vacuum_cycle() == cycle || self.places(key)?.contains(&tid))
     }
 
     /// Whether any of these rows is alive, or may be; without waiting.
@@ -212,9 +231,9 @@ impl BTree {
             let node = Node::new(&page)?;
             if !node.is_left_of(key) {
                 with_prefix(node, key).for_each(&mut visit);
-            }
-            if !node.is_left_of(key) && !may_go_on(node, key) {
-                return Ok(());
+                if !may_go_on(node, key) {
+                    return Ok(());
+                }
             }
             let right = right_of(node, &page)?;
             drop(page);
@@ -222,20 +241,19 @@ impl BTree {
         }
     }
 
-    /// Latches all leaves that can hold entries with this key.
-    fn latch_run(&self, key: &[u8], mtr_bytes: usize) -> PgResult<Run<'_>> {
+    /// Latches all leaves that can hold entries with this key. `found` are those that did so last.
+    fn latch_run(&self, key: &[u8], found: &mut Vec<Found>, mtr_bytes: usize) -> PgResult<Run<'_>> {
         let mut steps = LinkSteps::default();
-        let mut found = vec![self.find(key, 0)?];
         loop {
             let mut mtr = self.pool().begin_mtr(1, mtr_bytes)?;
             let pages: Vec<Latched> = found.iter().map(|leaf| mtr.latch(&leaf.pin)).collect();
-            if is_whole_run(&mtr, &found, &pages, key)? {
-                return Ok(Run { mtr, found, pages });
+            if is_whole_run(&mtr, found, &pages, key)? {
+                return Ok(Run { mtr, pages });
             }
             // A link to a leaf that is not in the tree makes every attempt fail.
             steps.count(&self.main, mtr.page(pages[0]))?;
             drop(mtr);
-            found = self.find_run(key)?;
+            *found = self.find_run(key)?;
         }
     }
 
@@ -280,20 +298,26 @@ fn is_whole_run(mtr: &Mtr<'_>, found: &[Found], pages: &[Latched], key: &[u8]) -
 }
 
 impl Run<'_> {
-    /// The places of all rows with this key.
-    fn places(&self, key: &[u8]) -> PgResult<Vec<Tid>> {
-        let mut places = Vec::new();
+    /// The ascending places of all rows with this key, and the slot behind them on the last leaf.
+    fn places(&self, key: &[u8]) -> PgResult<(Vec<Tid>, u16)> {
+        let (mut places, mut end) = (Vec::new(), 0);
         for &page in &self.pages {
-            places.extend(with_prefix(Node::new(self.mtr.page(page))?, key).flat_map(LeafItem::tids));
+            let node = Node::new(self.mtr.page(page))?;
+            end = node.lower_bound(key);
+            for item in node.leaf_items(end).take_while(|item| item.key.starts_with(key)) {
+                places.extend(item.tids());
+                end += 1;
+            }
         }
-        Ok(places)
+        Ok((places, end))
     }
 
-    /// Which of the leaves an entry belongs to.
-    fn place_of(&self, full: &[u8]) -> PgResult<usize> {
+    /// Which of the leaves an entry belongs to, and its slot there.
+    fn place_of(&self, full: &[u8]) -> PgResult<(usize, u16)> {
         for (at, &page) in self.pages.iter().enumerate() {
-            if !Node::new(self.mtr.page(page))?.is_left_of(full) {
-                return Ok(at);
+            let node = Node::new(self.mtr.page(page))?;
+            if !node.is_left_of(full) {
+                return Ok((at, node.seek(full)));
             }
         }
         unreachable!("the last leaf of a run takes every place of its key")

@@ -15,6 +15,8 @@ use crate::heap::Heap;
 pub(super) const STEP_BYTES: usize = PAGE_BYTES / 256;
 /// Blocks whose maximum is kept together.
 const GROUP_BLOCKS: usize = 4000;
+/// Blocks that a search looks at together.
+const SEARCH_BLOCKS: usize = 64;
 
 /// The map of one table.
 #[derive(Default)]
@@ -183,7 +185,12 @@ impl State {
     fn find_in(&self, group: usize, wanted: u8) -> Option<BlockNo> {
         let first = group * GROUP_BLOCKS;
         let end = (first + GROUP_BLOCKS).min(self.blocks.len());
-        let place = self.blocks.get(first..end)?.iter().position(|&free| free >= wanted)?;
+        let blocks = self.blocks.get(first..end)?;
+        // Nearly all blocks are full, and the maximum of many takes no branch.
+        let are_full =
+            |part: &&[u8; SEARCH_BLOCKS]| part.iter().fold(0, |most, &free| free.max(most)) < wanted;
+        let full = SEARCH_BLOCKS * blocks.as_chunks().0.iter().take_while(are_full).count();
+        let place = full + blocks[full..].iter().position(|&free| free >= wanted)?;
         BlockNo::try_from(first + place).ok()
     }
 

@@ -229,17 +229,19 @@ impl Heap {
         len: usize,
         options: InsertOptions,
         except: BlockNo,
-    ) -> PgResult<BlockNo> {
+    ) -> PgResult<ChangeTarget> {
         let mut tried = None;
         loop {
             let block = self.candidate(txn, len, options, tried)?;
-            let pin = self.pin(block)?;
-            let page = pin.read();
-            if block != except && has_room(&page, len, options.reserve_bytes(len)) {
-                return Ok(block);
+            let mut target = ChangeTarget { pin: self.pin(block)?, block, map: None };
+            let (fits, free) = self.look_before_change(&mut target, |page| {
+                (has_room(page, len, options.reserve_bytes(len)), page.reclaimable_free_bytes())
+            })?;
+            if block != except && fits {
+                return Ok(target);
             }
             // The old version's own block is known to be full.
-            let free = if block == except { 0 } else { page.reclaimable_free_bytes() };
+            let free = if block == except { 0 } else { free };
             tried = Some((block, free));
         }
     }

@@ -131,6 +131,12 @@ impl Heap {
         wanted: Option<&LongValues>,
     ) -> PgResult<Shortened> {
         let mut result = Shortened { row: None, made: Vec::new(), left_behind: Vec::new() };
+        if old.is_none()
+            && row.len() <= INLINE_BYTES
+            && TupleRef::new(row).is_some_and(|row| !row.has(mask::EXTERNAL))
+        {
+            return Ok(result);
+        }
         let mut old_references = old.map(references).transpose()?.unwrap_or_default();
         for passed in references(row)? {
             let at = old_references.iter().position(|old| *old == passed);

@@ -43,7 +43,17 @@ pub(super) enum Item<'a> {
 /// What is in a slot, counted from 1.
 #[inline]
 pub(super) fn item(page: &Page, slot: u16) -> Item<'_> {
-    let Some(bytes) = slot.checked_sub(1).and_then(|index| page.item(index)) else { return Item::Unused };
+    page.item(slot.wrapping_sub(1)).map_or(Item::Unused, classify)
+}
+
+/// The slots in use, counted from 1, and what is in them.
+#[inline]
+pub(super) fn items(page: &Page) -> impl Iterator<Item = (u16, Item<'_>)> {
+    page.items().map(|(index, bytes)| (index.wrapping_add(1), classify(bytes)))
+}
+
+#[inline]
+fn classify(bytes: &[u8]) -> Item<'_> {
     match (TupleRef::new(bytes), bytes) {
         (Some(tuple), _) => Item::Tuple(tuple),
         (None, [REDIRECT, low, high]) => Item::Redirect(u16::from_le_bytes([*low, *high])),
@@ -63,6 +73,7 @@ pub(super) fn tuple(page: &Page, slot: u16) -> Option<TupleRef<'_>> {
 
 /// The oldest transaction whose deletion or update of a row on this page may have made something to prune;
 /// nothing when there is surely nothing (PostgreSQL's `pd_prune_xid`).
+#[inline]
 pub(super) fn prune_hint(page: &Page) -> Option<Xid> {
     let hint = Xid::new(u64_at(page.special(), 0) >> 8);
     hint.is_valid().then_some(hint)
@@ -91,8 +102,9 @@ pub(super) fn free_slot(page: &Page) -> u16 {
 }
 
 /// Whether an item of `len` bytes fits while `reserve` bytes stay free. An empty page takes anything that fits.
+#[inline]
 pub(super) fn has_room(page: &Page, len: usize, reserve: usize) -> bool {
-    let slot_bytes = if page.first_unused_slot().is_some() { 0 } else { SLOT_BYTES };
+    let slot_bytes = if page.unused_slot_count() > 0 { 0 } else { SLOT_BYTES };
     let needed = len + slot_bytes;
     let free = page.reclaimable_free_bytes();
     needed + reserve <= free || page.slot_count() == 0 && needed <= free

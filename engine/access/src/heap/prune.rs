@@ -5,11 +5,11 @@
 //! versions leave nothing behind. See PostgreSQL's `README.HOT`.
 
 use redoubt_buffer::{Latched, Mtr};
-use redoubt_page::{Op, Page};
+use redoubt_page::{Op, PAGE_BYTES, Page};
 use redoubt_txn::{Horizon, StatusMissing, Xid};
 
 use crate::heap::fetch::Chain;
-use crate::heap::page::{DEAD_ITEM, Item, item, prune_hint, redirect_item, set_prune_hint};
+use crate::heap::page::{DEAD_ITEM, Item, item, items, prune_hint, redirect_item, set_prune_hint};
 use crate::tuple::{TupleRef, mask};
 
 /// What pruning a page changes; slots count from 1.
@@ -23,7 +23,7 @@ pub(super) struct Pruning {
     unused: Vec<u16>,
     /// All of these.
     changed: SlotSet,
-    /// The page's hint from then on.
+    /// The page's hint from then on: the oldest transaction that has ended one of the versions that stay.
     hint: Option<Xid>,
 }
 
@@ -37,39 +37,61 @@ impl SlotSet {
     }
 
     fn has(&self, slot: u16) -> bool {
-        self.0[usize::from(slot / 64)] & 1 << (slot % 64) != 0
+        self.0.get(usize::from(slot / 64)).is_some_and(|word| word & 1 << (slot % 64) != 0)
     }
 }
 
 /// The most bytes of operations that pruning one page takes: every slot once, a few bytes each.
 pub(super) const PRUNING_BYTES: usize = 4096;
 
+/// A pruning should make room for one more version for so many slots, which all cost time to prune and to compact,
+const SLOTS_PER_SPARE_VERSION: u16 = 40;
+/// up to this part of the page.
+pub(super) const MAX_SPARE_PERCENT: u8 = 3;
+
 impl Pruning {
     /// Decides what goes. Never blocks.
     pub(super) fn plan(page: &Page, horizon: &Horizon) -> Result<Self, StatusMissing> {
         let mut plan = Self::default();
         let (mut reached, mut members) = (SlotSet::default(), Vec::new());
-        for slot in 1..=page.slot_count() {
-            let is_root = match item(page, slot) {
-                Item::Tuple(tuple) => !tuple.has(mask::HEAP_ONLY),
-                Item::Redirect(_) => true,
-                Item::Dead | Item::Unused => false,
-            };
-            if is_root {
-                plan.plan_chain(page, horizon, slot, &mut reached, &mut members)?;
+        // Most versions are current: nobody has ended them, and their maker has not failed. They are looked at once.
+        let (mut current_heap_only, mut others, mut not_failed) =
+            (SlotSet::default(), Vec::new(), Xid::FROZEN);
+        let mut redirects = Vec::with_capacity(page.slot_count().into());
+        for (slot, item) in items(page) {
+            match item {
+                Item::Tuple(tuple)
+                    if tuple.xmax().is_valid()
+                        || tuple.xmin() != not_failed && horizon.none_sees(tuple.xmin())? =>
+                {
+                    others.push((slot, tuple));
+                }
+                Item::Tuple(tuple) => {
+                    not_failed = tuple.xmin();
+                    if tuple.has(mask::HEAP_ONLY) {
+                        current_heap_only.add(slot);
+                    }
+                }
+                Item::Redirect(first) => redirects.push((slot, first)),
+                Item::Dead | Item::Unused => (),
             }
         }
-        for slot in 1..=page.slot_count() {
+        for &(root, _) in redirects.iter().filter(|(_, first)| !current_heap_only.has(*first)) {
+            plan.plan_chain(page, horizon, root, &mut reached, &mut members)?;
+        }
+        for &(root, _) in others.iter().filter(|(_, tuple)| !tuple.has(mask::HEAP_ONLY)) {
+            plan.plan_chain(page, horizon, root, &mut reached, &mut members)?;
+        }
+        for (slot, tuple) in others {
+            let xmax = tuple.xmax();
             // A heap-only version that no chain leads to was left by an update that failed.
-            if let Item::Tuple(tuple) = item(page, slot)
-                && !reached.has(slot)
-                && is_dead(tuple, horizon)?
-            {
+            if !reached.has(slot) && is_dead(tuple, horizon)? {
                 plan.unused.push(slot);
                 plan.changed.add(slot);
+            } else if xmax.is_valid() && !plan.removes(slot) && !horizon.none_sees(xmax)? {
+                plan.hint = Some(plan.hint.map_or(xmax, |hint| hint.min(xmax)));
             }
         }
-        plan.hint = plan.next_hint(page, horizon)?;
         Ok(plan)
     }
 
@@ -107,24 +129,15 @@ impl Pruning {
         Ok(())
     }
 
-    /// The oldest transaction that has ended one of the versions that stay.
-    fn next_hint(&self, page: &Page, horizon: &Horizon) -> Result<Option<Xid>, StatusMissing> {
-        let mut hint = None;
-        for slot in 1..=page.slot_count() {
-            let Item::Tuple(tuple) = item(page, slot) else { continue };
-            let xmax = tuple.xmax();
-            if xmax.is_valid() && !self.removes(slot) && !horizon.none_sees(xmax)? {
-                hint = Some(hint.map_or(xmax, |hint: Xid| hint.min(xmax)));
-            }
-        }
-        Ok(hint)
+    /// How many versions go.
+    pub(super) fn removed(&self, page: &Page) -> usize {
+        let roots = self.redirects.iter().map(|(root, _)| root).chain(&self.dead);
+        roots.filter(|root| matches!(item(page, **root), Item::Tuple(_))).count() + self.unused.len()
     }
 
-    /// How many versions go, less the stubs that are made.
+    /// The same, less the stubs that are made.
     pub(super) fn reclaimed(&self, page: &Page) -> u32 {
-        let roots = self.redirects.iter().map(|(root, _)| root).chain(&self.dead);
-        let versions = roots.filter(|root| matches!(item(page, **root), Item::Tuple(_))).count();
-        (versions + self.unused.len()).saturating_sub(self.dead.len()) as u32
+        self.removed(page).saturating_sub(self.dead.len()) as u32
     }
 
     /// Whether the version in this slot goes.
@@ -147,6 +160,12 @@ impl Pruning {
     }
 }
 
+/// What should stay free on a page that was pruned for a version of `len` bytes, so that the next updates need not prune.
+pub(super) fn spare_bytes(page: &Page, len: usize) -> usize {
+    let most_versions = PAGE_BYTES * usize::from(MAX_SPARE_PERCENT) / 100 / len;
+    len * usize::from(page.slot_count() / SLOTS_PER_SPARE_VERSION).min(most_versions)
+}
+
 /// Whether the page's hint says that pruning may find something.
 pub(super) fn is_worthwhile(page: &Page, horizon: &Horizon) -> Result<bool, StatusMissing> {
     match prune_hint(page) {
@@ -156,9 +175,7 @@ pub(super) fn is_worthwhile(page: &Page, horizon: &Horizon) -> Result<bool, Stat
 }
 
 /// Whether no snapshot, now or later, sees a version.
+#[inline]
 pub(super) fn is_dead(tuple: TupleRef<'_>, horizon: &Horizon) -> Result<bool, StatusMissing> {
-    if horizon.none_sees(tuple.xmin())? {
-        return Ok(true);
-    }
-    Ok(tuple.xmax().is_valid() && horizon.all_see(tuple.xmax())?)
+    Ok(horizon.all_see(tuple.xmax())? || horizon.none_sees(tuple.xmin())?)
 }

@@ -3,10 +3,10 @@
 //! When no indexed column changes and the page has room, the new version is heap-only: index entries keep pointing
 //! to the root of the chain, and none is added (HOT). Room is made by pruning if need be.
 
-use redoubt_buffer::{BlockNo, Latched, Mtr};
+use redoubt_buffer::{Latched, Mtr};
 use redoubt_error::PgResult;
-use redoubt_page::{Op, PatchTarget};
-use redoubt_txn::{LockWait, RowLockMode, Txn, Write, Xid};
+use redoubt_page::{Op, Page, PatchTarget};
+use redoubt_txn::{LockWait, RowLockMode, Txn, Write, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
@@ -14,7 +14,8 @@ use crate::heap::insert::{InsertOptions, OP_BYTES, check_size};
 use crate::heap::modify::{RowQueue, Stop, TmResult, check, no_such_row};
 use crate::heap::overflow::INLINE_BYTES;
 use crate::heap::page::{free_slot, has_room, note_prunable, prune_hint, tuple};
-use crate::heap::prune::{PRUNING_BYTES, Pruning, is_worthwhile};
+use crate::heap::prune::{MAX_SPARE_PERCENT, PRUNING_BYTES, Pruning, is_worthwhile, spare_bytes};
+use crate::heap::visibility_map::ChangeTarget;
 use crate::tuple::{AT_XMAX, Tid, encode_end, mask, stamp_new};
 
 /// What the caller knows about an update.
@@ -40,12 +41,28 @@ pub struct Updated {
     pub hot: bool,
 }
 
-/// Where the new version can go.
-enum Place {
-    /// To the old one's page; it fits, perhaps after pruning.
-    Same,
-    /// To this block.
-    Other(BlockNo),
+/// What the old version's page says before log space is reserved and the page is latched for the change.
+#[derive(Clone, Copy)]
+struct Preview {
+    /// The new version fits without pruning.
+    fits: bool,
+    prune_hint: Option<Xid>,
+    /// The old version refers to values elsewhere.
+    has_external: bool,
+    /// Nobody has tried to end the old version.
+    is_current: bool,
+}
+
+impl Preview {
+    fn of(page: &Page, slot: u16, new_bytes: usize) -> Self {
+        let old = tuple(page, slot);
+        Preview {
+            fits: has_room(page, new_bytes, 0),
+            prune_hint: prune_hint(page),
+            has_external: old.is_some_and(|old| old.has(mask::EXTERNAL)),
+            is_current: old.is_some_and(|old| !old.xmax().is_valid()),
+        }
+    }
 }
 
 impl UpdateOptions<'_> {
@@ -97,32 +114,33 @@ impl Heap {
         let infomask = mask::UPDATED | if held.is_some() { mask::LOCKED_BY_MAKER } else { 0 };
         // For the caller: what is stored may be a shorter copy.
         stamp_new(row, xid, txn.command_for_write(), infomask);
-        // A version's values never change, so the old ones can be looked at before the row is ours.
-        let mut old = FetchBuf::default();
-        let has_old =
-            (row.len() > INLINE_BYTES || self.has_external(tid)?) && self.fetch_short(tid, &mut old)?;
-        let shortened = self.shorten(txn, row, has_old.then(|| old.bytes()), options.insert.long_values)?;
+        let mut target = ChangeTarget { pin: self.pin(tid.block)?, block: tid.block, map: None };
+        let look = |target: &mut ChangeTarget, len| {
+            self.look_before_change(target, |page| Preview::of(page, tid.slot, len))
+        };
+        let preview = look(&mut target, row.len())?;
+        let shortened = if row.len() > INLINE_BYTES || preview.has_external {
+            // A version's values never change, so the old ones can be looked at before the row is ours.
+            let mut old = FetchBuf::default();
+            let has_old = self.fetch_short(tid, &mut old)?;
+            self.shorten(txn, row, has_old.then(|| old.bytes()), options.insert.long_values)?
+        } else {
+            self.shorten(txn, row, None, options.insert.long_values)?
+        };
+        let mut preview = shortened.row.is_none().then_some(preview);
         let mut short = shortened.row;
         let row = short.as_deref_mut().unwrap_or(row);
         check_size(row)?;
         let mode = options.lock_mode();
         let mut update = Update { heap: self, txn, tid, xid, mode, options, infomask };
-        let mut place = Place::Same;
-        let outcome = self.drive(queue, wait, || match place {
-            Place::Same => match update.on_same_page(row)? {
-                Some(done) => Ok(done),
-                None => {
-                    place = Place::Other(self.block_with_room(txn, row.len(), options.insert, tid.block)?);
-                    Err(Stop::Again)
-                }
-            },
-            Place::Other(block) => match update.on_other_page(row, block)? {
-                Some(done) => Ok(done),
-                None => {
-                    place = Place::Other(self.block_with_room(txn, row.len(), options.insert, tid.block)?);
-                    Err(Stop::Again)
-                }
-            },
+        let mut leaves_page = false;
+        let outcome = self.drive(queue, wait, || {
+            let preview = preview.take().map_or_else(|| look(&mut target, row.len()), Ok)?;
+            if !leaves_page && let Some(done) = update.on_same_page(&target, preview, row)? {
+                return Ok(done);
+            }
+            leaves_page = true;
+            update.on_other_page(&target, row)
         })?;
         match outcome {
             Ok(updated) => {
@@ -135,13 +153,6 @@ impl Heap {
                 Ok(Updated { result, tid: Tid::INVALID, hot: false })
             }
         }
-    }
-
-    /// Whether the version at `tid` refers to values elsewhere.
-    fn has_external(&self, tid: Tid) -> PgResult<bool> {
-        let pin = self.pin(tid.block)?;
-        let page = pin.read();
-        Ok(tuple(&page, tid.slot).is_some_and(|row| row.has(mask::EXTERNAL)))
     }
 }
 
@@ -158,15 +169,20 @@ struct Update<'a> {
 
 impl Update<'_> {
     /// Tries to put the new version beside the old one; nothing when there is no room.
-    fn on_same_page(&mut self, row: &mut [u8]) -> Result<Option<Updated>, Stop> {
-        let heap = self.heap;
-        let target = heap.pin_for_change(self.tid.block)?;
+    fn on_same_page(
+        &mut self,
+        target: &ChangeTarget,
+        preview: Preview,
+        row: &mut [u8],
+    ) -> Result<Option<Updated>, Stop> {
+        let (heap, fits) = (self.heap, preview.fits);
+        let has_ended = |xid| xid != self.xid && !matches!(self.txn.state_of(xid), Ok(XidState::Running(_)));
+        let may_prune = !fits && preview.prune_hint.is_some_and(has_ended);
+        if !fits && !may_prune && preview.is_current {
+            return Ok(None);
+        }
         // Without room, what pruning takes is reserved as well; it is not worth reserving every time.
-        let (fits, may_prune) = {
-            let page = target.pin.read();
-            (has_room(&page, row.len(), 0), prune_hint(&page).is_some())
-        };
-        let horizon = (!fits && may_prune).then(|| heap.txns.horizon());
+        let horizon = may_prune.then(|| heap.txns.horizon());
         let pruning_bytes = if horizon.is_some() { PRUNING_BYTES } else { 0 };
         let mut mtr = heap.pool().begin_mtr(2, row.len() + pruning_bytes + 256)?;
         let page = target.latch(&mut mtr)?;
@@ -182,7 +198,12 @@ impl Update<'_> {
             let pruning = Pruning::plan(mtr.page(page), &horizon)?;
             heap.pruned.fetch_add(pruning.reclaimed(mtr.page(page)), std::sync::atomic::Ordering::Relaxed);
             pruning.apply(&mut mtr, page);
-            if !has_room(mtr.page(page), row.len(), 0) {
+            if !has_room(mtr.page(page), row.len(), spare_bytes(mtr.page(page), row.len())) {
+                if has_room(mtr.page(page), row.len(), 0) {
+                    // It leaves to make spare room here, and must not take that of another page.
+                    let fillfactor = &mut self.options.insert.fillfactor;
+                    *fillfactor = (100 - MAX_SPARE_PERCENT).min(*fillfactor);
+                }
                 if mtr.is_changed() {
                     target.changed(&mut mtr, page);
                     mtr.commit();
@@ -202,10 +223,11 @@ impl Update<'_> {
         Ok(Some(Updated { result: TmResult::Ok, tid, hot }))
     }
 
-    /// Tries to put the new version on `block`; nothing when it has no room any more.
-    fn on_other_page(&mut self, row: &mut [u8], block: BlockNo) -> Result<Option<Updated>, Stop> {
+    /// Tries to put the new version on another page.
+    fn on_other_page(&self, old: &ChangeTarget, row: &mut [u8]) -> Result<Updated, Stop> {
         let heap = self.heap;
-        let (old, new) = (heap.pin_for_change(self.tid.block)?, heap.pin_for_change(block)?);
+        let new = heap.block_with_room(self.txn, row.len(), self.options.insert, old.block)?;
+        let block = new.block;
         let mut mtr = heap.pool().begin_mtr(4, row.len() + OP_BYTES + 256)?;
         // In ascending order, so that two updates in opposite directions do not wait for each other.
         let (old_page, new_page) = if self.tid.block < block {
@@ -217,7 +239,7 @@ impl Update<'_> {
         };
         self.check(&mtr, old_page)?;
         if !has_room(mtr.page(new_page), row.len(), 0) {
-            return Ok(None);
+            return Err(Stop::Again);
         }
         stamp_new(row, self.xid, self.txn.command_for_write(), self.infomask);
         let slot = free_slot(mtr.page(new_page));
@@ -233,7 +255,7 @@ impl Update<'_> {
             old.changed(&mut mtr, old_page);
         }
         mtr.commit();
-        Ok(Some(Updated { result: TmResult::Ok, tid, hot: false }))
+        Ok(Updated { result: TmResult::Ok, tid, hot: false })
     }
 
     /// Succeeds when nothing stands in the way of replacing the old version.

@@ -15,7 +15,7 @@ use redoubt_txn::{Backend, Horizon, StatusMissing};
 use crate::access_method::AccessMethod;
 use crate::heap::Heap;
 use crate::heap::dead_rows::DeadRows;
-use crate::heap::page::{Item, item};
+use crate::heap::page::{Item, item, items};
 use crate::heap::prune::{PRUNING_BYTES, Pruning};
 use crate::heap::visibility_map::is_all_visible;
 use crate::tuple::{Tid, TupleRef};
@@ -230,9 +230,8 @@ impl Vacuum<'_> {
                 }
             }
         };
-        let versions = versions_on(mtr.page(page));
+        self.stats.rows_removed += plan.removed(mtr.page(page)) as u64;
         plan.apply(&mut mtr, page);
-        self.stats.rows_removed += versions - versions_on(mtr.page(page));
         content.stubs = stubs_on(mtr.page(page));
         if self.indexes.is_empty() {
             remove_stubs(&mut mtr, page, &std::mem::take(&mut content.stubs));
@@ -334,7 +333,7 @@ impl Vacuum<'_> {
             }
         };
         remove_stubs(&mut mtr, page, slots);
-        let no_stubs = content.stubs.iter().all(|slot| slots.contains(slot));
+        let no_stubs = content.stubs.iter().all(|slot| slots.binary_search(slot).is_ok());
         if content.all_visible && no_stubs && !is_all_visible(mtr.page(page)) {
             heap.mark_all_visible(&mut mtr, page, &map, block);
         }
@@ -357,8 +356,8 @@ impl Content {
 /// What will be on a page when it has been pruned as planned.
 fn survey(page: &Page, horizon: &Horizon, plan: &Pruning) -> Result<Content, StatusMissing> {
     let mut content = Content { all_visible: true, ..Content::default() };
-    for slot in 1..=page.slot_count() {
-        match item(page, slot) {
+    for (slot, item) in items(page) {
+        match item {
             Item::Tuple(tuple) if !plan.removes(slot) => content.count(tuple, horizon)?,
             Item::Dead => content.stubs.push(slot),
             _ => (),
@@ -368,11 +367,7 @@ fn survey(page: &Page, horizon: &Horizon, plan: &Pruning) -> Result<Content, Sta
 }
 
 fn stubs_on(page: &Page) -> Vec<u16> {
-    (1..=page.slot_count()).filter(|&slot| matches!(item(page, slot), Item::Dead)).collect()
-}
-
-fn versions_on(page: &Page) -> u64 {
-    (1..=page.slot_count()).filter(|&slot| matches!(item(page, slot), Item::Tuple(_))).count() as u64
+    items(page).filter_map(|(slot, item)| matches!(item, Item::Dead).then_some(slot)).collect()
 }
 
 /// Removes those of `slots` that hold stubs.

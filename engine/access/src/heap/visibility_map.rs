@@ -50,6 +50,9 @@ impl VisibilityMap {
 
     /// The page that has the bit of `block`, made if need be.
     fn pin_or_extend(&self, space: &Space, node: RelNode, block: BlockNo) -> PgResult<PinnedPage> {
+        if let Some(pin) = self.pin(space, block)? {
+            return Ok(pin);
+        }
         let relation = {
             let mut relation = self.relation.write();
             match &*relation {
@@ -75,6 +78,7 @@ fn place_of(block: BlockNo) -> (usize, u8) {
 }
 
 /// Whether the block's own flag says that everybody sees all rows on it.
+#[inline]
 pub(super) fn is_all_visible(page: &Page) -> bool {
     page.special().first().is_some_and(|flags| flags & ALL_VISIBLE != 0)
 }
@@ -82,13 +86,14 @@ pub(super) fn is_all_visible(page: &Page) -> bool {
 /// A block that is about to be changed, with the map page that may have to change with it.
 pub(super) struct ChangeTarget {
     pub(super) pin: PinnedPage,
-    block: BlockNo,
+    pub(super) block: BlockNo,
     pub(super) map: Option<PinnedPage>,
 }
 
 impl ChangeTarget {
     /// Latches the block; asks to start over when its flag was set since it was pinned. Needs room for two
     /// records in the MTR. With several targets, blocks are latched in ascending order.
+    #[inline]
     pub(super) fn latch(&self, mtr: &mut Mtr<'_>) -> Result<Latched, Stop> {
         let page = mtr.latch(&self.pin);
         if is_all_visible(mtr.page(page)) && self.map.is_none() {
@@ -125,19 +130,31 @@ fn set_bit(mtr: &mut Mtr<'_>, map: Latched, block: BlockNo, set: bool) {
 impl Heap {
     pub(super) fn pin_for_change(&self, block: BlockNo) -> PgResult<ChangeTarget> {
         let pin = self.pin(block)?;
-        self.for_change(pin, block)
+        let mut target = ChangeTarget { pin, block, map: None };
+        self.look_before_change(&mut target, |_| ())?;
+        Ok(target)
     }
 
-    pub(super) fn for_change(&self, pin: PinnedPage, block: BlockNo) -> PgResult<ChangeTarget> {
-        let flagged = is_all_visible(&pin.read());
-        let map = if flagged { Some(self.pin_map(block)?) } else { None };
-        Ok(ChangeTarget { pin, block, map })
+    /// Reads a block that is about to be changed, and pins its map page if that has to change too.
+    pub(super) fn look_before_change<T>(
+        &self,
+        target: &mut ChangeTarget,
+        look: impl FnOnce(&Page) -> T,
+    ) -> PgResult<T> {
+        let page = target.pin.read();
+        let (is_flagged, seen) = (is_all_visible(&page), look(&page));
+        drop(page);
+        if is_flagged && target.map.is_none() {
+            target.map = Some(self.pin_map(target.block)?);
+        }
+        Ok(seen)
     }
 
     /// Whether everybody sees all rows of a block: then an index entry that leads there need not be checked.
     ///
     /// # Errors
     /// What the volume says.
+    #[inline]
     pub fn is_all_visible(&self, block: BlockNo) -> PgResult<bool> {
         self.is_all_visible_by(block, &mut MapPin::default())
     }

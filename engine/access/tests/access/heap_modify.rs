@@ -144,6 +144,29 @@ fn an_often_updated_row_stays_on_its_page() {
 }
 
 #[test]
+fn a_full_page_gives_up_a_few_rows_and_is_then_seldom_pruned() {
+    let (engine, volume, heap) = table();
+    let txn = begin(&engine);
+    let mut tids: Vec<Tid> =
+        (0..).map(|_| insert(&heap, &txn, 1, 1)).take_while(|tid| tid.block == 0).collect();
+    txn.commit().unwrap();
+    let (rows, mut prunings) = (tids.len(), 0);
+    for _ in 0..4 {
+        prunings = 0;
+        tids.retain_mut(|tid| {
+            let txn = begin(&engine);
+            *tid = update(&heap, &txn, *tid, 1).tid;
+            txn.commit().unwrap();
+            prunings += usize::from(heap.take_pruned() > 0);
+            tid.block == 0
+        });
+    }
+    // Most of the rows that leave make room for the redirects of the others.
+    assert!(tids.len() > rows * 3 / 4 && prunings < tids.len() / 4, "{rows} {} {prunings}", tids.len());
+    volume.assert_pool_matches(engine.pool());
+}
+
+#[test]
 fn a_held_snapshot_keeps_its_version_from_being_pruned() {
     let (engine, _, heap) = table();
     let txn = begin(&engine);

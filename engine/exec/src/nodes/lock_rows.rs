@@ -1,14 +1,15 @@
 //! LockRows: FOR UPDATE and its kin.
 
+use crate::context::OpenTable;
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
 use crate::recheck::Candidate;
 use redoubt_access::{FetchBuf, Tid, TmResult};
 use redoubt_analyze::query::{LockStrength, LockWait as Wait};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::Datum;
+use redoubt_functions::{Datum, Oid};
 use redoubt_plan::modify::{LockRows, RowLock};
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 use redoubt_txn::{Isolation, LockWait, RowLockMode};
 
 pub(crate) struct LockRowsState {
@@ -16,6 +17,8 @@ pub(crate) struct LockRowsState {
     child: PlanState,
     /// The child's row as it came, while a newer version takes its place.
     original: Option<Vec<Datum>>,
+    /// For each lock, the table of its last row.
+    tables: Vec<Option<(Oid, OpenTable)>>,
 }
 
 /// What came of locking one of a row's tables.
@@ -30,14 +33,15 @@ enum Locked {
 
 impl LockRowsState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        LockRowsState { id, child, original: None }
+        LockRowsState { id, child, original: None, tables: Vec::new() }
     }
 
     /// Locks the current row; false if it is to be left out.
     fn lock_row(&mut self, x: &mut Exec<'_>, node: &LockRows) -> PgResult<bool> {
         let mut newer = Vec::new();
-        for lock in &node.locks {
-            match lock_table_row(x, lock)? {
+        self.tables.resize(node.locks.len(), None);
+        for (lock, open) in node.locks.iter().zip(&mut self.tables) {
+            match lock_table_row(x, lock, open)? {
                 Locked::AsIs => {}
                 Locked::Skip => return Ok(false),
                 Locked::Newer(candidate) => newer.push(candidate),
@@ -50,13 +54,16 @@ impl LockRowsState {
     }
 }
 
-fn lock_table_row(x: &Exec<'_>, lock: &RowLock) -> PgResult<Locked> {
+fn lock_table_row(x: &Exec<'_>, lock: &RowLock, open: &mut Option<(Oid, OpenTable)>) -> PgResult<Locked> {
     // Null-extended by an outer join.
     let Datum::Tid(place) = x.get(lock.ctid) else { return Ok(Locked::AsIs) };
     let tid = Tid::new(place.block, place.slot);
     let relid = lock.tree.as_ref().map_or(Ok(lock.relid), |tree| x.get(tree.tableoid).as_oid())?;
     let txn = x.ctx.storage.txn;
-    let table = x.ctx.storage.relations.open(relid)?;
+    let (_, table) = match open {
+        Some(last) if last.0 == relid => last,
+        _ => open.insert((relid, x.ctx.storage.relations.open(relid)?)),
+    };
     let mode = match lock.strength {
         LockStrength::KeyShare => RowLockMode::KeyShare,
         LockStrength::Share => RowLockMode::Share,
@@ -112,5 +119,11 @@ impl Node for LockRowsState {
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.original = None;
         self.child.rescan(x, changed)
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        self.original = None;
+        self.child.reset(plan);
+        true
     }
 }

@@ -22,28 +22,32 @@ use crate::look_ahead::{LookAhead, runs_no_other_statement};
 use crate::node::{Node, PlanState};
 use crate::table::{TableReader, system_column};
 use gin_batch::GinBatch;
-use redoubt_access::{FetchBuf, InsertOptions, Partial, PartialTuple, Tid, TupleRef};
+use redoubt_access::{FetchBuf, InsertOptions, LeafHint, Partial, PartialTuple, Tid, TupleRef};
 use redoubt_analyze::query::{CommandType, MatchKind};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_plan::modify::ModifyTable;
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::slot::RowSlots;
+use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 
 pub use feed::{Feed, RowSource};
+
+/// The most that a buffer of an idle execution keeps.
+const KEPT_BUFFER_BYTES: usize = 1024;
 
 pub(crate) struct ModifyTableState {
     id: NodeId,
     child: LookAhead,
-    target: Option<Target>,
+    target: Option<Box<Target>>,
     /// The tables of an inheritance tree, those that a row was met of.
-    tables: Vec<Option<Target>>,
+    tables: Vec<Option<Box<Target>>>,
     /// The same for foreign tables.
     foreign_tables: std::collections::BTreeSet<usize>,
     has_begun: bool,
     done: bool,
     /// Partitions that rows have gone to.
-    leaves: Vec<Option<Target>>,
+    leaves: Vec<Option<Box<Target>>>,
     /// The child's row as it came, while another version of it takes its place.
     original: Option<Vec<Datum>>,
     /// MERGE: why the last row could not be changed.
@@ -59,6 +63,12 @@ pub(crate) struct Target {
     table: TableReader,
     /// In step with `ModifyTable::indexes`.
     indexes: Vec<OpenIndex>,
+    /// The same.
+    leaf_hints: Vec<LeafHint>,
+    /// All columns, and the old row's slots for them.
+    old_columns: Vec<(i16, Slot)>,
+    /// See [`change::is_blind`].
+    is_blind: bool,
     /// Where new rows are made.
     tuple: Vec<u8>,
     /// Where old rows are fetched.
@@ -74,16 +84,17 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    fn open(x: &Exec<'_>, node: &ModifyTable) -> PgResult<Target> {
+    fn open(x: &Exec<'_>, node: &ModifyTable) -> PgResult<Box<Target>> {
         let table = TableReader::open(x, node.range)?;
         let mut indexes = Vec::with_capacity(node.indexes.len());
         for index in &node.indexes {
             indexes.push(x.ctx.storage.open_for_entries(&index.index)?);
         }
-        let heap = &table.table.heap;
-        let storage = node.indexes.iter().map(|index| RelNode(index.index.storage));
-        x.ctx.storage.txn.note_target(heap.table(), storage.chain([heap.node()]));
-        Ok(Target {
+        let columns = |old: RowSlots| (0..table.desc.len()).map(|at| (at as i16 + 1, old.plus(at))).collect();
+        let target = Box::new(Target {
+            leaf_hints: vec![LeafHint::default(); indexes.len()],
+            old_columns: node.old_row.map(columns).unwrap_or_default(),
+            is_blind: change::is_blind(node),
             table,
             indexes,
             tuple: Vec::new(),
@@ -92,7 +103,22 @@ impl Target {
             key: Vec::new(),
             payload: Vec::new(),
             gin_batch: None,
-        })
+        });
+        target.begin_run(x, node);
+        Ok(target)
+    }
+
+    fn begin_run(&self, x: &Exec<'_>, node: &ModifyTable) {
+        let heap = &self.table.table.heap;
+        let storage = node.indexes.iter().map(|index| RelNode(index.index.storage));
+        x.ctx.storage.txn.note_target(heap.table(), storage.chain([heap.node()]));
+    }
+
+    /// Ends a run; says whether it can serve the next. An index of vectors has settings and nodes of this one.
+    fn reset(&mut self) -> bool {
+        (self.old, self.locked, self.gin_batch) = (FetchBuf::partial(), FetchBuf::default(), None);
+        [&self.tuple, &self.key, &self.payload].iter().all(|buffer| buffer.capacity() <= KEPT_BUFFER_BYTES)
+            && !self.indexes.iter().any(|index| matches!(index, OpenIndex::Nearest(_)))
     }
 
     fn insert_options(&self) -> InsertOptions<'_> {
@@ -146,7 +172,7 @@ impl ModifyTableState {
     ) -> PgResult<bool> {
         match operation {
             CommandType::Insert => insert::insert(x, node, target),
-            CommandType::Update | CommandType::Delete if change::is_blind(node) => {
+            CommandType::Update | CommandType::Delete if target.is_blind => {
                 let txn = x.ctx.storage.txn;
                 txn.backend().change_blindly(|| match operation {
                     CommandType::Update => self.update(x, node, target),
@@ -220,6 +246,9 @@ impl Node for ModifyTableState {
             // The command counts even if it finds no row, as rows' `cmin` shows.
             x.ctx.storage.txn.command_for_write();
             x.before_statement(node)?;
+            if let Some(kept) = &self.target {
+                kept.begin_run(x, node);
+            }
         }
         let found = self.next_changed(x, node)?;
         if !found {
@@ -230,6 +259,20 @@ impl Node for ModifyTableState {
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
         Err(PgError::internal("a ModifyTable node cannot be rescanned"))
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        // Every field is named, so that none outlives its run unnoticed.
+        #[rustfmt::skip]
+        let Self {
+            id: _, child, target, tables, foreign_tables, has_begun, done, leaves, original, missed, match_kind, has_lone_source,
+        } = self;
+        child.reset(plan);
+        target.take_if(|target| !target.reset());
+        (*tables, *leaves) = (Vec::new(), Vec::new());
+        (*has_begun, *done, *has_lone_source) = (false, false, false);
+        (*original, *missed, *match_kind) = (None, None, MatchKind::Matched);
+        foreign_tables.is_empty()
     }
 }
 
@@ -273,6 +316,7 @@ impl ModifyTableState {
         loop {
             if !self.next_source_row(x)? {
                 target.flush_gin_batch(x, node)?;
+                self.target = Some(target);
                 return Ok(false);
             }
             if target.gin_batch.as_ref().is_some_and(GinBatch::is_full) {

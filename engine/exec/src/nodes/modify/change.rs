@@ -4,6 +4,7 @@ use super::merge::Missed;
 use super::{
     ModifyTableState, Target, deliver_system, deliver_system_of, index_entries, modify_table, row_place,
 };
+use crate::RowPlaces;
 use crate::exec::Exec;
 use crate::recheck::Candidate;
 use crate::referential::{Change, row_changed};
@@ -61,38 +62,45 @@ impl ModifyTableState {
                 if !x.before_row(node, TriggerEvent::Delete, tid)? {
                     return Ok(false);
                 }
-                let heap = target.table.table.heap.clone();
-                let mut queue = RowQueue::for_row(&heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+                let heap = &target.table.table.heap;
+                let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
                 let result = heap.move_away(&mut queue, LockWait::Block)?;
                 if result == TmResult::Ok {
-                    crosscheck(x, &heap, tid)?;
-                    x.count_changes(&heap, Changes::deleted(1));
+                    crosscheck(x, heap, tid)?;
+                    x.count_changes(heap, Changes::deleted(1));
                     x.is_moving = true;
                     row_changed(x, node, Change::MovedAway(tid))?;
                     return Ok(true);
                 }
-                match self.after_failure(x, node, target, queue, result)? {
+                match self.after_failure(x, node, heap, queue, result)? {
                     Next::Skip => return Ok(false),
                     Next::Retry(newer) => tid = newer,
                 }
                 continue;
             }
             let options = form_successor(x, node, &target.table, target.old.tuple(), &mut target.tuple)?;
-            let heap = target.table.table.heap.clone();
-            let mut queue = RowQueue::for_row(&heap, x.ctx.storage.txn, tid, options.lock_mode());
+            let heap = &target.table.table.heap;
+            let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, options.lock_mode());
             let updated = heap.update_in_queue(&mut queue, &mut target.tuple, options, LockWait::Block)?;
             if updated.result == TmResult::Ok {
-                crosscheck(x, &heap, tid)?;
-                x.count_changes(&heap, Changes::update(updated.hot, updated.tid.block != tid.block));
+                drop(queue);
+                crosscheck(x, heap, tid)?;
+                x.count_changes(heap, Changes::update(updated.hot, updated.tid.block != tid.block));
                 if !updated.hot {
-                    index_entries::insert_all(x, node, target, updated.tid, None)?;
+                    index_entries::insert_all(
+                        x,
+                        node,
+                        target,
+                        RowPlaces { old: tid, new: updated.tid },
+                        None,
+                    )?;
                 }
                 let old_xmin = target.old.tuple().stamps().xmin;
                 row_changed(x, node, Change::Updated { tid: updated.tid, old_tid: tid, old_xmin })?;
                 deliver_system(x, node, updated.tid, &target.tuple)?;
                 return Ok(true);
             }
-            match self.after_failure(x, node, target, queue, updated.result)? {
+            match self.after_failure(x, node, heap, queue, updated.result)? {
                 Next::Skip => return Ok(false),
                 Next::Retry(newer) => tid = newer,
             }
@@ -122,12 +130,13 @@ impl ModifyTableState {
                     return Ok(false);
                 }
             }
-            let heap = target.table.table.heap.clone();
-            let mut queue = RowQueue::for_row(&heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+            let heap = &target.table.table.heap;
+            let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
             let result = heap.delete_in_queue(&mut queue, LockWait::Block)?;
             if result == TmResult::Ok {
-                crosscheck(x, &heap, tid)?;
-                x.count_changes(&heap, Changes::deleted(1));
+                drop(queue);
+                crosscheck(x, heap, tid)?;
+                x.count_changes(heap, Changes::deleted(1));
                 if node.returning
                     || node.has_triggers()
                     || !node.rules.referenced_by.is_empty()
@@ -146,7 +155,7 @@ impl ModifyTableState {
                 }
                 return Ok(true);
             }
-            match self.after_failure(x, node, target, queue, result)? {
+            match self.after_failure(x, node, heap, queue, result)? {
                 Next::Skip => return Ok(false),
                 Next::Retry(newer) => tid = newer,
             }
@@ -171,11 +180,11 @@ impl ModifyTableState {
         } else {
             update_lock_mode(node, &node.assigned)
         };
-        let heap = target.table.table.heap.clone();
-        let mut queue = RowQueue::for_row(&heap, x.ctx.storage.txn, tid, mode);
+        let heap = &target.table.table.heap;
+        let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, mode);
         match heap.lock_in_queue(&mut queue, LockWait::Block, &mut target.locked)? {
             TmResult::Ok => Ok(None),
-            other => self.after_failure(x, node, target, queue, other).map(Some),
+            other => self.after_failure(x, node, heap, queue, other).map(Some),
         }
     }
 
@@ -185,9 +194,7 @@ impl ModifyTableState {
         if !heap.fetch_partial(tid, |column| node.unread.get(column) != Some(&true), &mut target.old)? {
             return Err(PgError::new(code::DATA_CORRUPTED, format!("there is no row at {tid}")));
         }
-        let old = node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
-        let columns = Vec::from_iter((0..desc.len()).map(|at| (at as i16 + 1, old.plus(at))));
-        x.deform_partial((heap, desc), target.old.tuple(), &columns, &|_| true)?;
+        x.deform_partial((heap, desc), target.old.tuple(), &target.old_columns, &|_| true)?;
         super::returned::deliver_old(x, node, Some((tid, target.old.tuple())));
         Ok(())
     }
@@ -201,11 +208,7 @@ impl ModifyTableState {
         tid: Tid,
     ) -> PgResult<bool> {
         let old = node.old_row.expect("UPDATE keeps the old row");
-        let count = target.table.desc.len();
-        for at in 0..count {
-            let value = x.get(old.plus(at)).clone();
-            x.set(node.new_row.plus(at), value);
-        }
+        copy_row(x, old, node.new_row, target.table.desc.len());
         for &(attno, slot) in &node.assigned {
             let value = x.get(slot).clone();
             x.set(node.new_row.plus(attno as usize - 1), value);
@@ -222,11 +225,11 @@ impl ModifyTableState {
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
-        target: &mut Target,
+        heap: &Heap,
         queue: RowQueue<'_>,
         result: TmResult,
     ) -> PgResult<Next> {
-        let next = self.judge_failure(x, node, target, queue, result)?;
+        let next = self.judge_failure(x, node, heap, queue, result)?;
         if node.operation != CommandType::Merge {
             return Ok(next);
         }
@@ -238,7 +241,7 @@ impl ModifyTableState {
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
-        target: &mut Target,
+        heap: &Heap,
         queue: RowQueue<'_>,
         result: TmResult,
     ) -> PgResult<Next> {
@@ -258,7 +261,6 @@ impl ModifyTableState {
                 Err(concurrent("update"))
             }
             TmResult::Updated { .. } => {
-                let heap = target.table.table.heap.clone();
                 let mut newest = FetchBuf::default();
                 let locked = heap.lock_latest_in_queue(queue, LockWait::Block, &mut newest)?;
                 match locked.result {
@@ -313,11 +315,14 @@ pub(super) fn form_successor<'a, 't>(
     table.table.heap.form_successor(&table.desc, values, out)?;
     let new = super::feed::version(out)?.into();
     let differs = |columns: &[bool]| -> PgResult<bool> {
-        Ok(columns.contains(&true) && !old.same_columns(new, &node.rules.desc, columns)?)
+        let Some(last) = columns.iter().rposition(|is_marked| *is_marked) else { return Ok(false) };
+        Ok(!old.same_columns(new, &node.rules.desc, &columns[..=last])?)
     };
+    let indexed_changed = differs(&node.indexed)?;
     Ok(UpdateOptions {
-        key_changed: differs(&node.referable)?,
-        indexed_changed: differs(&node.indexed)?,
+        // Every referable column is indexed.
+        key_changed: indexed_changed && differs(&node.referable)?,
+        indexed_changed,
         insert: table.table.insert_options(),
     })
 }

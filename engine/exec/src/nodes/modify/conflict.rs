@@ -6,6 +6,7 @@
 
 use super::change::{concurrent, copy_row, form_successor, self_modified, update_lock_mode};
 use super::{Target, deliver_system, exclusion, index_entries, insert};
+use crate::RowPlaces;
 use crate::context::OpenIndex;
 use crate::exec::Exec;
 use crate::referential::{Change, row_changed};
@@ -14,7 +15,6 @@ use crate::tally::Changes;
 use redoubt_access::{FetchBuf, Tid, TmResult};
 use redoubt_analyze::query::CheckedRow;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_plan::Slot;
 use redoubt_plan::facts::TriggerEvent;
 use redoubt_plan::modify::{Conflict, ConflictUpdate, ModifyTable};
 use redoubt_txn::{Isolation, LockWait};
@@ -42,7 +42,13 @@ pub(super) fn insert<'a>(
         }
         let speculation = x.ctx.storage.txn.speculate()?;
         let tid = insert::store(x, node, target)?;
-        match index_entries::insert_all(x, node, target, tid, Some(&conflict.arbiters))? {
+        match index_entries::insert_all(
+            x,
+            node,
+            target,
+            RowPlaces { new: tid, ..RowPlaces::NONE },
+            Some(&conflict.arbiters),
+        )? {
             None => {
                 drop(speculation);
                 insert::inserted(x, node, target, tid)?;
@@ -146,7 +152,7 @@ fn update_existing<'a>(
     tid: Tid,
 ) -> PgResult<Option<bool>> {
     let txn = x.ctx.storage.txn;
-    let heap = target.table.table.heap.clone();
+    let heap = &target.table.table.heap;
     let mode = update_lock_mode(node, &update.assigned);
     match heap.lock_tuple(txn, tid, mode, LockWait::Block, &mut target.locked)? {
         TmResult::Ok => {}
@@ -163,8 +169,7 @@ fn update_existing<'a>(
     let count = target.table.desc.len();
     copy_row(x, node.new_row, update.excluded, count);
     let old = node.old_row.ok_or_else(|| PgError::internal("ON CONFLICT DO UPDATE keeps the old row"))?;
-    let columns: Vec<(i16, Slot)> = (0..count).map(|at| (at as i16 + 1, old.plus(at))).collect();
-    deform_into(target.locked.tuple(), &target.table.desc, &columns, &mut x.frame)?;
+    deform_into(target.locked.tuple(), &target.table.desc, &target.old_columns, &mut x.frame)?;
     super::returned::deliver_old(x, node, Some((tid, target.locked.tuple().into())));
     for &(attno, slot) in &update.system {
         let value = system_column(attno, node.relid, tid, target.locked.tuple().into());
@@ -204,7 +209,7 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
             .detail("The result tuple would appear in a different partition than the original tuple."));
     }
     let options = form_successor(x, node, &target.table, target.locked.tuple().into(), &mut target.tuple)?;
-    let heap = target.table.table.heap.clone();
+    let heap = &target.table.table.heap;
     let updated = heap.update(x.ctx.storage.txn, tid, &mut target.tuple, options, LockWait::Block)?;
     match updated.result {
         TmResult::Ok => {}
@@ -213,9 +218,9 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
         }
         other => return Err(PgError::internal(format!("a locked row could not be updated: {other:?}"))),
     }
-    x.count_changes(&heap, Changes::update(updated.hot, updated.tid.block != tid.block));
+    x.count_changes(heap, Changes::update(updated.hot, updated.tid.block != tid.block));
     if !updated.hot {
-        index_entries::insert_all(x, node, target, updated.tid, None)?;
+        index_entries::insert_all(x, node, target, RowPlaces { old: tid, new: updated.tid }, None)?;
     }
     row_changed(
         x,

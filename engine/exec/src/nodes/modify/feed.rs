@@ -15,7 +15,7 @@ use crate::node::PlanState;
 use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
 use crate::tally::Changes;
-use redoubt_access::{Heap, Lookups, Tid, TupleRef, form_tuple};
+use redoubt_access::{Heap, Lookups, NewEntry, Tid, TupleRef, form_tuple};
 use redoubt_buffer::{ReadAhead, RelNode};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
@@ -290,9 +290,12 @@ impl Batch {
                 if next[at] > row {
                     continue;
                 }
-                let pair = (&self.key_bytes[key.clone()], &self.key_bytes[payload.clone()]);
-                let entered =
-                    index_entries::enter(x, index, target, at, pair, *has_null, self.tids[row], true);
+                let entry = NewEntry::new(
+                    &self.key_bytes[key.clone()],
+                    self.tids[row],
+                    &self.key_bytes[payload.clone()],
+                );
+                let entered = index_entries::enter(x, index, target, at, entry, *has_null, true);
                 match entered {
                     Ok(None) if index.index.exclusion.is_empty() => {}
                     Ok(None) => {

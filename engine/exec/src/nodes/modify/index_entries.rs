@@ -1,12 +1,13 @@
 //! Index entries for new row versions, and what unique indexes say to them.
 
 use super::{Target, exclusion};
+use crate::RowPlaces;
 use crate::context::OpenIndex;
 use crate::exec::Exec;
 use crate::index_key::{encode_key, encode_payload};
 use crate::interpret::is_true;
 use crate::referential::{Event, Source, duplicate};
-use redoubt_access::{Inserted, Tid, Unique, gin_entries};
+use redoubt_access::{Inserted, NewEntry, Tid, Unique, gin_entries};
 use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -17,23 +18,25 @@ use redoubt_txn::Write;
 pub(super) struct Refused;
 
 /// Makes the entries of the new row in all indexes. A duplicate in an arbiting index (one of
-/// `arbiters`, or any unique one if that is empty) is reported to the caller, in others it is an error.
+/// `arbiters`, or any unique one if that is empty) is reported to the caller, in others it is an error. `places` are
+/// those of the new version and of the one that it replaces.
 pub(super) fn insert_all<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     target: &mut Target,
-    tid: Tid,
+    places: RowPlaces,
     arbiters: Option<&[usize]>,
 ) -> PgResult<Option<Refused>> {
     let arbitrates =
         |at: usize| arbiters.is_some_and(|arbiters| arbiters.is_empty() || arbiters.contains(&at));
-    let mut refused = None;
+    let (tid, mut refused) = (places.new, None);
     for (at, index) in node.indexes.iter().enumerate() {
         let Some(has_null) = make_key(x, index, &mut target.key)? else { continue };
         let (key, mut payload) = (std::mem::take(&mut target.key), std::mem::take(&mut target.payload));
         make_payload(x, index, &key, &mut payload)?;
         let waits = !arbitrates(at);
-        let entered = enter(x, index, target, at, (&key, &payload), has_null, tid, waits);
+        let entry = NewEntry { key: &key, tid, payload: &payload, replaced: places.old };
+        let entered = enter(x, index, target, at, entry, has_null, waits);
         (target.key, target.payload) = (key, payload);
         match entered? {
             Some(Refused) if arbitrates(at) => refused = Some(Refused),
@@ -51,18 +54,16 @@ pub(super) fn insert_all<'a>(
 
 /// Makes the entry of a row, key and what is stored along, in one index; refused by a duplicate in a unique one. Unless
 /// it `waits` and the constraint is not deferrable, the entry is made anyway, and a possible duplicate counts too.
-#[allow(clippy::too_many_arguments)]
 pub(super) fn enter(
     x: &Exec<'_>,
     index: &IndexMaintenance,
     target: &mut Target,
     at: usize,
-    (key, payload): (&[u8], &[u8]),
+    entry: NewEntry<'_>,
     has_null: bool,
-    tid: Tid,
     waits: bool,
 ) -> PgResult<Option<Refused>> {
-    let facts = &index.index;
+    let (facts, NewEntry { key, tid, payload, .. }) = (&index.index, entry);
     let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
     let note = |key| txn.note_write(heap.table(), Write::Key(RelNode(facts.storage), key));
     let mut inserted = Inserted::Done;
@@ -83,11 +84,11 @@ pub(super) fn enter(
             return Ok(None);
         }
         OpenIndex::BTree(tree) if !facts.unique || has_null && !facts.nulls_not_distinct => {
-            tree.insert_row(heap, key, tid, payload)?;
+            tree.insert_near(Some(heap), entry, &mut target.leaf_hints[at])?;
         }
         OpenIndex::BTree(tree) => {
             let unique = if facts.immediate && waits { Unique::Immediate } else { Unique::Deferred };
-            inserted = tree.insert_unique(txn, heap, key, tid, payload, unique)?;
+            inserted = tree.insert_unique_near(txn, heap, entry, unique, &mut target.leaf_hints[at])?;
         }
     }
     // Of a duplicate too: who has looked for the key before gets a serialization failure, and tries again.
@@ -123,7 +124,7 @@ pub(super) fn check_later(
         return Ok(());
     }
     let (source, new) = (Source::Index(index.index.oid), Some(values(x, index)));
-    let places = crate::RowPlaces { old: Tid::INVALID, new: tid };
+    let places = RowPlaces { old: Tid::INVALID, new: tid };
     let user = x.ctx.storage.relations.user();
     x.note_event(Event { rules: node.rules.clone(), source, user, places, old: None, new })
 }

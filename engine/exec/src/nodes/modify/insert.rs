@@ -1,6 +1,7 @@
 //! Inserting rows.
 
 use super::{Target, conflict, deliver_system, index_entries};
+use crate::RowPlaces;
 use crate::exec::Exec;
 use crate::referential::{Change, row_changed};
 use crate::tally::Changes;
@@ -23,7 +24,7 @@ pub(super) fn insert<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut T
         return conflict::insert(x, node, conflict, target);
     }
     let tid = store(x, node, target)?;
-    index_entries::insert_all(x, node, target, tid, None)?;
+    index_entries::insert_all(x, node, target, RowPlaces { new: tid, ..RowPlaces::NONE }, None)?;
     inserted(x, node, target, tid)?;
     Ok(true)
 }

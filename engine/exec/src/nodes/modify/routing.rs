@@ -51,7 +51,7 @@ pub(super) fn place_row<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     routing: &'a Routing,
-    leaves: &mut Vec<Option<Target>>,
+    leaves: &mut Vec<Option<Box<Target>>>,
 ) -> PgResult<bool> {
     // The table may be a partition in its turn.
     x.check_partition(node, &routing.router.name)?;
