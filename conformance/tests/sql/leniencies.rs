@@ -49,3 +49,32 @@ fn a_loop_may_index_and_extend_the_table_that_it_reads() {
                TABLE t";
     assert_eq!(answer(sql), "1|2");
 }
+
+#[test]
+fn queries_do_not_rely_on_a_text_form_that_can_change() {
+    let server = Server::start(&scratch_dir("leniency").join("data"));
+    server.psql(
+        "CREATE TYPE mood AS ENUM ('calm', 'glad'); CREATE DOMAIN day AS date;
+         CREATE TABLE t (m mood, ms mood[], d day, r daterange, n int[]);
+         INSERT INTO t VALUES ('calm', '{calm}', '2020-01-02', '[2020-01-02,)', '{1}');
+         CREATE UNIQUE INDEX ON t ((m::text)); CREATE INDEX ON t ((ms::text)); CREATE INDEX ON t ((d::text));
+         CREATE INDEX ON t (n) WHERE r::text = '[02.01.2020,)'; CREATE INDEX fixed ON t ((n::text));
+         CREATE TABLE p (m mood) PARTITION BY LIST ((m::text));
+         CREATE TABLE p1 PARTITION OF p FOR VALUES IN ('calm'); CREATE TABLE p2 PARTITION OF p DEFAULT;
+         INSERT INTO p VALUES ('calm')",
+    );
+    server.psql("ALTER TYPE mood RENAME VALUE 'calm' TO 'still'; INSERT INTO t VALUES ('still') ON CONFLICT DO NOTHING");
+    let ask =
+        |query: &str| server.psql(&format!("SET enable_seqscan = off; SET DateStyle = German; {query}"));
+    for rows in [
+        "t",
+        "t WHERE m::text = 'still'",
+        "t WHERE ms::text = '{still}'",
+        "t WHERE d::text = '02.01.2020'",
+        "t WHERE r::text = '[02.01.2020,)'",
+        "p WHERE m::text = 'still'",
+    ] {
+        assert_eq!(ask(&format!("SELECT count(*) FROM {rows}")), "1", "{rows}");
+    }
+    assert!(ask("EXPLAIN SELECT * FROM t WHERE n::text = '{1}'").contains("fixed"));
+}

@@ -3,7 +3,7 @@
 
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::Coercion;
-use crate::properties::is_immutable;
+use crate::properties::may_be_stored;
 use crate::query::{CallForm, ColumnType, Expr, Position, RteKind, Var};
 use crate::statement::AnalyzeContext;
 use crate::visit;
@@ -173,8 +173,11 @@ pub fn analyze_generated(
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
     let mut analyzer = context.analyzer();
+    let mut is_accepted = was_checked(raw);
     let expr = analyzer.with_table(Some(table), |analyzer| {
         let mut expr = analyzer.expr(raw, Place::GeneratedColumn)?;
+        // As in PostgreSQL, the cast to the column's type need not be immutable.
+        is_accepted = is_accepted || may_be_stored(&expr) || analyzer.env.is_immutable_when_inlined(&expr)?;
         // A stored one is cast to the type that the column had.
         if (expr.ty().type_oid, expr.ty().typmod) != (column.type_oid, column.typmod) {
             expr = strip_casts(expr);
@@ -213,12 +216,7 @@ pub fn analyze_generated(
     if let Some(error) = error {
         return Err(error);
     }
-    let is_retyped =
-        table.desc.position(&column.name).is_some_and(|at| table.desc.attrs[at].type_oid != column.type_oid);
-    if (is_retyped || !was_checked(raw))
-        && !is_immutable(&expr)
-        && !analyzer.env.is_immutable_when_inlined(&expr)?
-    {
+    if !is_accepted {
         let message = "generation expression is not immutable";
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
@@ -265,7 +263,7 @@ pub fn analyze_index_expression(
 ) -> PgResult<Expr> {
     let env = context.env;
     let expr = analyze_expression(raw, Place::IndexExpression, Some(table), context)?;
-    if was_checked(raw) || is_immutable(&expr) || env.is_immutable_when_inlined(&expr)? {
+    if was_checked(raw) || may_be_stored(&expr) || env.is_immutable_when_inlined(&expr)? {
         return Ok(expr);
     }
     let message = "functions in index expression must be marked IMMUTABLE";
@@ -283,7 +281,7 @@ pub fn analyze_index_predicate(
 ) -> PgResult<Expr> {
     let env = context.env;
     let expr = analyze_condition(raw, Place::IndexPredicate, "WHERE", table, context)?;
-    if was_checked(raw) || is_immutable(&expr) || env.is_immutable_when_inlined(&expr)? {
+    if was_checked(raw) || may_be_stored(&expr) || env.is_immutable_when_inlined(&expr)? {
         return Ok(expr);
     }
     let message = "functions in index predicate must be marked IMMUTABLE";

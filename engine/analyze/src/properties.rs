@@ -4,17 +4,22 @@
 //! |---|---|
 //! | compute it more often, or less often | not [`is_volatile`] |
 //! | keep its value beyond the statement | [`is_immutable`] |
+//! | rely on what it gave when a row was stored | [`keeps_its_value`] |
 //! | compute it for rows that the query leaves out | not [`can_fail`] |
 //! | compute it for rows that a policy hides | [`is_leakproof`] |
 //! | test it before equal rows are taken together | [`respects_equality`] |
 //! | compute it before the statement's earlier rows are stored | not [`may_read_changes`] |
 //! | call it for an estimate, and ignore its error | [`Call::is_safe_to_try`] |
 
+mod text_casts;
+
 use crate::query::{Aggregate, Call, ColumnType, Expr, Query};
 use crate::visit;
 pub use redoubt_catalog::function_properties::{Effect, Failure, Properties, Volatility};
 use redoubt_functions::{Datum, Env, Oid, collation, types};
 use redoubt_version::is_built_in;
+use text_casts::Half;
+pub use text_casts::{has_varying_cast, is_immutable_cast, keeps_its_value, may_be_stored};
 
 /// So many numbers of a declared precision cannot overflow together.
 const MAX_FACTORS: usize = 32;
@@ -58,58 +63,26 @@ pub fn may_read_changes(expr: &Expr) -> bool {
     })
 }
 
-/// Whether an expression gives the same answer for ever (`contain_mutable_functions`).
+/// Whether an expression gives the same answer for ever, as far as that is known without the catalogs.
 pub fn is_immutable(expr: &Expr) -> bool {
-    let mut immutable = true;
-    visit::visit(expr, 0, &mut |node, _| {
-        immutable &=
-            visit::own_calls(node).all(|call| call.properties.is_immutable() || is_fixed_concatenation(call));
-        match node {
-            // Text input and output may look at settings; only the types that do not are few.
-            Expr::CoerceViaIo { arg, ty, .. } => {
-                immutable &= output_is_immutable(arg.ty().type_oid) && io_is_immutable(ty.type_oid);
-            }
-            Expr::SqlValue { .. } => immutable = false,
-            _ => {}
-        }
-        immutable
-    });
-    immutable
+    is_immutable_given(expr, &text_casts::has_immutable_text)
 }
 
-/// `text || anynonarray` and its reverse are stable only for the sake of the types whose output is.
-fn is_fixed_concatenation(call: &Call) -> bool {
-    const TEXTANYCAT: Oid = 2003;
-    const ANYTEXTCAT: Oid = 2004;
-    matches!(call.proc_oid, TEXTANYCAT | ANYTEXTCAT)
-        && call
-            .args
-            .iter()
-            .map(|arg| arg.ty().type_oid)
-            .all(|oid| is_built_in(oid) && output_is_immutable(oid))
-}
-
-/// A time of day reads `now`, but prints alike under all settings.
-fn output_is_immutable(type_oid: Oid) -> bool {
-    matches!(type_oid, types::TIME | types::TIMETZ) || io_is_immutable(type_oid)
-}
-
-/// Whether a type's text input and output functions are immutable.
-fn io_is_immutable(type_oid: Oid) -> bool {
-    !matches!(
-        type_oid,
-        types::DATE
-            | types::TIME
-            | types::TIMETZ
-            | types::TIMESTAMP
-            | types::TIMESTAMPTZ
-            | types::INTERVAL
-            | types::MONEY
-            | types::RECORD
-            | types::REGCLASS
-            | types::REGPROC
-            | types::REGTYPE
-    )
+/// The same, if `is_fixed` says which text forms count as immutable.
+fn is_immutable_given(expr: &Expr, is_fixed: &dyn Fn(Oid, Half) -> bool) -> bool {
+    /// `text || anynonarray` and its reverse are stable only for the sake of the types whose output is.
+    const CONCATENATIONS: [Oid; 2] = [2003, 2004];
+    let prints_alike = |arg: &Expr| is_fixed(arg.ty().type_oid, Half::Output);
+    let is_fixed_call = |call: &Call| {
+        call.properties.is_immutable()
+            || CONCATENATIONS.contains(&call.proc_oid)
+                && call.args.iter().all(|arg| is_built_in(arg.ty().type_oid) && prints_alike(arg))
+    };
+    !visit::any(expr, &mut |node, _| match node {
+        Expr::CoerceViaIo { arg, ty, .. } => !(prints_alike(arg) && is_fixed(ty.type_oid, Half::Input)),
+        Expr::SqlValue { .. } => true,
+        _ => !visit::own_calls(node).all(is_fixed_call),
+    })
 }
 
 /// Whether it tells of a row by its result alone: not by an error, a notice or a side effect. `is_unconstrained` says that

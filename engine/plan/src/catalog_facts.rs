@@ -361,6 +361,7 @@ impl PlanCatalog for CatalogFacts<'_> {
                 let indexed = column.expr.as_ref().map_or_else(of_table, Expr::ty);
                 facts.valid &= !collation::nests_loose_domain(self.env, indexed.type_oid)?;
             }
+            facts.valid &= !facts.has_varying_cast(self.env)?;
             all.push(Arc::new(facts));
         }
         Ok(all)

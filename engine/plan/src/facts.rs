@@ -5,7 +5,7 @@
 //! catalog version it was made under.
 
 use crate::partition::{PartitionKey, PartitionTable};
-use redoubt_analyze::properties::Properties;
+use redoubt_analyze::properties::{Properties, has_varying_cast};
 use redoubt_analyze::query::{Call, Expr, Query};
 pub use redoubt_catalog::rows::PgTrigger;
 pub use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
@@ -147,6 +147,15 @@ pub struct IndexFacts {
 }
 
 impl IndexFacts {
+    /// Whether a setting or DDL can change the entries that a row should have.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn has_varying_cast(&self, env: &dyn Env) -> PgResult<bool> {
+        let mut exprs = self.columns.iter().flat_map(|column| &column.expr).chain(&self.predicate);
+        exprs.try_fold(false, |found, expr| Ok(found || has_varying_cast(expr, env)?))
+    }
+
     /// Whether entries hold the values of a column.
     pub fn returns(&self, column: usize) -> bool {
         match &self.form {

@@ -71,6 +71,12 @@ pub struct PartitionColumn {
 }
 
 impl PartitionColumn {
+    /// Whether stored rows lie where the values that a query computes and compares would put them.
+    pub(crate) fn tells_partition(&self, env: &dyn redoubt_functions::Env) -> redoubt_error::PgResult<bool> {
+        Ok(!redoubt_functions::collation::nests_loose_domain(env, self.type_oid)?
+            && !redoubt_analyze::properties::has_varying_cast(&self.expr, env)?)
+    }
+
     /// How its values compare.
     pub fn order(&self) -> ValueOrder {
         let is_polymorphic = crate::planner::inspect::is_polymorphic(self.class_type);

@@ -43,12 +43,12 @@ pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> 
         }
         true
     });
-    done.map(|()| properties::is_immutable(&expr))
+    done.map(|()| properties::may_be_stored(&expr))
 }
 
 fn is_immutable_body(body: &Query) -> bool {
     body.target_list.iter().all(|target| {
-        properties::is_immutable(&target.expr)
+        properties::may_be_stored(&target.expr)
             && !visit::any(&target.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
     })
 }
@@ -140,7 +140,8 @@ impl<'a, 'e> Inliner<'a, 'e> {
             || !(1..).zip(&call.args).all(|(number, arg)| may_move(arg, uses(&value, number)))
             || call.strict && !is_strict(&value, &call.args)
             || call.properties.is_immutable()
-                && (!properties::is_immutable(&value) || self.is_part_of_table(call.proc_oid)?)
+                && (!properties::keeps_its_value(&value, self.env)?
+                    || self.is_part_of_table(call.proc_oid)?)
         {
             return Ok(());
         }

@@ -50,7 +50,11 @@ pub(super) fn check(rows: &Rows<'_>, oid: Oid, findings: &mut Vec<Finding>) -> P
         // Conflicts come first: REINDEX fails until they are mended.
         let unindexed = unindexed.map(|faults| &faults.unindexed[..]);
         let conflicts = conflicts::check(rows, ctx, (&index, &mut maker), unindexed, findings);
-        if !problems.is_empty() {
+        let is_sound =
+            faults.as_ref().is_some_and(|faults| faults.repeated.count + faults.dangling.count == 0);
+        if !problems.is_empty() && is_sound && index.has_varying_cast(ctx.env)? {
+            findings.push(Finding::Skipped("its keys differ now, but they are not immutable"));
+        } else if !problems.is_empty() {
             // REINDEX of a system catalog only adds what is missing.
             let can_mend = !redoubt_catalog::is_system_relation(rows.table.oid)
                 || problems.len() == 1 && faults.is_some_and(|faults| faults.missing.count > 0);

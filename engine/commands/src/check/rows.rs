@@ -86,7 +86,7 @@ pub(super) fn check_constraint(
     let condition =
         read_over(rows.scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape_of(rows.table)))?;
     if let Some(problem) = rows.describe("rows that violate it", &violations(rows, &condition)?)? {
-        if !properties::is_immutable(&condition) {
+        if !properties::keeps_its_value(&condition, &rows.scope.env())? {
             findings.push(Finding::Skipped("rows violate it now, but it is not immutable"));
             return Ok(());
         }
@@ -102,6 +102,10 @@ pub(super) fn check_partition(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> P
     let bounds = facts.partition_conditions(rows.table)?.into_iter();
     let Some(condition) = bounds.reduce(|outer, inner| Expr::And(vec![outer, inner])) else { return Ok(()) };
     if let Some(problem) = rows.describe("rows outside its bounds", &violations(rows, &condition)?)? {
+        if properties::has_varying_cast(&condition, &env)? {
+            findings.push(Finding::Skipped("rows are outside its bounds now, but its key is not immutable"));
+            return Ok(());
+        }
         findings.push(Finding::Damaged { problem, repair: Some(repair::move_rows(rows, &condition)?) });
     }
     Ok(())

@@ -97,7 +97,10 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
     match alter {
-        AlterEnum::RenameValue { old, new, .. } => ddl.rename_enum_label(address.object, old, new),
+        AlterEnum::RenameValue { old, new, .. } => {
+            ddl.rename_enum_label(address.object, old, new)?;
+            crate::ddl::columns::reshape::rebuild_label_indexes(tx, address.object)
+        }
         AlterEnum::AddValue { if_not_exists, label, neighbour, .. } => {
             if *if_not_exists && scope.catalog().enum_by_label(address.object, label)?.is_some() {
                 let message = format!("enum label \"{label}\" already exists, skipping");

@@ -2,6 +2,7 @@
 //! (PostgreSQL's `ComputeIndexAttrs`).
 
 use super::create_index::method_lacks;
+use redoubt_analyze::properties::has_varying_cast;
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{
     References, analyze_index_expression, analyze_index_predicate, index_column_name, references_of,
@@ -10,7 +11,7 @@ use redoubt_analyze::{
 use redoubt_catalog::ddl::NewIndexColumn;
 use redoubt_catalog::rows::PgOpclass;
 use redoubt_catalog::{HNSW, IVFFLAT, IndexMethod, Relation};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::collation;
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{self as ast, CreateIndex, IndexElement, ObjectName, SortDirection};
@@ -55,6 +56,7 @@ impl IndexColumns {
             let shape = shape_of(table);
             let expr = with_analysis(scope, |context| analyze_index_predicate(condition, &shape, context))?;
             scope.check_expression_types(condition, &expr)?;
+            warn_of_varying_cast(scope, condition, &expr)?;
             index.references.add(references_of(&expr));
             index.predicate = Some(store_expression(scope, &expr)?);
         }
@@ -170,6 +172,7 @@ impl IndexColumns {
             return Ok(KeySource { name, attnum: var.attno, expression: None, ty });
         }
         scope.check_expression_types(&element.expr, &expr)?;
+        warn_of_varying_cast(scope, &element.expr, &expr)?;
         self.references.add(references_of(&expr));
         let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
         let expression = Some(store_expression(scope, &expr)?);
@@ -387,4 +390,15 @@ pub(crate) fn class_of(
     }
     super::operator_class::check_makes_keys(scope, class)?;
     Ok(class.clone())
+}
+
+fn warn_of_varying_cast(scope: &StatementScope<'_>, raw: &ast::Expr, expr: &Expr) -> PgResult<()> {
+    if !matches!(raw, ast::Expr::Stored(_)) && has_varying_cast(expr, &scope.env())? {
+        scope.tx.notice(
+            PgError::report(Severity::Warning, code::WARNING, "queries will not use this index")
+                .detail("It casts a value whose text form can change.")
+                .hint("Index the value itself, or put the cast into an IMMUTABLE function."),
+        );
+    }
+    Ok(())
 }

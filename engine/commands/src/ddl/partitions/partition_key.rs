@@ -1,7 +1,7 @@
 //! PARTITION BY: what a table is cut by (PostgreSQL's `ComputePartitionAttrs`).
 
 use crate::ddl::indexes::index_columns::{class_of, key_collation, plain_column};
-use redoubt_analyze::properties::is_immutable;
+use redoubt_analyze::properties::may_be_stored;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{Place, References, analyze_expression, references_of, without_position};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
@@ -173,7 +173,7 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
             (0..table.desc.len()).try_for_each(|at| check_not_generated(table, at))?;
         }
     }
-    if !is_immutable(&expr) && !redoubt_functions::Env::is_immutable_when_inlined(&scope.env(), &expr)? {
+    if !may_be_stored(&expr) && !redoubt_functions::Env::is_immutable_when_inlined(&scope.env(), &expr)? {
         return Err(refuse("functions in partition key expression must be marked IMMUTABLE".into()));
     }
     if references.columns.is_empty() {

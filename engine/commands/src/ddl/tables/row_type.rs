@@ -84,6 +84,16 @@ pub(crate) fn indexes_of_rows(
     Ok(found)
 }
 
+/// The tables that have values of a type in a column or an index.
+pub(crate) fn tables_with_type(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<BTreeSet<Oid>> {
+    let users = users_of_type(scope, type_oid)?;
+    let mut tables = BTreeSet::from_iter(users.columns.iter().map(|(table, _)| table.oid));
+    for oid in users.relations {
+        tables.extend(scope.catalog().index_by_oid(oid)?.map(|index| index.table));
+    }
+    Ok(tables)
+}
+
 /// What depends on a row type, directly or through other types and functions.
 struct Users {
     columns: Vec<(std::sync::Arc<Relation>, i16)>,
@@ -92,9 +102,14 @@ struct Users {
 }
 
 fn users_of(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Users> {
-    let mut relations = BTreeSet::from_iter(table.indexes.iter().copied());
-    let (ddl, mut open) =
-        (Ddl::new(scope.store(), &scope.path), vec![ObjectAddress::type_(table.class.reltype)]);
+    let mut users = users_of_type(scope, table.class.reltype)?;
+    users.relations.extend(table.indexes.iter().copied());
+    Ok(users)
+}
+
+fn users_of_type(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<Users> {
+    let mut relations = BTreeSet::new();
+    let (ddl, mut open) = (Ddl::new(scope.store(), &scope.path), vec![ObjectAddress::type_(type_oid)]);
     let (mut seen, mut found) = (BTreeSet::from([0]), Vec::new());
     while let Some(object) = open.pop() {
         match object.class {

@@ -82,7 +82,7 @@ impl LevelPlanner<'_, '_> {
     fn holds_for_stored_rows(&self, constraint: &Expr) -> bool {
         let is_exact =
             |var: &Var| matches!(nests_loose_domain(self.builder.ctx.env, var.type_oid), Ok(false));
-        properties::is_immutable(constraint)
+        matches!(properties::keeps_its_value(constraint, self.builder.ctx.env), Ok(true))
             && !visit::any(constraint, &mut |node, _| matches!(node, Expr::Var(var) if !is_exact(var)))
     }
 

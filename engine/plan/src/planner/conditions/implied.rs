@@ -95,8 +95,8 @@ impl LevelPlanner<'_, '_> {
             }
             _ => return Ok(None),
         };
-        // A user's function may order values in any way.
-        if value.is_null() || !call.properties.is_native {
+        // A user's function may order values in any way, and a time zone does not keep the order of local times.
+        if value.is_null() || !call.properties.is_native || !call.properties.is_immutable() {
             return Ok(None);
         }
         let Some(member) = catalog.btree_members(operator)?.first().copied() else { return Ok(None) };

@@ -20,7 +20,7 @@ use redoubt_analyze::query::{Call, CallForm, Expr, SubLinkKind};
 use redoubt_analyze::visit;
 use redoubt_catalog::ddl::FIRST_UNPINNED_OID;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::collation::{for_order, is_pattern_family, nests_loose_domain};
+use redoubt_functions::collation::{for_order, is_pattern_family};
 use redoubt_functions::types::INT8;
 use redoubt_functions::{Datum, Oid};
 use std::collections::HashMap;
@@ -175,7 +175,7 @@ impl<'f, 'c> Finder<'f, 'c> {
     fn tests(&mut self, facts: &PartitionFacts) -> PgResult<Vec<KeyTest>> {
         let (column, mut tests) = (&facts.key.columns[0], Vec::new());
         let is_searchable = (facts.key.strategy != PartitionStrategy::Hash || facts.key.columns.len() == 1)
-            && !nests_loose_domain(self.builder.ctx.env, column.type_oid)?;
+            && column.tells_partition(self.builder.ctx.env)?;
         if let Some(key) = self.key(facts).filter(|_| is_searchable) {
             self.clauses.iter().try_for_each(|clause| self.add(facts, &key, &clause.expr, &mut tests))?;
         }

@@ -280,6 +280,7 @@ impl LevelPlanner<'_, '_> {
         };
         Ok((key.family, class.collation) == (column.family, column.collation)
             && class.members.iter().any(is_key)
+            && column.tells_partition(self.builder.ctx.env)?
             && live.iter().all(is_next))
     }
 

@@ -18,7 +18,6 @@ use crate::range::RangeKind;
 use redoubt_analyze::query::Expr;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
-use redoubt_functions::collation::nests_loose_domain;
 use redoubt_version::is_built_in;
 use rustc_hash::FxHashMap;
 use std::rc::Rc;
@@ -98,7 +97,7 @@ impl LevelPlanner<'_, '_> {
             // Such as `coalesce(a, 0)`, which would have a value in any part.
             let outlives_row = self.nullable.contains(item)
                 && !inspect::yields_null(&expr, &|leaf| matches!(leaf, Expr::Var(_)));
-            if !has_its_order || outlives_row || nests_loose_domain(ctx.env, column.type_oid)? {
+            if !has_its_order || outlives_row || !column.tells_partition(ctx.env)? {
                 return Ok(None);
             }
             exprs.push(strip_relabel(&expr).clone());

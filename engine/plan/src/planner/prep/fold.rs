@@ -11,7 +11,7 @@ use crate::planner::inspect::replace_case_test;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::{ArrayValue, CallContext, Datum, builtin_type, io, types};
 use std::sync::Arc;
 
@@ -356,14 +356,16 @@ impl Builder<'_> {
         let is_estimated = self.folds_stable.get()
             && (builtin_type(ty.type_oid).is_some()
                 || self.ctx.env.type_info(ty.type_oid)?.is_some_and(|info| info.typtype == 'e'));
-        if !(is_estimated || has_immutable_text(from.type_oid) && has_immutable_text(ty.type_oid)) {
+        if !(is_estimated || properties::is_immutable_cast(from.type_oid, ty.type_oid)) {
             return Ok(None);
         }
         let mut text = Vec::new();
         io::output(value, from.type_oid, self.ctx.env, &mut text)?;
         let text = String::from_utf8_lossy(&text);
-        let value = io::input(ty.type_oid, ty.typmod, &text, self.ctx.env)?;
-        Ok(Some(Expr::Const { value, ty }))
+        match unless_transient(io::input(ty.type_oid, ty.typmod, &text, self.ctx.env))? {
+            Err(_) if !(fails_early(from.type_oid) && fails_early(ty.type_oid)) => Ok(None),
+            value => Ok(Some(Expr::Const { value: value?, ty })),
+        }
     }
 
     fn fold_sql_value(&self, expr: &mut Expr) -> PgResult<()> {
@@ -519,25 +521,11 @@ fn fold_array(elements: &[Expr], element_type: redoubt_functions::Oid, ty: Colum
     Some(Expr::Const { value: Datum::Array(Arc::new(array)), ty })
 }
 
-/// Types whose text form depends on no setting.
-fn has_immutable_text(type_oid: redoubt_functions::Oid) -> bool {
-    matches!(
-        type_oid,
-        types::BOOL
-            | types::CHAR
-            | types::NAME
-            | types::INT2
-            | types::INT4
-            | types::INT8
-            | types::TEXT
-            | types::VARCHAR
-            | types::BPCHAR
-            | types::NUMERIC
-            | types::FLOAT4
-            | types::FLOAT8
-            | types::OID
-            | types::UUID
-    )
+/// Whether a bad cast of a constant between such types fails the statement even if no row comes to it. PostgreSQL
+/// does that for more types, with which released statements would stop working.
+fn fails_early(type_oid: redoubt_functions::Oid) -> bool {
+    type_oid == types::UUID
+        || builtin_type(type_oid).is_some_and(|info| matches!(info.category, 'B' | 'N' | 'S'))
 }
 
 /// Takes fields out of rows that are made of columns, as a view's whole row is.

@@ -1,0 +1,106 @@
+//! Casts by way of text. They call no function that declares a volatility, so the types decide.
+
+use super::is_immutable_given;
+use crate::query::{Call, Expr};
+use crate::visit;
+use redoubt_error::PgResult;
+use redoubt_functions::types::*;
+use redoubt_functions::{Env, Oid};
+
+/// One half of such a cast.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Half {
+    Output,
+    Input,
+}
+
+/// Whether a cast is immutable, as far as that is known without the catalogs.
+pub fn is_immutable_cast(from: Oid, to: Oid) -> bool {
+    has_immutable_text(from, Half::Output) && has_immutable_text(to, Half::Input)
+}
+
+/// Whether an index, a partition key or a generated column may have this expression. Unlike PostgreSQL, every release
+/// takes some for which [`has_varying_cast`] holds.
+pub fn may_be_stored(expr: &Expr) -> bool {
+    is_immutable_given(expr, &|type_oid, half| !is_refused(type_oid, half))
+}
+
+/// Whether what an expression once gave for a stored row is what it gives now.
+///
+/// # Errors
+/// Those of reading the catalogs.
+pub fn keeps_its_value(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
+    Ok(may_be_stored(expr) && !has_varying_cast(expr, env)?)
+}
+
+/// Whether a stored expression depends on a text form that a setting or DDL can change.
+///
+/// # Errors
+/// Those of reading the catalogs.
+pub fn has_varying_cast(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
+    let mut halves = Vec::new();
+    visit::visit(expr, 0, &mut |node, _| {
+        if let Expr::CoerceViaIo { arg, ty, .. } = node {
+            halves.extend([(arg.ty().type_oid, Half::Output), (ty.type_oid, Half::Input)]);
+        }
+        let inlined = visit::own_calls(node).filter(|call| !call.properties.is_immutable());
+        halves.extend(inlined.flat_map(casts_within));
+        true
+    });
+    halves.into_iter().try_fold(false, |found, (type_oid, half)| Ok(found || can_vary(type_oid, half, env)?))
+}
+
+/// What a call may cast that was accepted for its body, and not for its declaration.
+fn casts_within(call: &Call) -> impl Iterator<Item = (Oid, Half)> {
+    let args = call.args.iter().map(|arg| (arg.ty().type_oid, Half::Output));
+    args.chain([(call.ty.type_oid, Half::Input)]).filter(|&(type_oid, half)| !is_refused(type_oid, half))
+}
+
+/// Whether it is a built-in type without parts, whose function for this half is declared immutable.
+pub(super) fn has_immutable_text(type_oid: Oid, half: Half) -> bool {
+    match type_oid {
+        _ if is_refused(type_oid, half) => false,
+        ACLITEM | REGPROCEDURE | REGOPER | REGOPERATOR | REGCOLLATION | REGROLE | REGNAMESPACE
+        | REGCONFIG | REGDICTIONARY => false,
+        XML => half == Half::Output,
+        UNKNOWN | CSTRING => true,
+        _ => redoubt_functions::builtin_type(type_oid)
+            .is_some_and(|info| info.typtype == 'b' && info.category != 'A'),
+    }
+}
+
+/// The mutable halves that no stored expression has. The list cannot grow, because dumps must go on loading.
+fn is_refused(type_oid: Oid, half: Half) -> bool {
+    match type_oid {
+        DATE | TIMESTAMP | TIMESTAMPTZ | INTERVAL | MONEY | RECORD | REGCLASS | REGPROC | REGTYPE => true,
+        // A time of day reads `now`, but prints alike under all settings.
+        TIME | TIMETZ => half == Half::Input,
+        _ => false,
+    }
+}
+
+fn can_vary(type_oid: Oid, half: Half, env: &dyn Env) -> PgResult<bool> {
+    // `xmloption` only decides whether a text is refused.
+    if has_immutable_text(type_oid, half) || type_oid == XML {
+        return Ok(false);
+    }
+    let Some(info) = env.type_info(type_oid)? else { return Ok(true) };
+    let part = match info.typtype {
+        'd' => info.basetype,
+        'r' | 'm' => env.range_type(type_oid)?.map_or(0, |range| range.subtype),
+        'b' if info.category == 'A' && info.elem != 0 => {
+            // `array_nulls` decides whether NULL is a string.
+            if half == Half::Input && env.type_info(info.elem)?.is_some_and(|element| element.category == 'S')
+            {
+                return Ok(true);
+            }
+            info.elem
+        }
+        'b' if info.alike != 0 => info.alike,
+        // The extensions' types read no setting.
+        'b' => return Ok(redoubt_functions::builtin_type(type_oid).is_some()),
+        // Labels are renamed, and fields come and go.
+        _ => return Ok(true),
+    };
+    can_vary(part, half, env)
+}
