@@ -158,7 +158,7 @@ fn call_can_fail(call: &Call) -> bool {
             !collation::is_basic(call.input_collation)
                 || !matches!(&call.args[..], [_, Expr::Const { value: Datum::Text(pattern), .. }] if !pattern.ends_with('\\'))
         }
-        Failure::Possible => true,
+        Failure::Division | Failure::Possible => true,
     }
 }
 

@@ -64,6 +64,8 @@ pub enum Failure {
     NumericOverflow,
     /// Only if the second, a pattern of LIKE, ends in its escape character.
     TrailingEscape,
+    /// Above all if the last, a divisor, is zero.
+    Division,
     /// Nothing is known.
     Possible,
 }
@@ -128,7 +130,7 @@ const EFFECTS: [(Effect, &str); 4] = [
 ];
 
 /// Leakproof functions never fail, and need no entry. `*` stands for each of the six comparisons.
-const FAILURES: [(Failure, &str); 3] = [
+const FAILURES: [(Failure, &str); 4] = [
     (
         Failure::Never,
         "numeric_* enum_* jsonb_* array_* range_* multirange_* tsvector_* tsquery_* citext:citext_*
@@ -140,6 +142,13 @@ const FAILURES: [(Failure, &str); 3] = [
     ),
     (Failure::NumericOverflow, "numeric_add numeric_sub numeric_mul"),
     (Failure::TrailingEscape, "textlike textnlike"),
+    (
+        Failure::Division,
+        "int2div int24div int28div int42div int4div int48div int82div int84div int8div int2mod int4mod int8mod
+         float4div float48div float84div float8div numeric_div numeric_div_trunc numeric_mod interval_div
+         cash_div_cash cash_div_flt4 cash_div_flt8 cash_div_int2 cash_div_int4 cash_div_int8
+         point_div box_div path_div_pt circle_div_pt",
+    ),
 ];
 
 fn by_symbol<T: Copy>(table: &[(T, &str)]) -> FxHashMap<String, T> {

@@ -246,6 +246,13 @@ pub struct ProcFacts {
 }
 
 impl ProcFacts {
+    /// What its code in the binary is called, without an extension's name and argument types. Empty for a user's code.
+    pub(crate) fn code_name(&self) -> &str {
+        let symbol = if self.properties.is_native { self.symbol() } else { "" };
+        let symbol = symbol.split_once('(').map_or(symbol, |(name, _)| name);
+        symbol.split_once(':').map_or(symbol, |(_, name)| name)
+    }
+
     /// The C symbol to call it by: its own, or that of its language's call handler.
     pub fn symbol(&self) -> &str {
         match &*self.language {

@@ -16,4 +16,5 @@ pub(crate) mod pushdown;
 pub(crate) mod range_bounds;
 pub(crate) mod row_lists;
 pub(crate) mod sublink_joins;
+pub(crate) mod uncorrelated_exists;
 pub(crate) mod virtual_columns;

@@ -19,6 +19,7 @@ impl LevelPlanner<'_, '_> {
         else {
             return Ok(None);
         };
+        let Some(proc) = self.builder.ctx.catalog.proc(call.proc_oid)? else { return Ok(None) };
         let listed = &stats.elements;
         let unlisted = listed.iter().map(|(_, share)| share / 2.0).fold(MAX_UNLISTED, f64::min);
         let share = match value {
@@ -27,16 +28,14 @@ impl LevelPlanner<'_, '_> {
                 let fitting = listed.iter().filter(|(lexeme, _)| lexeme.as_str().is_ok_and(fits));
                 any_of(fitting.map(|(_, share)| *share)).max(unlisted)
             }),
-            Datum::Array(array)
-                if call.function.is_some() && [contains, "arrayoverlap"].contains(&&*call.name) =>
-            {
+            Datum::Array(array) if [contains, "arrayoverlap"].contains(&proc.code_name()) => {
                 let shares = array.elems.iter().map(|wanted| match wanted {
                     Datum::Null => 0.0,
                     _ => listed
                         .binary_search_by(|(element, _)| compare::cmp(array.elem_type, element, wanted))
                         .map_or(unlisted, |at| listed[at].1),
                 });
-                if &*call.name == contains { shares.product() } else { any_of(shares) }
+                if proc.code_name() == contains { shares.product() } else { any_of(shares) }
             }
             _ => return Ok(None),
         };

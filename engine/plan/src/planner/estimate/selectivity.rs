@@ -233,7 +233,12 @@ impl LevelPlanner<'_, '_> {
             "arraycontsel" => self.element_selectivity(call)?.unwrap_or(0.001),
             "tsmatchjoinsel" | "likejoinsel" | "regexeqjoinsel" => DEFAULT_MATCH,
             "contsel" | "contjoinsel" | "arraycontjoinsel" => 0.001,
-            "rangesel" | "multirangesel" => range_selectivity(&call.name),
+            "rangesel" | "multirangesel" => self
+                .builder
+                .ctx
+                .catalog
+                .proc(call.proc_oid)?
+                .map_or(DEFAULT_INEQ, |proc| range_selectivity(proc.code_name())),
             "areasel" | "areajoinsel" => 0.005,
             "positionsel" | "positionjoinsel" => 0.1,
             "networksel" | "matchingjoinsel" => 0.010,

@@ -225,12 +225,12 @@ impl LevelPlanner<'_, '_> {
             return Ok(1.0);
         }
         let Some(facts) = self.builder.ctx.catalog.proc(call.proc_oid)? else { return Ok(1000.0) };
-        if facts.name.as_ref() == "generate_series"
+        if facts.code_name().starts_with("generate_series")
             && let Some(rows) = series_rows(&call.args)
         {
             return Ok(clamp_rows(rows));
         }
-        if facts.name.as_ref() == "unnest" && call.args.len() == 1 {
+        if facts.code_name().ends_with("_unnest") && call.args.len() == 1 {
             return Ok(clamp_rows(cost::array_length(&call.args[0])));
         }
         Ok(clamp_rows(facts.rows))

@@ -299,7 +299,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let index_only = self.covers(range, index, restrictions, conditions);
-        if let Some(order) = self.searched_distance(range, index).filter(|_| outer.is_empty()) {
+        if let Some(order) = self.searched_distance(range, index)?.filter(|_| outer.is_empty()) {
             let wanted = self.wanted_order[..1].to_vec();
             let mut path =
                 self.index_scan(range, index, conditions, restrictions, &outer, (false, index_only), wanted)?;

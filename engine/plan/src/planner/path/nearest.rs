@@ -103,29 +103,35 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// The first key of the wanted order, if it is a distance that a GiST index knows.
-    pub(crate) fn searched_distance(&self, range: usize, index: &IndexFacts) -> Option<ByDistance> {
+    pub(crate) fn searched_distance(&self, range: usize, index: &IndexFacts) -> PgResult<Option<ByDistance>> {
         let (IndexForm::Searched(classes), [key, ..]) = (&index.form, &self.wanted_order[..]) else {
-            return None;
+            return Ok(None);
         };
-        self.classes[key.class].members.iter().filter(|_| !key.descending && !key.nulls_first).find_map(
-            |member| {
-                let (call, _) = operator_of(&member.expr).filter(|(call, _)| call.function.is_some())?;
-                let own =
-                    || classes.iter().find_map(|class| Some((0..2, class.distance_strategy(&call.name)?)));
-                let (sides, strategy) = searched_operands(&call.name).or_else(own)?;
-                sides.into_iter().find_map(|side| {
-                    let column = index.columns[..index.key_columns].iter().zip(classes.iter()).position(
-                        |(column, class)| {
-                            (class.has_distance() || class.distance_strategy(&call.name).is_some())
-                                && matches_column(range, column, &call.args[side])
-                        },
-                    )?;
-                    let from = &call.args[1 - side];
-                    (self.local_relids(from).is_empty() && !properties::is_volatile(from)).then(|| {
-                        ByDistance { distance: member.expr.clone(), from: from.clone(), column, strategy }
-                    })
-                })
-            },
-        )
+        for member in self.classes[key.class].members.iter().filter(|_| !key.descending && !key.nulls_first) {
+            let Some((call, _)) = operator_of(&member.expr) else { continue };
+            let Some(proc) = self.builder.ctx.catalog.proc(call.proc_oid)? else { continue };
+            let function = proc.code_name();
+            let own = || classes.iter().find_map(|class| Some((0..2, class.distance_strategy(function)?)));
+            let Some((sides, strategy)) = searched_operands(function).or_else(own) else { continue };
+            for side in sides {
+                let column = index.columns.iter().zip(classes.iter()).position(|(column, class)| {
+                    (class.has_distance() || class.distance_strategy(function).is_some())
+                        && matches_column(range, column, &call.args[side])
+                });
+                let from = &call.args[1 - side];
+                if let Some(column) = column
+                    && self.local_relids(from).is_empty()
+                    && !properties::is_volatile(from)
+                {
+                    return Ok(Some(ByDistance {
+                        distance: member.expr.clone(),
+                        from: from.clone(),
+                        column,
+                        strategy,
+                    }));
+                }
+            }
+        }
+        Ok(None)
     }
 }

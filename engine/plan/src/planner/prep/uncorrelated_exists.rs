@@ -1,0 +1,151 @@
+//! The subquery of an EXISTS that only equalities link with the outer row, as that of `(outer values) IN (SELECT ...)`.
+//!
+//! It must not be volatile. As in PostgreSQL it may be able to fail, though for few outer rows not in the common ways.
+
+use super::pullup::{has_level_up, is_plain, reads_changing_store};
+use crate::builder::Builder;
+use crate::facts::operator_call;
+use crate::planner::conditions::clause::{conjuncts, operator_of};
+use crate::planner::inspect;
+use crate::planner::plan::sublink::outer_ranges;
+use crate::planner::relset::RelSet;
+use redoubt_analyze::properties::{self, Failure};
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+
+/// For so many outer rows a scan each is bearable. For more, PostgreSQL hashes too, whatever the conditions are.
+const FEW_ROWS: f64 = 20.0;
+
+/// The query without the equalities that link it with the outer row, and those as the tests of an IN.
+pub(crate) fn uncorrelated(
+    builder: &Builder<'_>,
+    mut query: Query,
+    outer_rows: f64,
+) -> PgResult<Option<(Query, Vec<SubLinkTest>)>> {
+    let outer = outer_ranges(&query);
+    let is_simple = is_plain(&query)
+        && query.target_list.is_empty()
+        && query.limit_count.is_none()
+        && !properties::is_volatile_query(&query)
+        && !reads_changing_store(&query);
+    let Some(condition) =
+        query.jointree.quals.take().filter(|condition| is_simple && !has_level_up(condition))
+    else {
+        return Ok(None);
+    };
+    let (mut conditions, mut rest, mut tests) = (Vec::new(), Vec::new(), Vec::new());
+    conjuncts(condition, &mut conditions);
+    for condition in conditions {
+        let Some((test, expr)) = link_of(builder, &condition, &outer)? else {
+            rest.push(condition);
+            continue;
+        };
+        query.target_list.push(TargetEntry {
+            expr,
+            name: "".into(),
+            junk: false,
+            target_attno: 0,
+            origin: (0, 0),
+        });
+        tests.push(test);
+    }
+    query.jointree.quals = Some(Expr::And(rest));
+    // A plan for DataFusion must not fail where that for the row executor would have used an index.
+    let (is_for_few, is_columnar) = (outer_rows <= FEW_ROWS, builder.ctx.settings.groups_subqueries);
+    let may_fail = (is_for_few || is_columnar)
+        && visit::any_in_query(&query, &mut |node, depth| {
+            may_rely_on_link(node, depth) || !is_columnar && casts_document(node)
+        });
+    let is_hashable = !may_fail && outer_ranges(&query).is_empty() && builder.hashable_tests(&tests)?;
+    Ok(is_hashable.then_some((query, tests)))
+}
+
+/// A comparison of an outer value with one of the subquery's own: as a test of IN, and that own value.
+fn link_of(builder: &Builder<'_>, condition: &Expr, outer: &RelSet) -> PgResult<Option<(SubLinkTest, Expr)>> {
+    let Some((call, operator)) = operator_of(condition) else { return Ok(None) };
+    let is_own = |expr: &Expr| !inspect::mentions(expr, outer);
+    let is_outer = |expr: &Expr| {
+        !is_own(expr)
+            && !visit::any(expr, &mut |node, depth| match node {
+                Expr::Var(var) => !outer.contains(var.rt),
+                other => matches!(other, Expr::SubLink(_)) || may_rely_on_link(other, depth),
+            })
+    };
+    let (outer, own, operator) = match &call.args[..] {
+        [a, b] if is_outer(a) && is_own(b) => (a, b, operator),
+        [a, b] if is_outer(b) && is_own(a) => {
+            (b, a, builder.ctx.catalog.operator(operator)?.map_or(0, |facts| facts.commutator))
+        }
+        _ => return Ok(None),
+    };
+    Ok(
+        match operator_call(
+            builder.ctx.catalog,
+            operator,
+            outer.clone(),
+            Expr::CaseTest(own.ty()),
+            call.input_collation,
+        )? {
+            Some(Expr::Call(call)) => Some((SubLinkTest { left: outer.clone(), call: *call }, own.clone())),
+            _ => None,
+        },
+    )
+}
+
+/// Whether a node parses, expands or divides by a column. That commonly works only for the rows that the outer row is
+/// linked with, and hashing would try it on all.
+fn may_rely_on_link(node: &Expr, _depth: usize) -> bool {
+    match node {
+        Expr::CoerceViaIo { arg, ty, .. } => ty.type_oid != redoubt_functions::types::TEXT && has_column(arg),
+        Expr::Call(call) if call.returns_set => has_column(node),
+        Expr::Call(call) => {
+            // A user's operator may be a division, too.
+            let may_divide = call.properties.failure == Failure::Division
+                || !call.properties.is_native && matches!(call.form, CallForm::Operator { .. });
+            may_divide && call.args.last().is_some_and(has_column)
+        }
+        _ => false,
+    }
+}
+
+/// The same of a cast from `jsonb`.
+fn casts_document(node: &Expr) -> bool {
+    matches!(node, Expr::Call(call) if call.form == CallForm::ExplicitCast && call.arg_types == [redoubt_functions::types::JSONB])
+        && has_column(node)
+}
+
+fn has_column(expr: &Expr) -> bool {
+    visit::any(expr, &mut |node, _| matches!(node, Expr::Var(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::planner::fixture::with_query;
+
+    /// How many equalities become tests of the IN.
+    fn links(condition: &str, outer_rows: f64) -> Option<usize> {
+        const ROWS: &str = "(VALUES (1, 'a'::text), (2, 'b'))";
+        let sql = format!("SELECT EXISTS (SELECT FROM {ROWS} t(i, x) WHERE {condition}) FROM {ROWS} o(i, x)");
+        with_query(&sql, |builder, query| {
+            let Expr::SubLink(link) = &query.target_list[0].expr else { unreachable!("it is written so") };
+            Ok(uncorrelated(builder, link.query.clone(), outer_rows)?.map(|(_, tests)| tests.len()))
+        })
+    }
+
+    #[test]
+    fn only_equalities_may_link() {
+        assert_eq!(links("t.i = o.i AND o.x = t.x AND t.i / 2 > 0", 1.0), Some(2));
+        assert_eq!(links("t.i = o.i AND o.x < t.x", 1.0), None);
+        assert_eq!(links("t.i = o.i AND t.i < random()", 1.0), None);
+    }
+
+    #[test]
+    fn what_commonly_fails_is_hashed_only_for_many_rows() {
+        for value in ["t.x::int", "1 / t.i", "mod(1, t.i)"] {
+            let condition = format!("t.i = o.i AND {value} > 0");
+            assert_eq!([1.0, 1000.0].map(|rows| links(&condition, rows)), [None, Some(1)], "{value}");
+        }
+    }
+}
