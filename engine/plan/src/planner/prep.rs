@@ -6,7 +6,7 @@ pub(crate) mod expand;
 pub(crate) mod fold;
 pub(crate) mod grouped_subquery;
 pub(crate) mod grouping_keys;
-mod join_pushdown;
+pub(crate) mod join_pushdown;
 pub(crate) mod modify_targets;
 pub(crate) mod outer_joins;
 pub(crate) mod placeholder;

@@ -151,6 +151,10 @@ impl LevelPlanner<'_, '_> {
         if same(left, right) {
             return Ok(false);
         }
+        // A class would compare a side that can fail with the driving row, in a scan and before the conditions that guard it.
+        if !self.builder.replanning.is_empty() && self.builder.can_fail_on(&clause.expr, &clause.relids)? {
+            return Ok(false);
+        }
         let families = equality.families.clone();
         let left_member = self.member(left, equality.left_type);
         let right_member = self.member(right, equality.right_type);

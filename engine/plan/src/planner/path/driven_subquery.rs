@@ -6,15 +6,14 @@
 use crate::facts::Rewrite;
 use crate::flatten::any_level;
 use crate::planner::conditions::clause::Clause;
-use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
 use crate::planner::level::{BaseRel, LevelPlanner, PlannedLevel};
 use crate::planner::path::{self, Path};
-use crate::planner::prep::pullup::is_plain;
-use crate::planner::prep::pushdown::{Pushed, Source, is_plain_union_all, push_down};
+use crate::planner::prep::join_pushdown::{JoinCondition, with_joins};
+use crate::planner::prep::pushdown::Source;
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
-use redoubt_analyze::query::{Expr, Query, RangeTblEntry, RteKind};
+use redoubt_analyze::query::{Query, RangeTblEntry, RteKind};
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
@@ -100,14 +99,19 @@ impl LevelPlanner<'_, '_> {
                 continue;
             }
             let joins = self.clauses_under(range, &outer)?;
-            let Some(query) = self.with_joins(&unplanned.query, range, &joins)? else { continue };
+            let Some(query) =
+                with_joins(self.builder, &unplanned.query, range, conditions_on(range, &joins))?
+            else {
+                continue;
+            };
             plans_left -= 1;
             let mut planned = self.replan(range, &unplanned, query, &outer)?;
             // A lesser condition must not cost the search by the keys.
             let keys = Vec::from_iter(joins.iter().filter(|join| join.equality.is_some()).cloned());
             if planned.is_none()
                 && keys.len() < joins.len()
-                && let Some(query) = self.with_joins(&unplanned.query, range, &keys)?
+                && let Some(query) =
+                    with_joins(self.builder, &unplanned.query, range, conditions_on(range, &keys))?
             {
                 planned = self.replan(range, &unplanned, query, &outer)?;
             }
@@ -148,7 +152,7 @@ impl LevelPlanner<'_, '_> {
         if self.builder.replanning.iter().any(is_driving) { Source::Join } else { Source::Restriction }
     }
 
-    /// Looks at the joins' conditions again where they have arrived. Pulling up and equivalence classes have put expressions in the
+    /// Looks at the joins' conditions again where they have arrived. Pulling up has put expressions in the
     /// places of their columns.
     pub(super) fn check_driving_conditions(&mut self) -> PgResult<()> {
         for at in 0..self.builder.replanning.len() {
@@ -175,35 +179,9 @@ impl LevelPlanner<'_, '_> {
             .map(|around| around.loops)
             .product()
     }
-
-    /// A copy of the subquery that tests some of these conditions.
-    fn with_joins(&self, written: &Query, range: usize, joins: &[Rc<Clause>]) -> PgResult<Option<Query>> {
-        // What a condition computes from the outer row may fail too, for a row without a partner. A hash join would compute
-        // the side of an equality for such a row as well, and a search in a plain subquery the value that it looks for.
-        let is_simple = is_plain_union_all(written)
-            || is_plain(written) && written.distinct.is_none() && written.sort.is_empty();
-        let (mut query, mut has_moved) = (written.clone(), false);
-        for join in joins.iter().filter(|join| join.relids.contains(range)) {
-            if is_simple && tests_bare_columns(&join.expr, &RelSet::single(range))
-                || join.equality.is_some()
-                || self.builder.is_leakproof(&join.expr)
-            {
-                has_moved |=
-                    push_down(self.builder, &mut query, range, &join.expr, Source::Join)? != Pushed::Nowhere;
-            }
-        }
-        Ok(has_moved.then_some(query))
-    }
 }
 
-/// Whether a condition tests the columns of these relations as they are, and computes nothing from them first.
-fn tests_bare_columns(condition: &Expr, of: &RelSet) -> bool {
-    let is_bare = |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::mentions(arg, of);
-    match condition {
-        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_bare_columns(part, of)),
-        Expr::Call(call) => call.args.iter().all(is_bare),
-        Expr::ScalarArrayOp { call, .. } => call.args.iter().all(is_bare),
-        Expr::IsNull { arg, .. } => is_bare(arg),
-        other => is_bare(other),
-    }
+fn conditions_on(range: usize, joins: &[Rc<Clause>]) -> impl Iterator<Item = JoinCondition<'_>> {
+    let own = joins.iter().filter(move |join| join.relids.contains(range));
+    own.map(|join| JoinCondition { expr: &join.expr, is_equality: join.equality.is_some() })
 }

@@ -2,10 +2,11 @@
 //! Inside it also meets those that are filtered out or superseded, so it must not be able to fail, and must respect the
 //! equality by which the subquery takes rows together.
 
-use super::pullup::from_ranges;
-use super::pushdown::over_targets;
+use super::pullup::{from_ranges, is_plain};
+use super::pushdown::{Pushed, Source, is_plain_union_all, over_targets, push_down};
 use crate::builder::Builder;
 use crate::facts::IndexColumn;
+use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
 use crate::planner::path::cte::is_union_all;
 use crate::planner::path::index_paths::matches_column;
@@ -16,6 +17,36 @@ use redoubt_analyze::{properties, visit};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
+
+/// A condition that joins a subquery with other relations.
+pub(crate) struct JoinCondition<'a> {
+    pub expr: &'a Expr,
+    /// A join could hash or merge by it.
+    pub is_equality: bool,
+}
+
+/// A copy of the subquery at `range` that tests some of these conditions; nothing if none may enter.
+pub(crate) fn with_joins<'a>(
+    builder: &Builder<'_>,
+    written: &Query,
+    range: usize,
+    joins: impl IntoIterator<Item = JoinCondition<'a>>,
+) -> PgResult<Option<Query>> {
+    // What a condition computes from the outer row may fail too, for a row without a partner. A hash join would compute
+    // the side of an equality for such a row as well, and a search in a plain subquery the value that it looks for.
+    let is_simple = is_plain_union_all(written)
+        || is_plain(written) && written.distinct.is_none() && written.sort.is_empty();
+    let (mut query, mut has_moved) = (written.clone(), false);
+    for JoinCondition { expr, is_equality } in joins {
+        if is_simple && tests_bare_columns(expr, &RelSet::single(range))
+            || is_equality
+            || builder.is_leakproof(expr)
+        {
+            has_moved |= push_down(builder, &mut query, range, expr, Source::Join)? != Pushed::Nowhere;
+        }
+    }
+    Ok(has_moved.then_some(query))
+}
 
 impl Builder<'_> {
     /// For a condition over `range`, which stands for the query.
@@ -148,5 +179,46 @@ impl Builder<'_> {
             }
         }
         Ok(true)
+    }
+}
+
+/// Whether a condition tests the columns of these relations as they are, and computes nothing from them first.
+fn tests_bare_columns(condition: &Expr, of: &RelSet) -> bool {
+    let is_bare = |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::mentions(arg, of);
+    match condition {
+        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(|part| tests_bare_columns(part, of)),
+        Expr::Call(call) => call.args.iter().all(is_bare),
+        Expr::ScalarArrayOp { call, .. } => call.args.iter().all(is_bare),
+        Expr::IsNull { arg, .. } => is_bare(arg),
+        other => is_bare(other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::planner::fixture::with_query;
+
+    fn enters(select: &str, operator: &str, value: &str) -> bool {
+        const ROWS: &str = "(VALUES (1), (2))";
+        let sql =
+            format!("SELECT FROM ({select} i FROM {ROWS} t(i)) s, {ROWS} o(i) WHERE s.i {operator} {value}");
+        with_query(&sql, |builder, query| {
+            let (&FromItem::Rte(range), RteKind::Subquery(inner), Some(expr)) =
+                (&query.jointree.items[0], &query.rtable[0].kind, &query.jointree.quals)
+            else {
+                unreachable!("the statement is written so")
+            };
+            Ok(with_joins(builder, inner, range, [JoinCondition { expr, is_equality: operator == "=" }])?
+                .is_some())
+        })
+    }
+
+    #[test]
+    fn an_outer_value_that_can_fail_enters_only_where_a_join_would_compute_it() {
+        assert!(enters("SELECT", "<", "1 / o.i"));
+        assert!(enters("SELECT DISTINCT", "=", "1 / o.i"));
+        assert!(enters("SELECT DISTINCT", "<", "o.i"));
+        assert!(!enters("SELECT DISTINCT", "<", "1 / o.i"));
     }
 }
