@@ -3,6 +3,7 @@
 //! `--only a,b` chooses generators. `--seeds a..b` and `--queries n` say how much each does, and `--minutes n` lets each
 //! go on to further seeds for that long. Every seed gets new servers. Every difference is printed with its statements
 //! and fails the run. `--executor datafusion` also asks each query in both of Redoubt's executors.
+//! `--set name=value`, which may be repeated, starts Redoubt with a setting.
 //! `--replay file` plays and shortens a script that the generator `migrations` has printed.
 //!
 //! On version 15, every third seed starts Redoubt on a directory of an earlier release. With `--directory file.tar.zst`,
@@ -29,6 +30,7 @@ struct Options {
     in_both_executors: bool,
     script: Option<String>,
     directory: Option<PathBuf>,
+    settings: Vec<&'static str>,
 }
 
 fn main() -> ExitCode {
@@ -51,6 +53,7 @@ fn options() -> Result<Options, String> {
         in_both_executors: false,
         script: None,
         directory: None,
+        settings: Vec::new(),
     };
     let mut arguments = std::env::args().skip(1);
     while let Some(option) = arguments.next() {
@@ -67,6 +70,7 @@ fn options() -> Result<Options, String> {
             "--queries" => options.cases = Some(number(&value)? as usize),
             "--minutes" => options.at_least = Duration::from_secs(number(&value)?.saturating_mul(60)),
             "--directory" => options.directory = Some(value.into()),
+            "--set" => options.settings.push(value.leak()),
             "--replay" => {
                 options.script =
                     Some(std::fs::read_to_string(&value).map_err(|error| format!("{value}: {error}"))?)
@@ -84,7 +88,8 @@ fn run(options: &Options) -> Result<bool, String> {
     let mut theirs =
         Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
     let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
-    (ours.settings, theirs.settings) = ([COUNTING_WORK, OUR_SETTINGS].concat().leak(), COUNTING_WORK);
+    (ours.settings, theirs.settings) =
+        ([COUNTING_WORK, OUR_SETTINGS, &options.settings[..]].concat().leak(), COUNTING_WORK);
     let proxy = options
         .in_both_executors
         .then(|| BothExecutors::start(ours.port))
