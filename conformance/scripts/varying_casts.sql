@@ -10,6 +10,14 @@ ALTER TABLE stamped ALTER later TYPE timestamptz, ALTER zoned TYPE timestamp;
 INSERT INTO stamped VALUES ('2021-01-02 03:00');
 TABLE stamped;
 ALTER TABLE stamped ADD written timestamptz GENERATED ALWAYS AS (at::timestamptz) STORED;
+-- Its index follows it, also if an UPDATE of another column gives it a new value.
+ALTER TABLE stamped ADD note text;
+CREATE INDEX ON stamped (later);
+SET TimeZone = 'UTC';
+UPDATE stamped SET note = 'moved';
+SET enable_seqscan = off;
+SELECT note, (SELECT count(*) FROM stamped WHERE later = s.later) FROM stamped s;
+RESET enable_seqscan;
 -- A constraint on a text that has changed since excludes no table.
 CREATE TYPE mood AS ENUM ('calm', 'glad');
 CREATE TABLE diary (m mood, days date[]);
@@ -27,3 +35,4 @@ CREATE TABLE spring () INHERITS (moments);
 INSERT INTO spring VALUES ('2024-03-10 03:20');
 SELECT count(*) FROM moments WHERE at > timestamp '2024-03-10 03:10' AND at < timestamp '2024-03-10 02:30';
 DROP TABLE stamped, diary, calm_days, moments, spring;
+DROP TYPE mood;

@@ -57,7 +57,8 @@ impl Generator {
     /// Whatever ends the run early counts as a difference.
     pub fn run_and_check(&self, servers: &Servers, seed: u64, cases: usize) -> Tally {
         let mut tally = Tally::default();
-        match old_tables::write(servers, seed, &mut tally)
+        match switches::set_batch_rows(servers, seed)
+            .and_then(|()| old_tables::write(servers, seed, &mut tally))
             .and_then(|()| (self.run)(servers, seed, cases, &mut tally))
         {
             Ok(()) => servers.record_damage(&mut tally, "after the last case", &[]),

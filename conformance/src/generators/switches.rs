@@ -2,13 +2,27 @@
 
 use crate::dice::Dice;
 use crate::raw_client::RawClient;
-use crate::side_by_side::rows;
+use crate::side_by_side::{ask_rows, rows};
 
 /// The settings that switch rewrites. The server is asked, so that a new one is tested at once.
 pub const SWITCHES_QUERY: &str = "SELECT name FROM pg_settings WHERE name LIKE 'redoubt.enable%' AND category LIKE 'Query Tuning%' ORDER BY 1";
 
 /// These are switched on whenever others may be off.
 const OFF_BY_DEFAULT: [&str; 2] = ["enable_partitionwise_join", "enable_partitionwise_aggregate"];
+
+/// Lets seeds take turns with the default batch and with small ones, which end within the generators' small tables.
+pub(super) fn set_batch_rows(servers: &super::Servers, seed: u64) -> Result<(), String> {
+    const SETTING: &str = "redoubt.batch_rows";
+    // Every third seed has an old directory, and those take turns too.
+    let Some(batch_rows) = [None, Some(3), Some(1)][((seed + seed / 3) % 3) as usize] else { return Ok(()) };
+    let mut client = RawClient::session(servers.our_port);
+    // Earlier releases lack it.
+    if ask_rows(&mut client, &format!("SELECT 1 FROM pg_settings WHERE name = '{SETTING}'"))?.is_empty() {
+        return Ok(());
+    }
+    ask_rows(&mut client, &format!("ALTER SYSTEM SET {SETTING} = {batch_rows}"))?;
+    ask_rows(&mut client, "SELECT pg_reload_conf()").map(drop)
+}
 
 /// It has dice of its own, so that a seed keeps its statements when a switch is added.
 pub(super) struct Switches {
