@@ -4,14 +4,38 @@
 //! the last one. A latch is a short reader-writer lock on the page's bytes. Write latches exist only inside
 //! an [`crate::Mtr`].
 
-use std::ops::Deref;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use parking_lot::lock_api::ArcRwLockWriteGuard;
 use parking_lot::{RawRwLock, RwLock, RwLockReadGuard};
 use redoubt_page::{Page, PageId};
 
-pub(crate) type Frame = Arc<RwLock<Page>>;
+use crate::pool::CopySlot;
+
+pub(crate) type Frame = Arc<RwLock<Contents>>;
+
+/// What a frame's latch guards.
+pub(crate) struct Contents {
+    pub(crate) page: Page,
+    pub(crate) copy_slot: CopySlot,
+}
+
+impl Deref for Contents {
+    type Target = Page;
+
+    #[inline]
+    fn deref(&self) -> &Page {
+        &self.page
+    }
+}
+
+impl DerefMut for Contents {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Page {
+        &mut self.page
+    }
+}
 
 /// A page that stays in the pool for as long as this lives. Cheap to clone.
 #[derive(Clone)]
@@ -21,6 +45,7 @@ pub struct PinnedPage {
 }
 
 impl PinnedPage {
+    #[inline]
     pub(crate) fn new(id: PageId, frame: Frame) -> Self {
         Self { id, frame }
     }
@@ -45,14 +70,12 @@ impl PinnedPage {
 
     #[inline]
     pub(crate) fn latch_exclusively(&self) -> WriteLatch {
-        let guard = RwLock::write_arc(&self.frame);
-        WriteLatch { guard, _held: Held::count() }
+        WriteLatch::new(RwLock::write_arc(&self.frame))
     }
 
     #[inline]
     pub(crate) fn try_latch_exclusively(&self) -> Option<WriteLatch> {
-        let guard = RwLock::try_write_arc(&self.frame)?;
-        Some(WriteLatch { guard, _held: Held::count() })
+        RwLock::try_write_arc(&self.frame).map(WriteLatch::new)
     }
 }
 
@@ -64,8 +87,14 @@ impl std::fmt::Debug for PinnedPage {
 
 /// A page latched for reading.
 pub struct ReadGuard<'a> {
-    guard: RwLockReadGuard<'a, Page>,
+    guard: RwLockReadGuard<'a, Contents>,
     _held: Held,
+}
+
+impl ReadGuard<'_> {
+    pub(crate) fn copy_slot(&self) -> &CopySlot {
+        &self.guard.copy_slot
+    }
 }
 
 impl Deref for ReadGuard<'_> {
@@ -79,8 +108,17 @@ impl Deref for ReadGuard<'_> {
 
 /// A page latched for changing; owned by the mini-transaction that changes it.
 pub(crate) struct WriteLatch {
-    pub(crate) guard: ArcRwLockWriteGuard<RawRwLock, Page>,
+    pub(crate) guard: ArcRwLockWriteGuard<RawRwLock, Contents>,
     _held: Held,
+}
+
+impl WriteLatch {
+    /// Withdraws the page's copy, so that its readers wait for the latch like all others.
+    #[inline]
+    fn new(mut guard: ArcRwLockWriteGuard<RawRwLock, Contents>) -> Self {
+        guard.copy_slot = CopySlot::default();
+        Self { guard, _held: Held::count() }
+    }
 }
 
 /// Counts the latches of the current thread.

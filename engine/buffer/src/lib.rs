@@ -5,6 +5,7 @@
 //! | to | call |
 //! |---|---|
 //! | get at a page | [`BufferPool::pin`] → [`PinnedPage`], then [`PinnedPage::read`] → [`ReadGuard`] (derefs to `Page`) |
+//! | read a page that all read and few change | [`Space::read_unlatched`] |
 //! | read ahead | [`ReadAhead`] says how far, [`Space::read_ahead`] starts the fetch |
 //! | change pages | [`BufferPool::begin_mtr`] → [`Mtr`]: [`Mtr::latch`], [`Mtr::change`], [`Mtr::commit`] |
 //! | make, find, grow, drop relations | [`Space`]: `create_relation`, `relation`, `extend`, `pin`, `nblocks`, `drop_relation`, `sweep` |
@@ -28,6 +29,7 @@ mod mtr;
 mod pool;
 mod read_ahead;
 mod space;
+mod striped;
 mod usage;
 mod volume;
 mod wait;

@@ -14,12 +14,14 @@ use rustc_hash::FxHashMap;
 
 use crate::file_cache::{FileCache, Unwritten};
 use crate::last_changes::LastChanges;
-use crate::latch::{Frame, PinnedPage, assert_no_latch_held};
+use crate::latch::{Contents, Frame, PinnedPage, assert_no_latch_held};
 use crate::mtr::Mtr;
+use crate::striped::Striped;
 use crate::volume::PageVolume;
 use crate::{ColdReads, Count, Wait};
 
 mod clock;
+mod copies;
 mod fetch_ahead;
 mod file;
 mod filtered;
@@ -28,6 +30,7 @@ mod prefetch;
 mod replay;
 mod unread;
 
+pub(crate) use copies::CopySlot;
 pub use inspect::BufferState;
 
 /// How often a frame must be passed over before it goes, at most; as in PostgreSQL's clock.
@@ -37,6 +40,9 @@ const MIN_SHARD_FRAMES: usize = 64;
 const MAX_SHARDS: usize = 128;
 /// This part of a full pool is what large scans have for themselves.
 const PART_FOR_SCANS: usize = 8;
+/// Indexes of [`PoolInner::counters`].
+const HITS: usize = 0;
+const MTRS: usize = 1;
 
 /// Whether a page is likely to be wanted again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,15 +60,16 @@ pub struct BufferPool {
 }
 
 pub(crate) struct PoolInner {
+    /// No other pool of the process has it.
+    number: u64,
     volume: Arc<dyn PageVolume>,
     shards: Box<[Shard]>,
-    shard_bits: u32,
     /// Pages that each shard keeps.
     shard_capacity: AtomicUsize,
     read_points: Mutex<ReadPoints>,
     pages_fetched: AtomicU64,
     pages_dropped: AtomicU64,
-    mtrs: AtomicU64,
+    counters: Striped,
     checks_redo: AtomicBool,
     round_trips: AtomicU64,
     finisher: fetch_ahead::Finisher,
@@ -86,10 +93,9 @@ struct ReadPoint {
     round_trip: u64,
 }
 
+#[repr(align(64))]
 struct Shard {
     table: RwLock<Table>,
-    /// Pages asked for that were here; on the cache line that the lock has just been taken on.
-    hits: AtomicU64,
 }
 
 #[derive(Default)]
@@ -164,23 +170,22 @@ impl BufferPool {
     /// A pool that keeps about `shared_buffers_pages` pages of `volume`. It exceeds that rather than fail
     /// when everything is pinned or not durable yet.
     pub fn new(volume: Arc<dyn PageVolume>, shared_buffers_pages: usize) -> Self {
+        static POOLS: AtomicU64 = AtomicU64::new(0);
         let shards = (shared_buffers_pages / MIN_SHARD_FRAMES).clamp(1, MAX_SHARDS);
-        let shard_bits = shards.ilog2();
-        let shards = 1usize << shard_bits;
+        let shards = 1usize << shards.ilog2();
         let capacity = shared_buffers_pages.div_ceil(shards).max(4);
-        let shards =
-            (0..shards).map(|_| Shard { table: RwLock::default(), hits: AtomicU64::new(0) }).collect();
+        let shards = (0..shards).map(|_| Shard { table: RwLock::default() }).collect();
         Self {
             inner: Arc::new(PoolInner {
                 volume,
                 shards,
-                shard_bits,
+                number: POOLS.fetch_add(1, Ordering::Relaxed),
                 last_changes: LastChanges::default(),
                 shard_capacity: AtomicUsize::new(capacity),
                 read_points: Mutex::default(),
                 pages_fetched: AtomicU64::new(0),
                 pages_dropped: AtomicU64::new(0),
-                mtrs: AtomicU64::new(0),
+                counters: Striped::default(),
                 checks_redo: AtomicBool::new(true),
                 round_trips: AtomicU64::new(0),
                 finisher: OnceLock::new(),
@@ -254,11 +259,10 @@ impl BufferPool {
     /// Pins a page if it is here. Never blocks.
     #[inline]
     pub fn pin_cached(&self, id: PageId, access: Access) -> Option<PinnedPage> {
-        let shard = self.shard(id);
-        let table = shard.table.read();
+        let table = self.shard(id).table.read();
         let slot = &table.slots[*table.places.get(&id)?];
         slot.touch(access);
-        shard.hits.fetch_add(1, Ordering::Relaxed);
+        self.inner.counters.add(HITS, 1);
         Some(slot.pin())
     }
 
@@ -304,13 +308,13 @@ impl BufferPool {
     pub fn stats(&self) -> PoolStats {
         PoolStats {
             pages: self.inner.shards.iter().map(|shard| shard.table.read().slots.len()).sum(),
-            hits: self.inner.shards.iter().map(|shard| shard.hits.load(Ordering::Relaxed)).sum(),
+            hits: self.inner.counters.parts(HITS).sum(),
             pages_fetched: self.inner.pages_fetched.load(Ordering::Relaxed),
             round_trips: self.inner.round_trips.load(Ordering::Relaxed),
             file_pages: self.inner.file_cache.get().map_or(0, FileCache::page_count),
             file_hits: self.inner.file_cache.get().map_or(0, FileCache::hits),
             pages_dropped: self.inner.pages_dropped.load(Ordering::Relaxed),
-            mtrs: self.inner.mtrs.load(Ordering::Relaxed),
+            mtrs: self.inner.counters.parts(MTRS).sum(),
         }
     }
 
@@ -354,16 +358,14 @@ impl BufferPool {
 
     pub(crate) fn count_mtr(&self) {
         // The floor has to move even when everything is in memory and nothing is ever fetched.
-        if self.inner.mtrs.fetch_add(1, Ordering::Relaxed) % 1024 == 1023 {
+        if self.inner.counters.add(MTRS, 1) % 1024 == 1023 {
             self.advance_read_floor();
         }
     }
 
     #[inline]
     fn shard(&self, id: PageId) -> &Shard {
-        // Fibonacci hashing: neighbouring pages go to different shards.
-        let hash = id.get().wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        &self.inner.shards[(hash >> 32) as usize & ((1 << self.inner.shard_bits) - 1)]
+        &self.inner.shards[spread(id) & (self.inner.shards.len() - 1)]
     }
 
     #[cold]
@@ -496,11 +498,12 @@ impl BufferPool {
         self.write_to_file(table, leaving);
     }
 
-    /// Every page that leaves passes here, under its table's lock: the file cache must learn of its newest version.
+    /// Every page that leaves passes here, under its table's lock: the file cache must learn of its newest version, and
+    /// its copy must be withdrawn before it can come back.
     fn see_off(&self, slot: Slot) -> Option<Unwritten> {
         self.inner.pages_dropped.fetch_add(1, Ordering::Relaxed);
+        let page = Arc::into_inner(slot.frame).expect("a page that is dropped has no pin").into_inner().page;
         let cache = self.inner.file_cache.get()?;
-        let page = Arc::into_inner(slot.frame).expect("a page that is dropped has no pin").into_inner();
         if page.is_blank() {
             cache.forget(slot.id);
             return None;
@@ -563,5 +566,11 @@ impl Drop for Fetching<'_> {
 }
 
 fn new_frame(page: Page) -> Frame {
-    Arc::new(RwLock::new(page))
+    Arc::new(RwLock::new(Contents { page, copy_slot: CopySlot::default() }))
+}
+
+/// Fibonacci hashing: neighbouring pages get different low bits.
+#[inline]
+fn spread(id: PageId) -> usize {
+    (id.get().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize
 }

@@ -5,7 +5,9 @@
 
 use std::cell::Cell;
 use std::ops::{AddAssign, Index, Sub};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
+
+use crate::striped::Striped;
 
 /// What is counted. The first five are also counted by relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,15 +68,11 @@ pub enum Count {
 
 const COUNTS: usize = Count::SessionUs as usize + 1;
 const BY_RELATION: usize = Count::Fetched as usize + 1;
-/// Threads are spread over so many cache lines of a relation.
-const STRIPES: usize = 8;
+/// Where [`Reads`] has the time of the last scan, behind the counts.
+const LAST_SCAN: usize = BY_RELATION;
 
 thread_local! {
     static TOTALS: Cell<[u64; COUNTS]> = const { Cell::new([0; COUNTS]) };
-    static STRIPE: usize = {
-        static NEXT: AtomicUsize = AtomicUsize::new(0);
-        NEXT.fetch_add(1, Ordering::Relaxed) % STRIPES
-    };
 }
 
 impl Count {
@@ -109,6 +107,16 @@ impl Usage {
         TOTALS.set(totals.0);
     }
 
+    /// Adds what this thread has counted since it read `before`.
+    #[inline]
+    pub fn add_since(&mut self, before: &Usage) {
+        TOTALS.with(|totals| {
+            for ((sum, total), before) in self.0.iter_mut().zip(totals.as_array_of_cells()).zip(&before.0) {
+                *sum = sum.wrapping_add(total.get().wrapping_sub(*before));
+            }
+        });
+    }
+
     /// A count of bytes, in blocks.
     pub fn blocks(&self, bytes: Count) -> u64 {
         self[bytes].div_ceil(redoubt_page::PAGE_BYTES as u64)
@@ -141,12 +149,7 @@ impl AddAssign for Usage {
 
 /// How one relation has been read.
 #[derive(Default)]
-pub struct Reads([Stripe; STRIPES]);
-
-/// The counts, then the time of the last scan.
-#[derive(Default)]
-#[repr(align(64))]
-struct Stripe([AtomicU64; BY_RELATION + 1]);
+pub struct Reads(Striped);
 
 impl Reads {
     /// Counts for the relation and for this thread.
@@ -168,33 +171,28 @@ impl Reads {
 
     /// The total of all threads.
     pub fn total(&self, count: Count) -> u64 {
-        self.0.iter().map(|stripe| stripe.0[count as usize].load(Ordering::Relaxed)).sum()
+        self.0.parts(count as usize).sum()
     }
 
     /// Notes when a scan took place.
+    #[inline]
     pub fn scanned_at(&self, time_us: i64) {
-        self.0[STRIPE.with(|stripe| *stripe)].0[BY_RELATION]
-            .store(time_us.cast_unsigned(), Ordering::Relaxed);
+        self.0.own_part(LAST_SCAN).store(time_us.cast_unsigned(), Ordering::Relaxed);
     }
 
     /// The latest such time.
     pub fn last_scan_us(&self) -> Option<i64> {
-        self.0
-            .iter()
-            .map(|stripe| stripe.0[BY_RELATION].load(Ordering::Relaxed).cast_signed())
-            .max()
-            .filter(|time_us| *time_us != 0)
+        self.0.parts(LAST_SCAN).map(u64::cast_signed).max().filter(|time_us| *time_us != 0)
     }
 
     /// Takes over the numbers of other storage.
     pub fn copy_from(&self, other: &Reads) {
-        for (own, other) in self.0.iter().zip(&other.0).flat_map(|(own, other)| own.0.iter().zip(&other.0)) {
-            own.store(other.load(Ordering::Relaxed), Ordering::Relaxed);
-        }
+        (0..BY_RELATION).for_each(|index| self.0.set(index, other.0.parts(index).sum()));
+        self.0.set(LAST_SCAN, other.last_scan_us().unwrap_or(0).cast_unsigned());
     }
 
     #[inline]
     fn add(&self, count: Count, amount: u64) {
-        self.0[STRIPE.with(|stripe| *stripe)].0[count as usize].fetch_add(amount, Ordering::Relaxed);
+        self.0.add(count as usize, amount);
     }
 }

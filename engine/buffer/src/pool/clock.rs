@@ -11,6 +11,7 @@ impl BufferPool {
         let mut used = 0;
         for shard in &self.inner.shards {
             for slot in &shard.table.read().slots {
+                slot.count_use_of_copy();
                 match slot.is_used.swap(false, Ordering::Relaxed) {
                     true => used += 1,
                     false => slot.usage.store(0, Ordering::Relaxed),
@@ -50,10 +51,13 @@ impl Table {
             let place = self.hand % self.slots.len();
             self.hand = place + 1;
             let slot = &self.slots[place];
-            let usage = slot.usage.load(Ordering::Relaxed);
             if Arc::strong_count(&slot.frame) > 1 {
                 continue;
             }
+            if slot.usage.load(Ordering::Relaxed) == 0 {
+                slot.count_use_of_copy();
+            }
+            let usage = slot.usage.load(Ordering::Relaxed);
             if usage > 0 {
                 slot.usage.store(usage - 1, Ordering::Relaxed);
             } else if slot.is_droppable(vdl) {
@@ -93,6 +97,14 @@ impl Slot {
         let usage = self.usage.load(Ordering::Relaxed);
         if access == Access::Normal && usage < MAX_USAGE {
             self.usage.store(usage + 1, Ordering::Relaxed);
+        }
+    }
+
+    /// Reads of the page's copy do not pass here. Only pages that are much read have one.
+    pub(super) fn count_use_of_copy(&self) {
+        if self.frame.try_read().is_some_and(|contents| contents.copy_slot.take_use()) {
+            self.is_used.store(true, Ordering::Relaxed);
+            self.usage.store(MAX_USAGE, Ordering::Relaxed);
         }
     }
 

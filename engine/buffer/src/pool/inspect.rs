@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use redoubt_page::PageId;
 
-use super::BufferPool;
+use super::{BufferPool, Slot};
 
 /// A page in memory.
 #[derive(Clone, Copy)]
@@ -25,7 +25,9 @@ impl BufferPool {
     pub fn buffers(&self) -> Vec<BufferState> {
         let (vdl, mut all) = (self.vdl(), Vec::new());
         for shard in &self.inner.shards {
-            all.extend(shard.table.read().slots.iter().map(|slot| BufferState {
+            let table = shard.table.read();
+            table.slots.iter().for_each(Slot::count_use_of_copy);
+            all.extend(table.slots.iter().map(|slot| BufferState {
                 id: slot.id,
                 usage: slot.usage.load(Ordering::Relaxed),
                 pins: Arc::strong_count(&slot.frame) - 1,

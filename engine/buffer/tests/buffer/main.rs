@@ -1,4 +1,5 @@
 //! The buffer pool, and space on the volume.
 
+mod copies;
 mod pool;
 mod space;

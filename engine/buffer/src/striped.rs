@@ -1,0 +1,80 @@
+//! Counters that many cores add to without sharing a cache line.
+//!
+//! They begin as one line. A thread that finds another writing it at the same moment spreads them over [`STRIPES`] lines,
+//! and moves to another stripe whenever that happens again. So only busy counters take memory.
+
+use std::cell::Cell;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+const STRIPES: usize = 128;
+
+thread_local! {
+    static STRIPE: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Up to eight counters, by their index.
+#[derive(Default)]
+pub(crate) struct Striped {
+    first: Stripe,
+    spread: OnceLock<Box<[Stripe]>>,
+}
+
+#[derive(Default)]
+#[repr(align(64))]
+struct Stripe([AtomicU64; 8]);
+
+impl Striped {
+    /// Returns what this thread's part was before.
+    #[inline]
+    pub(crate) fn add(&self, index: usize, amount: u64) -> u64 {
+        let part = self.own_part(index);
+        let (seen, before) = (part.load(Ordering::Relaxed), part.fetch_add(amount, Ordering::Relaxed));
+        if seen != before {
+            self.change_stripe();
+        }
+        before
+    }
+
+    #[inline]
+    pub(crate) fn own_part(&self, index: usize) -> &AtomicU64 {
+        &self.spread.get().map_or(&self.first, |stripes| &stripes[STRIPE.get()]).0[index]
+    }
+
+    pub(crate) fn parts(&self, index: usize) -> impl Iterator<Item = u64> {
+        self.spread_stripes().chain([&self.first]).map(move |stripe| stripe.0[index].load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set(&self, index: usize, value: u64) {
+        self.spread_stripes().for_each(|stripe| stripe.0[index].store(0, Ordering::Relaxed));
+        self.first.0[index].store(value, Ordering::Relaxed);
+    }
+
+    fn spread_stripes(&self) -> impl Iterator<Item = &Stripe> {
+        self.spread.get().into_iter().flatten()
+    }
+
+    #[cold]
+    fn change_stripe(&self) {
+        static NEXT: AtomicUsize = AtomicUsize::new(1);
+        self.spread.get_or_init(|| (0..STRIPES).map(|_| Stripe::default()).collect());
+        STRIPE.set(NEXT.fetch_add(1, Ordering::Relaxed) % STRIPES);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_count_is_lost_by_spreading() {
+        let counters = Striped::default();
+        for _ in 0..2 * STRIPES {
+            counters.add(1, 3);
+            counters.change_stripe();
+        }
+        assert_eq!(counters.parts(1).sum::<u64>(), 6 * STRIPES as u64);
+        counters.set(1, 5);
+        assert_eq!([0, 1].map(|index| counters.parts(index).sum::<u64>()), [0, 5]);
+    }
+}

@@ -1,0 +1,91 @@
+//! Reads without a latch see what reads with one would.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use redoubt_buffer::fields::u64_at;
+use redoubt_buffer::{BufferPool, MemVolume, RelKey, RelNode, Relation, Space, kinds};
+use redoubt_page::Op;
+
+/// More than it takes for a page to be copied.
+const READS: u64 = 100;
+
+/// Two blocks, each with the same number in its special area.
+struct Pair {
+    space: Space,
+    relation: Arc<Relation>,
+}
+
+impl Pair {
+    fn new(number: u64) -> Pair {
+        let space = Space::create(&BufferPool::new(Arc::new(MemVolume::new()), 256), 42).unwrap();
+        let key = RelKey::main(RelNode(1));
+        space.create_relation(key, 0).unwrap();
+        let relation = space.existing_relation(key).unwrap();
+        for _ in 0..2 {
+            space.extend(&relation, kinds::HEAP, &number.to_le_bytes()).unwrap();
+        }
+        Pair { space, relation }
+    }
+
+    fn set(&self, number: u64) {
+        let pins = [0, 1].map(|block| self.space.pin(&self.relation, block).unwrap());
+        let mut mtr = self.space.pool().begin_mtr(2, 128).unwrap();
+        for pin in &pins {
+            let page = mtr.latch(pin);
+            mtr.change(page, &Op::Initialise { kind: kinds::HEAP, special: &number.to_le_bytes() });
+        }
+        mtr.commit();
+    }
+
+    fn get(&self, block: u32) -> u64 {
+        self.space.read_unlatched(&self.relation, block, |page| Ok(u64_at(page.special(), 0))).unwrap()
+    }
+
+    fn check(&self, expect: u64) {
+        (0..READS).for_each(|_| assert_eq!(self.get(0), expect));
+    }
+}
+
+#[test]
+fn a_copy_outlives_neither_a_change_nor_its_frame() {
+    let (pair, of_another_pool) = (Pair::new(1), Pair::new(7));
+    pair.check(1);
+    of_another_pool.check(7);
+    pair.check(1);
+    pair.set(2);
+    pair.check(2);
+    assert!(pair.space.pool().evict(pair.space.page_of(&pair.relation, 0).unwrap()));
+    pair.set(3);
+    pair.check(3);
+}
+
+#[test]
+fn reads_of_a_copy_count_as_hits_and_as_use() {
+    let pair = Pair::new(1);
+    let pool = pair.space.pool();
+    pair.check(1);
+    pool.take_used_pages();
+    let hits = pool.stats().hits;
+    pair.check(1);
+    assert_eq!((pool.stats().hits - hits, pool.take_used_pages(), pool.take_used_pages()), (READS, 1, 0));
+}
+
+#[test]
+fn a_mini_transaction_is_seen_whole_and_at_once() {
+    const LAST: u64 = 1000;
+    let (pair, committed) = (Pair::new(0), AtomicU64::new(0));
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for number in 1..=LAST {
+                pair.set(number);
+                committed.store(number, Ordering::SeqCst);
+                (0..READS).for_each(|_| assert_eq!([pair.get(0), pair.get(1)], [number; 2]));
+            }
+        });
+        while !writer.is_finished() {
+            let seen = [committed.load(Ordering::SeqCst), pair.get(0), pair.get(1), pair.get(0)];
+            assert!(seen.is_sorted(), "{seen:?}");
+        }
+    });
+}
