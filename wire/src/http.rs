@@ -1,6 +1,6 @@
 //! HTTP and HTTPS on one port, with the certificate of the SQL port. Each request carries its [`Visitor`].
 
-use crate::listener::register;
+use crate::listener::prepare;
 use crate::{Door, Ends, Host, Rules, Visitor};
 use axum::{Extension, Router};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -10,6 +10,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
 /// For the first byte, the handshake, and the head of each request.
@@ -53,7 +54,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 impl Site {
     async fn open(&self, socket: OwnedFd, ends: Ends) -> io::Result<(Visitor, Box<dyn Stream>)> {
-        let ((socket, Visitor { origin, .. }), rules) = (register(socket, Some(ends))?, self.door.rules());
+        let ((Visitor { origin, .. }, is_tcp), rules) = (prepare(&socket, Some(ends))?, self.door.rules());
+        let socket: Box<dyn Stream> = match is_tcp {
+            true => Box::new(TcpStream::from_std(socket.into())?),
+            false => Box::new(UnixStream::from_std(socket.into())?),
+        };
         let mut stream = BufReader::new(socket);
         let (Some(&TLS_HANDSHAKE), Some(tls)) = (stream.fill_buf().await?.first(), &rules.tls) else {
             return Ok((Visitor::plain(origin), Box::new(stream)));

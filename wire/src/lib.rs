@@ -20,6 +20,7 @@ mod includes;
 mod ldap;
 mod listener;
 mod proof;
+mod reactor;
 mod sasl;
 mod socket;
 mod startup;

@@ -19,7 +19,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, UnixListener, UnixStream};
 
 /// Connections leave a quarter of the file descriptors, up to so many, to storage. A log that cannot open a file ends the server.
 const MAX_RESERVED_DESCRIPTORS: u64 = 4096;
@@ -132,8 +132,7 @@ impl Host {
     pub fn resume(&self, socket: OwnedFd, description: &[u8]) -> io::Result<()> {
         let (Luggage { session, input }, ticket) = (Luggage::decode(description)?, self.handover.ticket());
         let session = Session::resume(&self.instance, session).map_err(io::Error::other)?;
-        let _context = self.spawner.enter();
-        let (socket, _) = register(socket, None)?;
+        let (socket, _) = self.register(socket, None)?;
         socket.serves(&session);
         let (lookout, instance) = (socket.lookout(), self.instance.clone());
         let mut connection = Connection::new(socket.clone(), input[..].into(), session, instance, ticket);
@@ -153,8 +152,7 @@ impl Host {
         {
             return accepted.into_iter().for_each(|socket| serve(socket, ends));
         }
-        let _context = self.spawner.enter();
-        match accepted.and_then(|socket| register(socket, carried)) {
+        match accepted.and_then(|socket| self.register(socket, carried)) {
             Ok((socket, visitor)) => {
                 let lookout = socket.lookout();
                 self.spawner.spawn(
@@ -166,6 +164,12 @@ impl Host {
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
             Err(error) => tracing::warn!(%error, "a connection could not be served"),
         }
+    }
+
+    fn register(&self, accepted: OwnedFd, carried: Option<Ends>) -> io::Result<(Socket, Visitor)> {
+        let _context = self.spawner.enter();
+        let (visitor, is_tcp) = prepare(&accepted, carried)?;
+        Ok((Socket::new(self.spawner.reactor(), accepted, is_tcp)?, visitor))
     }
 }
 
@@ -197,9 +201,9 @@ pub fn ends_of(socket: &OwnedFd) -> io::Result<Option<Ends>> {
     Ok(socket.peer_addr()?.as_socket().zip(socket.local_addr()?.as_socket()))
 }
 
-/// Gives a socket to the current reactor.
-pub(crate) fn register(accepted: OwnedFd, carried: Option<Ends>) -> io::Result<(Socket, Visitor)> {
-    let (own, socket) = (ends_of(&accepted)?, socket2::Socket::from(accepted));
+/// Sets an accepted socket's options. Returns who is behind it, and whether it is a TCP socket.
+pub(crate) fn prepare(accepted: &OwnedFd, carried: Option<Ends>) -> io::Result<(Visitor, bool)> {
+    let (own, socket) = (ends_of(accepted)?, socket2::SockRef::from(accepted));
     let origin = own.or(carried).map_or(Origin::Local, |(client, server)| Origin::Host {
         address: client.ip(),
         port: client.port(),
@@ -208,16 +212,15 @@ pub(crate) fn register(accepted: OwnedFd, carried: Option<Ends>) -> io::Result<(
     });
     socket.set_nonblocking(true)?;
     let mut visitor = Visitor::plain(origin);
-    if own.is_none() {
-        let stream = UnixStream::from_std(socket.into())?;
+    if own.is_some() {
+        socket.set_tcp_nodelay(true)?;
+    } else if !socket.local_addr()?.is_unnamed() {
         // An unnamed socket carries a client of another machine. Its peer is our own router.
-        if !stream.local_addr()?.is_unnamed() {
-            visitor.peer_uid = stream.peer_cred().ok().map(|peer| peer.uid());
-        }
-        return Ok((Socket::new(stream), visitor));
+        // Tokio is asked because rustix cannot represent the process ID 0 of a peer in another namespace.
+        let stream = UnixStream::from_std(accepted.try_clone()?.into())?;
+        visitor.peer_uid = stream.peer_cred().ok().map(|peer| peer.uid());
     }
-    socket.set_tcp_nodelay(true)?;
-    Ok((Socket::new(TcpStream::from_std(socket.into())?), visitor))
+    Ok((visitor, own.is_some()))
 }
 
 async fn accept_tcp(listener: TcpListener, host: Host) {

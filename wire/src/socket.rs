@@ -1,29 +1,26 @@
 //! A client's socket, which another thread can look at while a statement runs.
 
+use crate::reactor::{Reactor, Registration};
 use crate::workers::Lookout;
-use futures_util::FutureExt;
-use parking_lot::Mutex;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_session::{Lifeline, Session};
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 use socket2::{SockRef, TcpKeepalive};
+use std::cell::RefCell;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// TCP or a Unix-domain socket.
-pub(crate) trait Transport: AsyncRead + AsyncWrite + AsFd + Unpin + Send {
-    /// What the reactor has last heard of the way in. Reads nothing.
-    fn readiness(&self) -> Option<io::Result<Ready>>;
+const SCRATCH_BYTES: usize = 64 * 1024;
 
-    /// Has the kernel find out when the client's machine or the network is gone.
-    fn keep_alive(&self, _settings: &Settings) -> io::Result<()> {
-        Ok(())
-    }
+thread_local! {
+    /// Safe code cannot receive into a caller's uninitialised buffer. Copying what came costs less than clearing all of that.
+    static SCRATCH: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(SCRATCH_BYTES));
 }
 
 /// The values of `tcp_keepalives_idle`, `tcp_keepalives_interval`, `tcp_keepalives_count` and `tcp_user_timeout`.
@@ -58,45 +55,37 @@ impl Keepalive {
     }
 }
 
-impl Transport for TcpStream {
-    fn keep_alive(&self, settings: &Settings) -> io::Result<()> {
-        Keepalive::of(settings).apply(self)
-    }
-
-    fn readiness(&self) -> Option<io::Result<Ready>> {
-        self.ready(Interest::READABLE).now_or_never()
-    }
-}
-
-impl Transport for UnixStream {
-    fn readiness(&self) -> Option<io::Result<Ready>> {
-        self.ready(Interest::READABLE).now_or_never()
-    }
-}
-
-/// A socket, which is closed with its last clone.
+/// A TCP or Unix-domain socket, which is closed with its last clone.
 #[derive(Clone)]
-pub(crate) struct Socket(Arc<Shared<dyn Transport>>);
+pub(crate) struct Socket(Arc<Shared>);
 
-struct Shared<T: ?Sized> {
+struct Shared {
     session: OnceLock<Lifeline>,
-    transport: Mutex<T>,
+    registration: Registration,
+    is_tcp: bool,
 }
 
 impl Socket {
-    pub(crate) fn new(transport: impl Transport + 'static) -> Socket {
-        Socket(Arc::new(Shared { session: OnceLock::new(), transport: Mutex::new(transport) }))
+    /// Gives the reactor a socket that does not block.
+    pub(crate) fn new(reactor: &Arc<Reactor>, socket: OwnedFd, is_tcp: bool) -> io::Result<Socket> {
+        Ok(Socket(Arc::new(Shared {
+            session: OnceLock::new(),
+            registration: reactor.register(socket)?,
+            is_tcp,
+        })))
     }
 
     /// Another descriptor of it, which keeps the connection open.
     pub(crate) fn duplicate(&self) -> io::Result<OwnedFd> {
-        self.0.transport.lock().as_fd().try_clone_to_owned()
+        self.0.registration.as_fd().try_clone_to_owned()
     }
 
     /// Names the session that is to end when the client goes.
     pub(crate) fn serves(&self, session: &Session) {
         self.0.session.get_or_init(|| session.lifeline());
-        if let Err(error) = self.0.transport.lock().keep_alive(&session.settings()) {
+        if self.0.is_tcp
+            && let Err(error) = Keepalive::of(&session.settings()).apply(&self.0.registration)
+        {
             tracing::warn!(%error, "TCP keepalives were refused");
         }
     }
@@ -105,15 +94,39 @@ impl Socket {
     pub(crate) fn lookout(&self) -> impl Lookout + use<> {
         Arc::downgrade(&self.0)
     }
+
+    /// Reads once. Returns whether that has emptied the socket, so that more bytes will come with an event.
+    fn receive(&self, buffer: &mut ReadBuf<'_>) -> Result<bool, Errno> {
+        let (socket, room) = (&self.0.registration, buffer.remaining());
+        if buffer.initialized().len() == buffer.capacity() {
+            let (count, _) = recv(socket, buffer.initialize_unfilled(), RecvFlags::empty())?;
+            buffer.advance(count);
+            return Ok((1..room).contains(&count));
+        }
+        SCRATCH.with_borrow_mut(|scratch| {
+            let scratch = &mut scratch.spare_capacity_mut()[..room.min(SCRATCH_BYTES)];
+            let ((bytes, unused), _) = recv(socket, scratch, RecvFlags::empty())?;
+            buffer.put_slice(bytes);
+            Ok(!bytes.is_empty() && !unused.is_empty())
+        })
+    }
+
+    #[inline]
+    fn after_write(&self, context: &Context<'_>, written: Result<usize, Errno>) -> Poll<io::Result<usize>> {
+        if written == Err(Errno::AGAIN) {
+            self.0.registration.wake_when_writable(context)?;
+            return Poll::Pending;
+        }
+        Poll::Ready(Ok(written?))
+    }
 }
 
-impl Lookout for Weak<Shared<dyn Transport>> {
+impl Lookout for Weak<Shared> {
     /// Tells the session if its client has gone.
     fn look_after(&self, running_for: Duration) {
         let Some(shared) = self.upgrade() else { return };
-        let readiness = shared.transport.try_lock().and_then(|transport| transport.readiness());
-        if let (Some(session), Some(Ok(ready))) = (shared.session.get(), readiness)
-            && ready.is_read_closed()
+        if let Some(session) = shared.session.get()
+            && shared.registration.is_read_closed()
         {
             session.client_has_gone(running_for);
         }
@@ -130,13 +143,23 @@ impl AsyncRead for Socket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0.transport.lock()).poll_read(context, buffer)
+        loop {
+            ready!(self.0.registration.poll_take_readable(context));
+            match self.receive(buffer) {
+                Ok(true) => return Poll::Ready(Ok(())),
+                Err(Errno::AGAIN) => {}
+                other => {
+                    self.0.registration.keep_readable();
+                    return Poll::Ready(other.map(drop).map_err(Into::into));
+                }
+            }
+        }
     }
 }
 
 impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.0.transport.lock()).poll_write(context, bytes)
+        self.after_write(context, send(&self.0.registration, bytes, SendFlags::NOSIGNAL))
     }
 
     fn poll_write_vectored(
@@ -144,7 +167,7 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.0.transport.lock()).poll_write_vectored(context, slices)
+        self.after_write(context, rustix::io::writev(&self.0.registration, slices))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -156,7 +179,7 @@ impl AsyncWrite for Socket {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0.transport.lock()).poll_shutdown(context)
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(shutdown(&self.0.registration, Shutdown::Write)?))
     }
 }

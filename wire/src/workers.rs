@@ -1,44 +1,44 @@
 //! The threads that serve connections.
 //!
 //! A connection is a task, and its statements run inside a poll of that task: a *turn*. There are as many *seats* as
-//! cores. A seated thread takes turns from one queue and, when that is empty, waits for the sockets itself, so that a
-//! short statement is read, run and answered by one thread. A turn that lasts longer than [`SLICE`] keeps its thread
-//! and loses its seat to another one. A watcher sees to that from outside: the running code need not cooperate.
+//! cores, each with a queue. A seated thread takes turns from its queue, then from the others, and then waits for the sockets
+//! itself, so that a short statement is read, run and answered by one thread. A long turn keeps its thread and loses its
+//! seat to another one. A watcher sees to that from outside: the running code need not cooperate.
 //!
-//! Tokio supplies sockets and timers only. Its scheduler cannot take a core from a task that does not offer it.
+//! No wake-up is lost, because both sides write before they read, in one total order (`SeqCst`). Whoever queues a task then
+//! looks for a sleeper or a vacant seat. Whoever becomes the sleeper, arrives, vacates a seat or begins a turn then looks at
+//! the queues. Locks are taken in the order: the pool's state, then a thread's turn or a queue.
+//!
+//! Tokio supplies timers only. Its scheduler cannot take a core from a task that does not offer it.
 
+mod queues;
+mod seats;
 mod shortage;
+mod watcher;
 
 use crate::admission::Admission;
+use crate::reactor::{Events, Reactor};
 use async_task::{ScheduleInfo, WithInfo};
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use queues::Queues;
+use rustix::time::{ClockId, clock_gettime};
 use std::cell::{Cell, OnceCell};
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 use tokio::runtime::{EnterGuard, Runtime};
+use watcher::{Activity, Pace};
 
-/// How long a turn may keep its seat.
-const SLICE: Duration = Duration::from_millis(1);
-/// How often the watcher looks while all turns are short. Each look interrupts a statement.
-const CALM_LOOK: Duration = Duration::from_millis(4);
-/// How long after a long turn it looks every [`SLICE`].
-const ALERT: Duration = Duration::from_secs(1);
-/// How often long turns are looked after, and how long the server counts as busy after a turn has begun.
-const ROUND: Duration = Duration::from_millis(20);
-/// So many threads are looked after in one round, so that thousands of waiting ones cost no more.
-const THREADS_PER_ROUND: usize = 128;
 /// A turn of this length is worth waking another thread for the sockets meanwhile.
-const WORTH_A_THREAD: Duration = Duration::from_micros(100);
-/// The sockets are asked after so many turns, even if the queue is never empty.
-const TURNS_BETWEEN_POLLS: u32 = 256;
-/// A thread that has had no seat for so long ends.
-const IDLE_LIMIT: Duration = Duration::from_secs(10);
+const WORTH_A_THREAD_US: u64 = 100;
+/// The sockets and the queues of vacant seats are asked after so many turns in a seat, even if its queue is never empty.
+const TURNS_BETWEEN_POLLS: u64 = 256;
 /// How long a server that stops waits for running statements.
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 /// Statements nest as deeply as PostgreSQL's do.
@@ -49,14 +49,16 @@ type Runnable = async_task::Runnable<Arc<Job>>;
 /// What is known of a task from outside.
 struct Job {
     id: u64,
-    /// Its last turn took [`WORTH_A_THREAD`] or more.
+    /// Its last turn took [`WORTH_A_THREAD_US`] or more.
     was_slow: AtomicBool,
+    /// Where it had that turn.
+    seat: AtomicUsize,
     lookout: Box<dyn Lookout>,
 }
 
 /// The watcher's way to a task that is in a turn.
 pub(crate) trait Lookout: Send + Sync + 'static {
-    /// Called at most every [`ROUND`] during a long turn, with how long that has lasted.
+    /// Called at most once in a round of the watcher during a long turn, with how long that has lasted.
     fn look_after(&self, _running_for: Duration) {}
 
     fn session(&self) -> Option<redoubt_session::Lifeline> {
@@ -72,10 +74,20 @@ pub struct Workers(Arc<Pool>);
 pub(crate) struct Spawner(Arc<Pool>);
 
 struct Pool {
+    queues: Queues,
+    reactor: Arc<Reactor>,
+    activity: Activity,
     state: Mutex<State>,
+    /// How many more threads may have a seat; negative after the limit was lowered. Changed under the mutex.
+    room: AtomicIsize,
+    /// A thread has been given a seat and has not looked at the queues yet.
+    is_arriving: AtomicBool,
+    /// Somebody waits for [`Pool::calmed`].
+    is_stopping: AtomicBool,
+    is_over: AtomicBool,
     admission: Arc<Admission>,
-    /// Sockets and timers. None only while the pool is dropped.
-    reactor: Option<Runtime>,
+    /// One thread for timers, and for sockets to LDAP servers. None only while the pool is dropped.
+    timers: Option<Runtime>,
     /// The watcher sleeps on this.
     pace_changed: Condvar,
     /// A thread has run out of work.
@@ -83,69 +95,42 @@ struct Pool {
 }
 
 #[derive(Default)]
+#[repr(align(64))]
 struct State {
-    queue: VecDeque<Runnable>,
     tasks: HashMap<u64, async_task::Task<(), Arc<Job>>>,
     next_id: u64,
-    /// One for each thread, by its number.
-    slots: Vec<Slot>,
-    /// Numbers of threads that have ended.
-    vacant: Vec<usize>,
+    workers: Vec<Arc<Worker>>,
     /// Threads that wait for a seat; the last is the warmest.
-    idle: Vec<(usize, Thread)>,
-    seats: usize,
-    /// Numbers of the threads that have one.
-    seated: Vec<usize>,
-    /// Turns that began while others waited.
-    queued_turns: u64,
-    /// A thread has been given a seat and has not looked at the queue yet.
-    arriving: bool,
-    /// A thread waits for the sockets.
-    polling: bool,
-    /// Ends that wait; taken by who uses it.
-    poller: Option<Waker>,
-    turns_since_poll: u32,
-    /// Whose turn began last, and when.
-    last_turn: Option<(u64, Instant)>,
-    /// When a turn last followed that of another task.
-    last_change: Option<Instant>,
-    /// When a turn of a [`SLICE`] or more last ended.
-    last_long_turn: Option<Instant>,
+    idle: Vec<(Arc<Worker>, Thread)>,
+    /// By seat.
+    holders: Vec<Option<Arc<Worker>>>,
+    /// The seats without a holder.
+    vacant: Vec<usize>,
+    /// How many seats may have one.
+    seat_limit: usize,
     pace: Pace,
     shortage: shortage::Shortage,
-    over: bool,
 }
 
-#[derive(Default)]
-struct Slot {
-    seated: bool,
-    turn: Option<(Arc<Job>, Instant)>,
+/// What is known of a thread from outside.
+#[repr(align(64))]
+struct Worker {
+    /// Changed under the pool's mutex.
+    seat: AtomicUsize,
+    turn: Mutex<Option<Turn>>,
 }
 
-/// How often the watcher looks.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Pace {
-    /// Nothing runs.
-    #[default]
-    Never,
-    /// Nobody can be held up: there is one connection, or what runs has no seat.
-    EveryRound,
-    /// No turn has been long lately.
-    Calm,
-    EverySlice,
-}
-
-/// How to get a thread to look at the queue. Decided under the lock, done outside of it.
-#[must_use]
-enum Call {
-    Poller(Waker),
-    Idle(Thread),
-    New(usize),
+#[derive(Clone)]
+struct Turn {
+    job: Arc<Job>,
+    since_us: u64,
 }
 
 thread_local! {
-    /// The pool that this thread works for, and its number there.
-    static WORKER: OnceCell<(Arc<Pool>, usize)> = const { OnceCell::new() };
+    /// The pool that this thread works for.
+    static WORKER: OnceCell<(Arc<Pool>, Arc<Worker>)> = const { OnceCell::new() };
+    /// The seat that gets the tasks which this thread wakes, while it dispatches the sockets' events.
+    static DISPATCHING_TO: Cell<Option<usize>> = const { Cell::new(None) };
     /// False once the running turn is known to have no seat.
     static MAY_BE_SEATED: Cell<bool> = const { Cell::new(false) };
     /// See [`is_lone_turn`].
@@ -156,14 +141,22 @@ impl Workers {
     /// Starts the watcher. Threads for `seats` turns at once come when there is work.
     pub(crate) fn start(seats: usize) -> io::Result<Workers> {
         redoubt_session::set_blocking_hook(|| leave_seat(false));
-        let reactor = Some(tokio::runtime::Builder::new_current_thread().enable_all().build()?);
-        let (pace_changed, calmed) = (Condvar::new(), Condvar::new());
+        let reactor = Arc::new(Reactor::new()?);
+        let mut timers = tokio::runtime::Builder::new_multi_thread();
+        let (holders, vacant) = (vec![None; seats], (0..seats).rev().collect());
         let pool = Arc::new(Pool {
-            state: Mutex::new(State { seats, ..State::default() }),
-            admission: Arc::default(),
+            queues: Queues::new(seats),
             reactor,
-            pace_changed,
-            calmed,
+            activity: Activity::default(),
+            state: Mutex::new(State { holders, vacant, seat_limit: seats, ..State::default() }),
+            room: seats.cast_signed().into(),
+            is_arriving: false.into(),
+            is_stopping: false.into(),
+            is_over: false.into(),
+            admission: Arc::default(),
+            timers: Some(timers.worker_threads(1).thread_name("redoubt-timers").enable_all().build()?),
+            pace_changed: Condvar::new(),
+            calmed: Condvar::new(),
         });
         pool.admission.set_seats(seats);
         let watched = pool.clone();
@@ -179,35 +172,45 @@ impl Workers {
 impl Drop for Workers {
     fn drop(&mut self) {
         let deadline = Instant::now() + STOP_LIMIT;
-        let is_busy = |state: &mut State| !state.queue.is_empty() || state.turns().next().is_some();
+        let is_busy = |state: &mut State| {
+            self.0.queues.has_work()
+                || state.workers.len() > state.idle.len() + usize::from(self.0.reactor.has_sleeper())
+        };
+        self.0.is_stopping.store(true, SeqCst);
         let mut state = self.0.state.lock();
         self.0.calmed.wait_while_until(&mut state, is_busy, deadline);
         // A task that is dropped gets one more turn, in which its future is.
         let tasks = std::mem::take(&mut state.tasks);
         MutexGuard::unlocked(&mut state, || drop(tasks));
         self.0.calmed.wait_while_until(&mut state, is_busy, deadline);
-        state.over = true;
+        self.0.is_over.store(true, SeqCst);
         state.idle.iter().for_each(|(_, thread)| thread.unpark());
-        if let Some(poller) = state.poller.take() {
-            poller.wake();
-        }
+        self.0.reactor.interrupt();
         self.0.pace_changed.notify_one();
     }
 }
 
 impl Spawner {
+    /// At most as many as at the start.
     pub(crate) fn set_seats(&self, seats: usize) {
-        self.0.state.lock().seats = seats.max(1);
+        let mut state = self.0.state.lock();
+        state.seat_limit = seats.clamp(1, state.holders.len());
+        self.0.publish_room(&state);
         self.0.admission.set_seats(seats);
     }
 
     pub(crate) fn take_queued_turns(&self) -> u64 {
-        std::mem::take(&mut self.0.state.lock().queued_turns)
+        self.0.queues.take_queued_turns()
     }
 
-    /// Sockets that are made while the guard lives are the workers' to wait for.
-    pub(crate) fn enter(&self) -> EnterGuard<'_> {
-        self.0.reactor().enter()
+    /// Lets any thread use tokio's sockets while the guard lives.
+    pub(crate) fn enter(&self) -> Option<EnterGuard<'_>> {
+        self.0.timers.as_ref().map(Runtime::enter)
+    }
+
+    /// Where the workers wait for sockets.
+    pub(crate) fn reactor(&self) -> &Arc<Reactor> {
+        &self.0.reactor
     }
 
     /// Runs a task.
@@ -216,7 +219,7 @@ impl Spawner {
         let id = state.next_id;
         state.next_id += 1;
         let (pool, entry) = (self.0.clone(), Entry(self.0.clone(), id));
-        let job = Arc::new(Job { id, was_slow: AtomicBool::new(false), lookout: Box::new(lookout) });
+        let job = Arc::new(Job { id, was_slow: false.into(), seat: 0.into(), lookout: Box::new(lookout) });
         let future = Box::pin(future);
         let (runnable, task) = async_task::Builder::new().metadata(job).spawn(
             |_| async move {
@@ -226,6 +229,7 @@ impl Spawner {
             WithInfo(move |runnable, info| pool.schedule(runnable, info)),
         );
         state.tasks.insert(id, task);
+        self.0.activity.task_count.fetch_add(1, Relaxed);
         drop(state);
         runnable.schedule();
     }
@@ -237,245 +241,133 @@ struct Entry(Arc<Pool>, u64);
 impl Drop for Entry {
     fn drop(&mut self) {
         let task = self.0.state.lock().tasks.remove(&self.1);
+        self.0.activity.task_count.fetch_sub(1, Relaxed);
         task.into_iter().for_each(async_task::Task::detach);
     }
 }
 
 impl State {
-    fn turns(&self) -> impl Iterator<Item = &(Arc<Job>, Instant)> {
-        self.slots.iter().filter_map(|slot| slot.turn.as_ref())
-    }
-
-    fn set_seated(&mut self, number: usize, seated: bool) {
-        match (std::mem::replace(&mut self.slots[number].seated, seated), seated) {
-            (false, true) => self.seated.push(number),
-            (true, false) => self.seated.retain(|other| *other != number),
-            _ => {}
-        }
-    }
-
-    /// Whether several connections have had turns lately.
-    fn is_crowded(&self, now: Instant) -> bool {
-        self.tasks.len() > 1 && self.last_change.is_some_and(|at| now - at < ROUND)
-    }
-
-    fn pace_of_turns(&self, now: Instant) -> Pace {
-        match self.last_long_turn {
-            _ if self.tasks.len() <= 1 => Pace::EveryRound,
-            Some(at) if now - at < ALERT => Pace::EverySlice,
-            _ => Pace::Calm,
-        }
+    fn turns(&self) -> impl Iterator<Item = Turn> {
+        self.workers.iter().filter_map(|worker| worker.turn.lock().clone())
     }
 }
 
 impl Pool {
-    fn reactor(&self) -> &Runtime {
-        self.reactor.as_ref().expect("the pool is not being dropped")
-    }
-
     fn schedule(self: &Arc<Self>, runnable: Runnable, info: ScheduleInfo) {
-        let mut state = self.state.lock();
-        state.queue.push_back(runnable);
-        // The thread that has just run it looks at the queue next.
-        let call = if info.woken_while_running { None } else { self.find_help(&mut state, false) };
-        drop(state);
-        self.call(call);
-    }
-
-    /// Finds a thread for the queue if something is in it, or else for the sockets if `for_sockets`.
-    fn find_help(&self, state: &mut State, for_sockets: bool) -> Option<Call> {
-        let has_work = !state.queue.is_empty();
-        if state.polling {
-            return state.poller.take_if(|_| has_work).map(Call::Poller);
-        }
-        if !(has_work || for_sockets) || state.arriving || state.seated.len() >= state.seats {
-            return None;
-        }
-        let (number, call) = match state.idle.pop() {
-            Some((number, thread)) => (number, Call::Idle(thread)),
-            None => {
-                let number = state.vacant.pop().unwrap_or(state.slots.len());
-                state.slots.resize_with(state.slots.len().max(number + 1), Slot::default);
-                (number, Call::New(number))
-            }
-        };
-        state.set_seated(number, true);
-        state.arriving = true;
-        Some(call)
-    }
-
-    fn call(self: &Arc<Self>, call: Option<Call>) {
-        match call {
-            None => {}
-            Some(Call::Poller(waker)) => waker.wake(),
-            Some(Call::Idle(thread)) => thread.unpark(),
-            Some(Call::New(number)) => {
-                let pool = self.clone();
-                let thread = std::thread::Builder::new().name("redoubt-session".into());
-                if let Err(error) = thread.stack_size(STACK_BYTES).spawn(move || pool.work(number)) {
-                    let mut state = self.state.lock();
-                    state.shortage.note_refusal(&error);
-                    state.set_seated(number, false);
-                    state.vacant.push(number);
-                    state.arriving = false;
-                    // The watcher tries again.
-                    self.quicken(&mut state, Pace::EveryRound);
-                }
-            }
-        }
-    }
-
-    fn quicken(&self, state: &mut State, pace: Pace) {
-        if state.pace < pace {
-            state.pace = pace;
-            self.pace_changed.notify_one();
+        let dispatching_to = DISPATCHING_TO.get();
+        self.queues.push(dispatching_to.unwrap_or_else(|| runnable.metadata().seat.load(Relaxed)), runnable);
+        // A thread that dispatches, or has just run the task, looks at the queues next.
+        if dispatching_to.is_none() && !info.woken_while_running {
+            self.find_help(false);
         }
     }
 
     /// The life of a thread, which begins with a seat.
-    fn work(self: &Arc<Self>, number: usize) {
-        WORKER.with(|worker| {
-            worker.get_or_init(|| (self.clone(), number));
+    fn work(self: &Arc<Self>, worker: &Arc<Worker>) {
+        WORKER.with(|own| {
+            own.get_or_init(|| (self.clone(), worker.clone()));
         });
-        let _context = self.reactor().enter();
-        let mut state = self.state.lock();
-        state.arriving = false;
-        while !state.over {
-            if state.seated.len() != state.seats {
-                let has_room = state.seated.len() < state.seats;
-                state.set_seated(number, has_room);
-            }
-            let seated = state.slots[number].seated;
-            let poll_is_due = state.queue.is_empty() || state.turns_since_poll >= TURNS_BETWEEN_POLLS;
-            if seated && poll_is_due && !state.polling {
-                self.poll_sockets(&mut state);
-            } else if seated && let Some(runnable) = state.queue.pop_front() {
-                self.take_turn(&mut state, number, runnable);
-            } else if !self.wait_for_seat(&mut state, number) {
-                break;
-            }
-        }
-    }
-
-    fn take_turn(self: &Arc<Self>, state: &mut MutexGuard<'_, State>, number: usize, runnable: Runnable) {
-        let (job, now) = (runnable.metadata().clone(), Instant::now());
-        if state.last_turn.replace((job.id, now)).is_some_and(|(id, _)| id != job.id) {
-            state.last_change = Some(now);
-        }
-        let for_sockets = job.was_slow.load(Ordering::Relaxed) && state.is_crowded(now);
-        IS_LONE.set(state.queue.is_empty() && !state.is_crowded(now));
-        let call = self.find_help(state, for_sockets);
-        state.slots[number].turn = Some((job, now));
-        state.queued_turns += u64::from(!state.queue.is_empty());
-        state.turns_since_poll = state.turns_since_poll.saturating_add(1);
-        let pace = state.pace_of_turns(now);
-        self.quicken(state, pace);
-        let took = MutexGuard::unlocked(state, || {
-            self.call(call);
-            MAY_BE_SEATED.set(true);
-            if catch_unwind(AssertUnwindSafe(|| runnable.run())).is_err() {
-                tracing::error!("a connection has ended in a panic");
-            }
-            now.elapsed()
-        });
-        if let Some((job, _)) = state.slots[number].turn.take() {
-            job.was_slow.store(took >= WORTH_A_THREAD, Ordering::Relaxed);
-        }
-        if took >= SLICE {
-            state.last_long_turn = Some(now + took);
-        }
-    }
-
-    /// Lets sockets and timers wake their tasks, until there is one in the queue.
-    fn poll_sockets(&self, state: &mut MutexGuard<'_, State>) {
-        let has_work = !state.queue.is_empty();
-        let work_arrives = std::future::poll_fn(|context| {
-            let mut state = self.state.lock();
-            if state.over || !state.queue.is_empty() {
-                return Poll::Ready(());
-            }
-            state.poller = Some(context.waker().clone());
-            Poll::Pending
-        });
-        state.polling = true;
-        self.calmed.notify_all();
-        MutexGuard::unlocked(state, || match has_work {
-            true => self.reactor().block_on(tokio::task::yield_now()),
-            false => self.reactor().block_on(work_arrives),
-        });
-        (state.polling, state.poller, state.turns_since_poll) = (false, None, 0);
-    }
-
-    /// Sleeps until the thread is given a seat; false if it is to end instead.
-    fn wait_for_seat(self: &Arc<Self>, state: &mut MutexGuard<'_, State>, number: usize) -> bool {
-        state.set_seated(number, false);
-        let mut call = self.find_help(state, false);
-        state.idle.push((number, std::thread::current()));
-        self.calmed.notify_all();
-        let since = Instant::now();
-        loop {
-            MutexGuard::unlocked(state, || {
-                self.call(call.take());
-                std::thread::park_timeout(IDLE_LIMIT);
-            });
-            if state.slots[number].seated {
-                state.arriving = false;
-                return true;
-            }
-            if state.over || since.elapsed() >= IDLE_LIMIT {
-                state.idle.retain(|(other, _)| *other != number);
-                state.vacant.push(number);
-                return false;
-            }
-        }
-    }
-
-    /// The watcher: takes the seats of long turns, and looks after those.
-    fn watch(self: &Arc<Self>) {
-        let mut state = self.state.lock();
-        let (mut long, mut last_round, mut first) = (Vec::new(), Instant::now(), 0);
-        while !state.over {
-            match state.pace {
-                Pace::Never => self.pace_changed.wait(&mut state),
-                Pace::EveryRound => _ = self.pace_changed.wait_for(&mut state, ROUND),
-                Pace::Calm => _ = self.pace_changed.wait_for(&mut state, CALM_LOOK),
-                Pace::EverySlice => _ = self.pace_changed.wait_for(&mut state, SLICE),
-            }
-            let (now, before) = (Instant::now(), state.seated.len());
-            for place in (0..before).rev() {
-                let number = state.seated[place];
-                if state.slots[number].turn.as_ref().is_some_and(|(_, since)| now - *since >= SLICE) {
-                    state.set_seated(number, false);
+        let _context = self.timers.as_ref().map(Runtime::enter);
+        let mut events = Events::default();
+        self.is_arriving.store(false, SeqCst);
+        let mut goes_on = true;
+        while goes_on && !self.is_over.load(SeqCst) {
+            goes_on = match self.seat_to_keep(worker) {
+                Some(seat) if self.queues.has_work() => {
+                    self.take_turns(worker, seat, &mut events);
+                    true
                 }
-            }
-            if now - last_round >= ROUND {
-                last_round = now;
-                // The slots of threads that are idle or have ended do not count.
-                let mut slots = state.slots[first..].iter();
-                let turns = slots.by_ref().flat_map(|slot| &slot.turn).take(THREADS_PER_ROUND);
-                long.extend(turns.filter(|(_, since)| now - *since >= SLICE).cloned());
-                first = if slots.as_slice().is_empty() { 0 } else { state.slots.len() - slots.len() };
-            }
-            state.pace = match state.last_turn {
-                Some((_, at)) if now - at < ROUND => state.pace_of_turns(now),
-                _ if state.turns().next().is_some() => Pace::EveryRound,
-                _ => Pace::Never,
+                Some(seat) => {
+                    self.wait_for_sockets(seat, &mut events) || self.wait_for_seat(self.state.lock(), worker)
+                }
+                None => self.find_seat(worker),
             };
-            let for_sockets = !state.over && (state.seated.len() < before || state.seated.is_empty());
-            let call = self.find_help(&mut state, for_sockets);
-            MutexGuard::unlocked(&mut state, || {
-                self.call(call);
-                long.drain(..).for_each(|(job, since)| job.lookout.look_after(now - since));
-            });
-            self.relieve_shortage(&mut state);
         }
+    }
+
+    fn seat_to_keep(&self, worker: &Worker) -> Option<usize> {
+        worker.seat().filter(|_| self.room.load(Relaxed) >= 0)
+    }
+
+    /// Until the queues are empty, the seat is lost, or a poll was due.
+    fn take_turns(self: &Arc<Self>, worker: &Worker, seat: usize, events: &mut Events) {
+        let mut time_us = now_us();
+        while self.queues.turns_since_poll(seat) < TURNS_BETWEEN_POLLS {
+            let Some(runnable) = self.queues.pop(seat) else { return };
+            time_us = self.take_turn(worker, seat, runnable, time_us);
+            if self.seat_to_keep(worker).is_none() {
+                return;
+            }
+        }
+        // A seat stays vacant if the limit is low, or the system has no thread for it.
+        self.state.lock().vacant.iter().for_each(|vacant| self.queues.move_all(*vacant, seat));
+        self.poll_sockets(seat, events);
+    }
+
+    /// Returns the time of its end.
+    fn take_turn(self: &Arc<Self>, worker: &Worker, seat: usize, runnable: Runnable, since_us: u64) -> u64 {
+        let job = runnable.metadata();
+        job.seat.store(seat, Relaxed);
+        *worker.turn.lock() = Some(Turn { job: job.clone(), since_us });
+        self.activity.note_begin(job.id, since_us);
+        self.quicken(self.activity.pace_of_turns(since_us));
+        let (others_wait, is_crowded) = (self.queues.has_work(), self.activity.is_crowded(since_us));
+        let for_sockets = is_crowded && job.was_slow.load(Relaxed);
+        self.queues.count_turn(seat, others_wait);
+        if others_wait || for_sockets {
+            self.find_help(for_sockets);
+        }
+        IS_LONE.set(!others_wait && !is_crowded);
+        MAY_BE_SEATED.set(true);
+        if catch_unwind(AssertUnwindSafe(|| runnable.run())).is_err() {
+            tracing::error!("a connection has ended in a panic");
+        }
+        let (turn, end_us) = (worker.turn.lock().take(), now_us());
+        let took_us = end_us.saturating_sub(since_us);
+        if let Some(turn) = turn {
+            turn.job.was_slow.store(took_us >= WORTH_A_THREAD_US, Relaxed);
+        }
+        self.activity.note_end(took_us, end_us);
+        end_us
+    }
+
+    /// Waits until there may be work. False if another thread waits already, and this one is not needed.
+    fn wait_for_sockets(&self, seat: usize, events: &mut Events) -> bool {
+        let may_sleep = || {
+            if self.is_stopping.load(SeqCst) {
+                let _state = self.state.lock();
+                self.calmed.notify_all();
+            }
+            !self.queues.has_work() && !self.is_over.load(SeqCst)
+        };
+        if self.reactor.sleep(events, may_sleep) {
+            self.dispatch(seat, events);
+            return true;
+        }
+        // Under load the sleeper is on its way back, and this thread would be called again at once.
+        if self.activity.is_crowded(now_us()) {
+            self.poll_sockets(seat, events);
+        }
+        self.queues.has_work()
+    }
+
+    fn poll_sockets(&self, seat: usize, events: &mut Events) {
+        self.reactor.poll(events);
+        self.dispatch(seat, events);
+    }
+
+    fn dispatch(&self, seat: usize, events: &mut Events) {
+        self.queues.note_poll(seat);
+        DISPATCHING_TO.set(Some(seat));
+        self.reactor.dispatch(events);
+        DISPATCHING_TO.set(None);
     }
 }
 
 impl Drop for Pool {
     fn drop(&mut self) {
         // The last owner may be a task of another runtime, where a plain drop is refused.
-        self.reactor.take().into_iter().for_each(Runtime::shutdown_background);
+        self.timers.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }
 
@@ -486,18 +378,22 @@ fn leave_seat(waits_for_socket: bool) {
         return;
     }
     WORKER.with(|worker| {
-        let Some((pool, number)) = worker.get() else { return };
-        let mut state = pool.state.lock();
-        let is_seated = state.slots[*number].seated;
-        let is_wanted = waits_for_socket || !state.queue.is_empty() || state.is_crowded(Instant::now());
-        if is_wanted || state.polling || !is_seated {
+        let Some((pool, worker)) = worker.get() else { return };
+        let is_wanted = waits_for_socket || pool.queues.has_work() || pool.activity.is_crowded(now_us());
+        if worker.seat().is_none() {
             MAY_BE_SEATED.set(false);
-            state.set_seated(*number, false);
-            let call = pool.find_help(&mut state, is_seated);
-            drop(state);
-            pool.call(call);
+        } else if is_wanted || pool.reactor.has_sleeper() {
+            MAY_BE_SEATED.set(false);
+            pool.unseat(&mut pool.state.lock(), worker);
+            pool.find_help(true);
         }
     });
+}
+
+/// The monotonic clock as a number, which fits an atomic and is cheap to compare.
+fn now_us() -> u64 {
+    let now = clock_gettime(ClockId::Monotonic);
+    now.tv_sec as u64 * 1_000_000 + now.tv_nsec as u64 / 1_000
 }
 
 /// Whether this thread runs the turn of the only connection that has had any lately, so that it has nothing else to do.
@@ -534,7 +430,11 @@ pub(crate) fn wait_for<T>(future: impl Future<Output = T>) -> T {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::socket::Socket;
+    use std::io::{Read, Write};
+    use std::os::unix::net::UnixStream;
     use std::sync::{Barrier, mpsc};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     impl Lookout for () {}
 
@@ -548,7 +448,7 @@ mod tests {
             let (all, done) = (all.clone(), done.clone());
             let task = async move {
                 // Timers are served too while the others hold their threads.
-                tokio::time::sleep(SLICE).await;
+                tokio::time::sleep(Duration::from_millis(1)).await;
                 done.send(all.wait()).expect("the test waits");
             };
             workers.spawner().spawn(task, ());
@@ -556,6 +456,59 @@ mod tests {
         for _ in 0..8 {
             ended.recv_timeout(PATIENCE).expect("all eight run at once");
         }
+    }
+
+    #[test]
+    fn no_wake_up_is_lost_while_seats_come_and_go() {
+        let (workers, (done, ended)) = (Workers::start(4).expect("threads"), mpsc::channel());
+        let start = |_| {
+            let ((ask, mut asked), done) = (tokio::sync::mpsc::unbounded_channel(), done.clone());
+            let task = async move {
+                while let Some(waits) = asked.recv().await {
+                    if waits {
+                        leave_seat(true);
+                    }
+                    done.send(()).expect("the test waits");
+                }
+            };
+            workers.spawner().spawn(task, ());
+            ask
+        };
+        let tasks = Vec::from_iter((0..7).map(start));
+        for round in 0..2000 {
+            workers.spawner().set_seats(1 + round / 3 % 4);
+            let asked = &tasks[round % 7..];
+            asked.iter().for_each(|ask| ask.send(round % 5 == 1).expect("the task waits"));
+            asked.iter().for_each(|_| ended.recv_timeout(PATIENCE).expect("each has its turn"));
+        }
+    }
+
+    #[test]
+    fn a_task_that_is_always_ready_starves_no_socket() {
+        const BYTES: usize = 1 << 20;
+        let (workers, is_done) = (Workers::start(1).expect("threads"), Arc::new(AtomicBool::new(false)));
+        let seen_done = is_done.clone();
+        let busy = std::future::poll_fn(move |context| {
+            context.waker().wake_by_ref();
+            if seen_done.load(SeqCst) { Poll::Ready(()) } else { Poll::Pending }
+        });
+        workers.spawner().spawn(busy, ());
+        let (mut client, served) = UnixStream::pair().expect("sockets");
+        served.set_nonblocking(true).expect("a socket");
+        let mut socket = Socket::new(workers.spawner().reactor(), served.into(), false).expect("registered");
+        let echo = async move {
+            let mut bytes = Vec::new();
+            socket.read_to_end(&mut bytes).await.expect("read");
+            socket.write_all(&bytes).await.expect("written");
+        };
+        workers.spawner().spawn(echo, ());
+        client
+            .set_read_timeout(Some(PATIENCE))
+            .and(client.set_write_timeout(Some(PATIENCE)))
+            .expect("a socket");
+        client.write_all(&vec![7; BYTES]).and(client.shutdown(std::net::Shutdown::Write)).expect("sent");
+        assert_eq!(client.read_to_end(&mut Vec::new()).expect("received"), BYTES);
+        is_done.store(true, SeqCst);
     }
 
     #[test]

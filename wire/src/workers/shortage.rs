@@ -1,10 +1,13 @@
 //! When the system refuses another thread. If all that there are wait for a lock, its holder could never commit. So the watcher
 //! then asks the sockets itself, and fails the youngest waiting statement whenever connections stand in the queue.
 
-use super::{Pool, State};
+use super::{Pool, State, now_us};
+use crate::reactor::Events;
 use parking_lot::MutexGuard;
 use redoubt_session::Lifeline;
 use std::cmp::Reverse;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// For so long the queue stands still before a statement that waits is failed,
@@ -19,7 +22,7 @@ pub(super) struct Shortage {
     is_refused: bool,
     logged_at: Option<Instant>,
     /// When the queue was last empty, or a statement was failed.
-    relieved_at: Option<Instant>,
+    relieved_us: u64,
 }
 
 impl Shortage {
@@ -34,28 +37,31 @@ impl Shortage {
 
 impl Pool {
     /// For the watcher, after each look.
-    pub(super) fn relieve_shortage(&self, state: &mut MutexGuard<'_, State>) {
-        if !std::mem::take(&mut state.shortage.is_refused) || !state.seated.is_empty() {
+    pub(super) fn relieve_shortage(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
+        if !std::mem::take(&mut state.shortage.is_refused) || state.seated() > 0 {
             return;
         }
-        MutexGuard::unlocked(state, || self.reactor().block_on(tokio::task::yield_now()));
-        if state.queue.is_empty() {
-            state.shortage.relieved_at = Some(Instant::now());
+        MutexGuard::unlocked(state, || {
+            self.poll_sockets(0, &mut Events::default());
+            self.find_help(false);
+        });
+        if !self.queues.has_work() {
+            state.shortage.relieved_us = now_us();
         }
-        let moved_at = state.shortage.relieved_at.max(state.last_turn.map(|(_, at)| at));
-        let Some(stalled) = moved_at.map(|at| at.elapsed()).filter(|stalled| *stalled >= WAITING_PATIENCE)
-        else {
+        let moved_us = state.shortage.relieved_us.max(self.activity.last_turn_us.load(Ordering::Relaxed));
+        let stalled = Duration::from_micros(now_us().saturating_sub(moved_us));
+        if stalled < WAITING_PATIENCE {
             return;
-        };
-        let mut turns: Vec<_> = state.turns().cloned().collect();
+        }
+        let mut turns: Vec<_> = state.turns().collect();
         let is_relieved = MutexGuard::unlocked(state, || {
-            turns.sort_unstable_by_key(|(_, since)| Reverse(*since));
-            let sessions: Vec<_> = turns.iter().filter_map(|(job, _)| job.lookout.session()).collect();
+            turns.sort_unstable_by_key(|turn| Reverse(turn.since_us));
+            let sessions: Vec<_> = turns.iter().filter_map(|turn| turn.job.lookout.session()).collect();
             sessions.iter().any(Lifeline::reclaim_waiting_thread)
                 || stalled >= RUNNING_PATIENCE && sessions.first().map(Lifeline::reclaim_thread).is_some()
         });
         if is_relieved {
-            state.shortage.relieved_at = Some(Instant::now());
+            state.shortage.relieved_us = now_us();
         }
     }
 }

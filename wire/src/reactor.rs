@@ -1,0 +1,251 @@
+//! Readiness of clients' sockets: one edge-triggered epoll instance, which the workers ask themselves.
+//!
+//! Any thread may [`Reactor::poll`]. One at a time, the *sleeper*, may wait there, and others can interrupt it.
+
+use parking_lot::{Mutex, RwLock};
+use rustix::buffer::spare_capacity;
+use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
+use rustix::event::{EventfdFlags, Timespec, eventfd};
+use rustix::io::Errno;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicU8, AtomicU32};
+use std::task::{Context, Poll, Waker};
+
+const EVENTS_PER_POLL: usize = 256;
+/// Room to write is asked for only while a write waits: a Unix-domain socket would report it whenever its client reads.
+const INTEREST: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(EventFlags::ET);
+const INTERRUPT_TOKEN: u64 = u64::MAX;
+
+/// The values of [`Reactor::sleeper`].
+const NOBODY: u8 = 0;
+const ASLEEP: u8 = 1;
+const INTERRUPTED: u8 = 2;
+
+#[repr(align(64))]
+pub(crate) struct Reactor {
+    epoll: OwnedFd,
+    /// An eventfd. Every write is an edge, so it is never read.
+    interrupt: OwnedFd,
+    sleeper: AtomicU8,
+    /// By descriptor.
+    sources: RwLock<Vec<Option<Arc<Source>>>>,
+    registrations: AtomicU32,
+}
+
+/// What a thread has heard and must [`Reactor::dispatch`].
+pub(crate) struct Events(Vec<Event>);
+
+/// A socket that the reactor watches. Dropping this closes it.
+pub(crate) struct Registration {
+    reactor: Arc<Reactor>,
+    source: Arc<Source>,
+}
+
+struct Source {
+    socket: OwnedFd,
+    /// The descriptor, below a serial number: an event may be dispatched when the descriptor is another socket's.
+    token: u64,
+    readiness: Mutex<Readiness>,
+}
+
+struct Readiness {
+    is_readable: bool,
+    /// The client sends no more, so no read will block.
+    is_read_closed: bool,
+    /// Kept between waits, since it is nearly always the same.
+    reader: Waker,
+    is_reader_waiting: bool,
+    writer: Option<Waker>,
+}
+
+impl Default for Events {
+    fn default() -> Self {
+        Events(Vec::with_capacity(EVENTS_PER_POLL))
+    }
+}
+
+impl Reactor {
+    pub(crate) fn new() -> io::Result<Reactor> {
+        let epoll = epoll::create(CreateFlags::CLOEXEC)?;
+        let interrupt = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+        epoll::add(&epoll, &interrupt, EventData::new_u64(INTERRUPT_TOKEN), INTEREST)?;
+        Ok(Reactor {
+            epoll,
+            interrupt,
+            sleeper: NOBODY.into(),
+            sources: RwLock::default(),
+            registrations: 0.into(),
+        })
+    }
+
+    /// Watches a socket that does not block.
+    pub(crate) fn register(self: &Arc<Self>, socket: OwnedFd) -> io::Result<Registration> {
+        let token = u64::from(self.registrations.fetch_add(1, Relaxed)) << 32 | socket.as_raw_fd() as u64;
+        let readiness = Mutex::new(Readiness {
+            is_readable: true,
+            is_read_closed: false,
+            reader: Waker::noop().clone(),
+            is_reader_waiting: false,
+            writer: None,
+        });
+        let source = Arc::new(Source { socket, token, readiness });
+        let mut sources = self.sources.write();
+        if sources.len() <= descriptor_of(token) {
+            sources.resize(descriptor_of(token) + 1, None);
+        }
+        sources[descriptor_of(token)] = Some(source.clone());
+        drop(sources);
+        let registration = Registration { reactor: self.clone(), source };
+        epoll::add(&self.epoll, &registration, EventData::new_u64(token), INTEREST)?;
+        Ok(registration)
+    }
+
+    /// Collects events without waiting.
+    pub(crate) fn poll(&self, events: &mut Events) {
+        self.collect(events, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }));
+    }
+
+    /// Waits for events or an interrupt; false if another thread does so already. `may_sleep` is asked when no interrupt can
+    /// be missed any more; if it says no, this only polls.
+    pub(crate) fn sleep(&self, events: &mut Events, may_sleep: impl FnOnce() -> bool) -> bool {
+        if self.sleeper.compare_exchange(NOBODY, ASLEEP, SeqCst, SeqCst).is_err() {
+            return false;
+        }
+        if may_sleep() {
+            self.collect(events, None);
+        } else {
+            self.poll(events);
+        }
+        self.sleeper.store(NOBODY, SeqCst);
+        true
+    }
+
+    pub(crate) fn has_sleeper(&self) -> bool {
+        self.sleeper.load(SeqCst) != NOBODY
+    }
+
+    /// Has the sleeper return, if there is one.
+    pub(crate) fn interrupt(&self) {
+        if self.sleeper.compare_exchange(ASLEEP, INTERRUPTED, SeqCst, SeqCst).is_ok() {
+            self.send_interrupt();
+        }
+    }
+
+    /// Wakes those who wait for these events.
+    pub(crate) fn dispatch(&self, events: &mut Events) {
+        let sources = self.sources.read();
+        for &Event { flags, data } in &events.0 {
+            match sources.get(descriptor_of(data.u64())) {
+                Some(Some(source)) if source.token == data.u64() => self.notify(source, flags),
+                // This thread has taken the edge that was meant for the sleeper.
+                _ if data.u64() == INTERRUPT_TOKEN && self.sleeper.load(SeqCst) == INTERRUPTED => {
+                    self.send_interrupt()
+                }
+                _ => {}
+            }
+        }
+        events.0.clear();
+    }
+
+    fn notify(&self, source: &Source, flags: EventFlags) {
+        let mut readiness = source.readiness.lock();
+        if flags != EventFlags::OUT {
+            readiness.is_readable = true;
+            readiness.is_read_closed |= flags.intersects(EventFlags::RDHUP | EventFlags::HUP);
+            if std::mem::take(&mut readiness.is_reader_waiting) {
+                readiness.reader.wake_by_ref();
+            }
+        }
+        if flags.intersects(EventFlags::OUT | EventFlags::HUP | EventFlags::ERR)
+            && let Some(writer) = readiness.writer.take()
+        {
+            let _costs_only_events = self.set_interest(source, INTEREST);
+            writer.wake();
+        }
+    }
+
+    /// The kernel also reports what is ready at this moment.
+    fn set_interest(&self, source: &Source, interest: EventFlags) -> io::Result<()> {
+        Ok(epoll::modify(&self.epoll, &source.socket, EventData::new_u64(source.token), interest)?)
+    }
+
+    fn collect(&self, events: &mut Events, timeout: Option<&Timespec>) {
+        let result = epoll::wait(&self.epoll, spare_capacity(&mut events.0), timeout);
+        assert!(matches!(result, Ok(_) | Err(Errno::INTR)), "waiting for sockets: {result:?}");
+    }
+
+    fn send_interrupt(&self) {
+        rustix::io::write(&self.interrupt, &1u64.to_ne_bytes()).expect("an eventfd counts to 2^64");
+    }
+}
+
+impl Registration {
+    /// Ready if there may be something to read. That is forgotten before the read, so no event during it is lost. A caller
+    /// that may have left something must [`Registration::keep_readable`].
+    pub(crate) fn poll_take_readable(&self, context: &Context<'_>) -> Poll<()> {
+        let mut readiness = self.source.readiness.lock();
+        if std::mem::take(&mut readiness.is_readable) || readiness.is_read_closed {
+            return Poll::Ready(());
+        }
+        readiness.reader.clone_from(context.waker());
+        readiness.is_reader_waiting = true;
+        Poll::Pending
+    }
+
+    pub(crate) fn keep_readable(&self) {
+        self.source.readiness.lock().is_readable = true;
+    }
+
+    #[cold]
+    pub(crate) fn wake_when_writable(&self, context: &Context<'_>) -> io::Result<()> {
+        let mut readiness = self.source.readiness.lock();
+        readiness.writer = Some(context.waker().clone());
+        self.reactor.set_interest(&self.source, INTEREST | EventFlags::OUT)
+    }
+
+    /// Whether the reactor has heard that the client sends no more.
+    pub(crate) fn is_read_closed(&self) -> bool {
+        self.source.readiness.lock().is_read_closed
+    }
+}
+
+impl AsFd for Registration {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.source.socket.as_fd()
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        // Closing is not enough: the socket of a session that moves has another descriptor.
+        let _was_never_added = epoll::delete(&self.reactor.epoll, &self.source.socket);
+        self.reactor.sources.write()[descriptor_of(self.source.token)] = None;
+    }
+}
+
+fn descriptor_of(token: u64) -> usize {
+    token as u32 as usize
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interrupt_reaches_the_sleeper_although_another_thread_polls() {
+        let (reactor, mut events) = (Reactor::new().expect("descriptors"), Events::default());
+        reactor.sleep(&mut Events::default(), || {
+            reactor.interrupt();
+            for _ in 0..3 {
+                reactor.poll(&mut events);
+                assert_eq!(events.0.len(), 1);
+                reactor.dispatch(&mut events);
+            }
+            true
+        });
+        assert!(!reactor.has_sleeper());
+    }
+}

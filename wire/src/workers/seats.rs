@@ -1,0 +1,130 @@
+//! Which threads have a seat, and how one more is found. Busy threads do not come here, and so do not take the pool's mutex.
+
+use super::watcher::Pace;
+use super::{Pool, STACK_BYTES, State, Worker};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::time::{Duration, Instant};
+
+/// A thread that has had no seat for so long ends.
+const IDLE_LIMIT: Duration = Duration::from_secs(10);
+const NO_SEAT: usize = usize::MAX;
+
+impl Worker {
+    pub(super) fn seat(&self) -> Option<usize> {
+        Some(self.seat.load(Relaxed)).filter(|seat| *seat != NO_SEAT)
+    }
+}
+
+impl State {
+    pub(super) fn seated(&self) -> usize {
+        self.holders.len() - self.vacant.len()
+    }
+}
+
+impl Pool {
+    /// Finds a thread for the queues if something is in them, or else for the sockets if `for_sockets`.
+    pub(super) fn find_help(self: &Arc<Self>, for_sockets: bool) {
+        let has_work = self.queues.has_work();
+        if self.reactor.has_sleeper() {
+            if has_work {
+                self.reactor.interrupt();
+            }
+        } else if (has_work || for_sockets) && self.may_call_thread() {
+            self.call_thread();
+        }
+    }
+
+    /// Takes a thread's seat, if it has one. [`Pool::find_help`] must follow.
+    pub(super) fn unseat(&self, state: &mut State, worker: &Worker) {
+        if let Some(seat) = worker.seat() {
+            worker.seat.store(NO_SEAT, Relaxed);
+            state.holders[seat] = None;
+            state.vacant.push(seat);
+            self.publish_room(state);
+        }
+    }
+
+    pub(super) fn publish_room(&self, state: &State) {
+        self.room.store(state.seat_limit.cast_signed() - state.seated().cast_signed(), SeqCst);
+    }
+
+    /// For a thread that has lost its seat, or may have one too many. Returns with a seat; false if it is to end instead.
+    #[cold]
+    pub(super) fn find_seat(self: &Arc<Self>, worker: &Arc<Worker>) -> bool {
+        let mut state = self.state.lock();
+        self.unseat(&mut state, worker);
+        if state.seated() >= state.seat_limit {
+            return self.wait_for_seat(state, worker);
+        }
+        self.give_seat(&mut state, worker);
+        true
+    }
+
+    /// Gives up the thread's seat, and sleeps until it is given one; false if it is to end instead.
+    pub(super) fn wait_for_seat(
+        self: &Arc<Self>,
+        mut state: MutexGuard<'_, State>,
+        worker: &Arc<Worker>,
+    ) -> bool {
+        self.unseat(&mut state, worker);
+        state.idle.push((worker.clone(), std::thread::current()));
+        self.calmed.notify_all();
+        let (was_last, since) = (state.seated() == 0, Instant::now());
+        MutexGuard::unlocked(&mut state, || self.find_help(was_last));
+        while worker.seat().is_none() {
+            if self.is_over.load(SeqCst) || since.elapsed() >= IDLE_LIMIT {
+                state.idle.retain(|(other, _)| !Arc::ptr_eq(other, worker));
+                state.workers.retain(|other| !Arc::ptr_eq(other, worker));
+                return false;
+            }
+            MutexGuard::unlocked(&mut state, || std::thread::park_timeout(IDLE_LIMIT));
+        }
+        self.is_arriving.store(false, SeqCst);
+        true
+    }
+
+    fn may_call_thread(&self) -> bool {
+        self.room.load(SeqCst) > 0 && !self.is_arriving.load(SeqCst) && !self.is_over.load(SeqCst)
+    }
+
+    fn give_seat(&self, state: &mut State, worker: &Arc<Worker>) {
+        let seat = state.vacant.pop().expect("the limit is at most the number of seats");
+        worker.seat.store(seat, Relaxed);
+        state.holders[seat] = Some(worker.clone());
+        self.publish_room(state);
+    }
+
+    /// Gives a vacant seat to an idle thread, or to a new one.
+    #[inline(never)]
+    fn call_thread(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        if !self.may_call_thread() {
+            return;
+        }
+        self.is_arriving.store(true, SeqCst);
+        if let Some((worker, thread)) = state.idle.pop() {
+            self.give_seat(&mut state, &worker);
+            drop(state);
+            return thread.unpark();
+        }
+        let worker = Arc::new(Worker { seat: NO_SEAT.into(), turn: Mutex::new(None) });
+        self.give_seat(&mut state, &worker);
+        state.workers.push(worker.clone());
+        drop(state);
+        let (pool, started) = (self.clone(), worker.clone());
+        let thread = std::thread::Builder::new().name("redoubt-session".into()).stack_size(STACK_BYTES);
+        if let Err(error) = thread.spawn(move || pool.work(&started)) {
+            let mut state = self.state.lock();
+            state.shortage.note_refusal(&error);
+            self.unseat(&mut state, &worker);
+            state.workers.retain(|other| !Arc::ptr_eq(other, &worker));
+            self.is_arriving.store(false, SeqCst);
+            self.calmed.notify_all();
+            drop(state);
+            // The watcher tries again.
+            self.quicken(Pace::EveryRound);
+        }
+    }
+}
