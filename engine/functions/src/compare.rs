@@ -86,7 +86,7 @@ pub fn eq(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
     match (a, b) {
         (Datum::Int4(a), Datum::Int4(b)) => a == b,
         (Datum::Int8(a), Datum::Int8(b)) => a == b,
-        (Datum::Text(a), Datum::Text(b)) if type_oid != types::BPCHAR => a == b,
+        (Datum::Text(a), Datum::Text(b)) if type_oid != types::BPCHAR || a.len() == b.len() => a == b,
         _ => cmp(type_oid, a, b).is_eq(),
     }
 }

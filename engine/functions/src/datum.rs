@@ -167,6 +167,71 @@ impl Datum {
         matches!(self, Datum::Null)
     }
 
+    /// As an assignment, which would call the destructor even of an old value that owns nothing.
+    #[inline(always)]
+    pub fn set(&mut self, value: Datum) {
+        if !self.owns_nothing() {
+            self.release();
+        }
+        std::mem::forget(std::mem::replace(self, value));
+    }
+
+    /// As [`Datum::set`] with a clone.
+    #[inline(always)]
+    pub fn set_copy(&mut self, value: &Datum) {
+        match *value {
+            Datum::Int4(value) => self.set(Datum::Int4(value)),
+            Datum::Int8(value) => self.set(Datum::Int8(value)),
+            _ => self.set_clone(value),
+        }
+    }
+
+    #[inline(never)]
+    fn set_clone(&mut self, value: &Datum) {
+        match (self, value) {
+            (Datum::Text(old), Datum::Text(new)) if Arc::ptr_eq(old, new) => {}
+            (Datum::Text(old), Datum::Text(new)) => *old = new.clone(),
+            (old, new) => old.set(new.clone()),
+        }
+    }
+
+    #[inline(never)]
+    fn release(&mut self) {
+        *self = Datum::Null;
+    }
+
+    /// These variants come first, so that this is one comparison.
+    #[inline(always)]
+    fn owns_nothing(&self) -> bool {
+        matches!(
+            self,
+            Datum::Null
+                | Datum::Void
+                | Datum::Bool(_)
+                | Datum::Char(_)
+                | Datum::Int2(_)
+                | Datum::Int4(_)
+                | Datum::Int8(_)
+                | Datum::Float4(_)
+                | Datum::Float8(_)
+                | Datum::Oid(_)
+                | Datum::Xid8(_)
+                | Datum::Tid(_)
+                | Datum::Lsn(_)
+                | Datum::Date(_)
+                | Datum::Time(_)
+                | Datum::TimeTz(_)
+                | Datum::Timestamp(_)
+                | Datum::TimestampTz(_)
+                | Datum::Interval(_)
+                | Datum::Uuid(_)
+                | Datum::Macaddr(_)
+                | Datum::Macaddr8(_)
+                | Datum::Inet(_)
+                | Datum::Enum(_)
+        )
+    }
+
     /// A text datum.
     pub fn text(value: impl Into<Arc<str>>) -> Self {
         Datum::Text(value.into())

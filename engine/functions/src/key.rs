@@ -6,8 +6,10 @@
 //! and never see types.
 
 mod layout;
+mod prefix;
 
 pub use layout::Layout;
+pub use prefix::{Prefix, PrefixBuilder, leading_word};
 
 use crate::text::bpchar_key;
 use crate::{Datum, Oid, types};
@@ -29,6 +31,7 @@ const ELEM_NULL: u8 = 0x02;
 ///
 /// # Panics
 /// When `datum` is not of the type.
+#[inline]
 pub fn encode(
     type_oid: Oid,
     datum: &Datum,
@@ -168,9 +171,10 @@ pub fn decode(type_oid: Oid, descending: bool, key: &mut &[u8]) -> PgResult<Datu
         }
         types::TEXT | types::VARCHAR | types::NAME => {
             let end = key.iter().position(|byte| byte ^ flip == 0).ok_or_else(damaged)?;
-            let bytes: Vec<u8> = key[..end].iter().map(|byte| byte ^ flip).collect();
+            let flipped = descending.then(|| Vec::from_iter(key[..end].iter().map(|byte| !byte)));
+            let text = str::from_utf8(flipped.as_deref().unwrap_or(&key[..end])).map(Datum::text);
             *key = &key[end + 1..];
-            Datum::text(String::from_utf8(bytes).map_err(|_| damaged())?)
+            text.map_err(|_| damaged())?
         }
         types::BYTEA => {
             let mut bytes = Vec::new();

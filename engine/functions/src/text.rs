@@ -152,7 +152,14 @@ pub fn check_allocation(bytes: usize) -> PgResult<()> {
 /// The value of a `bpchar` for comparison: without trailing blanks.
 #[inline]
 pub fn bpchar_key(text: &str) -> &str {
-    &text[..text.bytes().rposition(|byte| byte != b' ').map_or(0, |last| last + 1)]
+    let mut rest = text.as_bytes();
+    while let Some((before, last)) = rest.split_last_chunk() {
+        match u64::from_le_bytes(*last) ^ u64::from_le_bytes([b' '; 8]) {
+            0 => rest = before,
+            others => return &text[..rest.len() - others.leading_zeros() as usize / 8],
+        }
+    }
+    &text[..rest.iter().rposition(|byte| *byte != b' ').map_or(0, |last| last + 1)]
 }
 
 /// Cast function `varchar(varchar, int4, bool)`.

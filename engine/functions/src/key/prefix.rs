@@ -1,0 +1,110 @@
+//! Normalised keys for sorting: the first 127 bits of a row's key, which decide most comparisons. They are never stored.
+
+use super::{encode_value, flip64};
+use crate::text::bpchar_key;
+use crate::{Datum, Oid, types};
+use std::cmp::Ordering;
+
+/// The last bit, which says that the key goes on. No key begins with another, so equal beginnings agree in it.
+const IS_CUT: u64 = 1;
+
+/// The beginning of a row's key.
+#[derive(Clone, Copy, Debug)]
+pub struct Prefix {
+    high: u64,
+    low: u64,
+}
+
+impl Prefix {
+    /// Says nothing. It may be compared only with itself.
+    pub const UNKNOWN: Prefix = Prefix { high: 0, low: IS_CUT };
+
+    /// The order of two rows, unless only their values can tell.
+    #[inline(always)]
+    pub fn compare(&self, other: &Prefix) -> Option<Ordering> {
+        if self.high != other.high {
+            return Some(if self.high < other.high { Ordering::Less } else { Ordering::Greater });
+        }
+        (self.low != other.low || self.low & IS_CUT == 0).then(|| self.low.cmp(&other.low))
+    }
+}
+
+/// Takes the values of a key in turn.
+#[derive(Default)]
+pub struct PrefixBuilder {
+    bits: u128,
+    used_bits: u32,
+}
+
+impl PrefixBuilder {
+    /// Appends a value that is ordered as by [`crate::compare::cmp`]. After false, nothing more may be appended.
+    #[inline]
+    pub fn push(&mut self, type_oid: Oid, value: &Datum, descending: bool, nulls_first: bool) -> bool {
+        let has_room = self.append(u128::from(value.is_null() != nulls_first) << 127, 1);
+        if !has_room || value.is_null() {
+            return has_room;
+        }
+        let Some((bits, count)) = bits_of(type_oid, value) else { return false };
+        self.append(if descending { bits ^ !u128::MAX.unbounded_shr(count) } else { bits }, count)
+    }
+
+    /// `is_whole` if all values of the key were appended, each with the answer true.
+    #[inline]
+    pub fn finish(self, is_whole: bool) -> Prefix {
+        Prefix { high: (self.bits >> 64) as u64, low: self.bits as u64 | if is_whole { 0 } else { IS_CUT } }
+    }
+
+    #[inline]
+    fn append(&mut self, bits: u128, count: u32) -> bool {
+        self.bits |= bits >> self.used_bits;
+        self.used_bits += count;
+        self.used_bits < u128::BITS
+    }
+}
+
+/// A value's key from the highest bit on, and how many bits it has. Whether there is one depends only on the type.
+#[inline]
+fn bits_of(type_oid: Oid, value: &Datum) -> Option<(u128, u32)> {
+    Some(match value {
+        Datum::Bool(value) => (u128::from(*value) << 127, 1),
+        Datum::Int2(value) => (u128::from(*value as u16 ^ 0x8000) << 112, 16),
+        Datum::Int4(value) | Datum::Date(value) => (u128::from(*value as u32 ^ 0x8000_0000) << 96, 32),
+        Datum::Oid(value) => (u128::from(*value) << 96, 32),
+        Datum::Int8(value) | Datum::Time(value) | Datum::Timestamp(value) | Datum::TimestampTz(value) => {
+            (u128::from(flip64(*value)) << 64, 64)
+        }
+        Datum::Uuid(value) => (u128::from_be_bytes(*value), 128),
+        Datum::Text(text) => {
+            let text = if type_oid == types::BPCHAR { bpchar_key(text) } else { text };
+            // A zero byte ends it.
+            let (bits, count) = leading_bits(text.as_bytes());
+            (bits, count + 8)
+        }
+        Datum::Numeric(_) | Datum::Float4(_) | Datum::Float8(_) | Datum::Interval(_) => {
+            let mut key = Vec::with_capacity(32);
+            encode_value(type_oid, value, &mut key).ok()?;
+            leading_bits(&key)
+        }
+        _ => return None,
+    })
+}
+
+#[inline]
+fn leading_bits(bytes: &[u8]) -> (u128, u32) {
+    let (high, low) = (leading_word(bytes), bytes.get(8..).map_or(0, leading_word));
+    (u128::from(high) << 64 | u128::from(low), 8 * bytes.len().min(16) as u32)
+}
+
+/// The first eight bytes, filled with zeros. Where two of these differ, they have the order of the strings.
+#[inline(always)]
+pub fn leading_word(bytes: &[u8]) -> u64 {
+    if let Some(word) = bytes.first_chunk() {
+        return u64::from_be_bytes(*word);
+    }
+    if let (Some(first), Some(last)) = (bytes.first_chunk(), bytes.last_chunk()) {
+        let (first, last) = (u64::from(u32::from_be_bytes(*first)), u64::from(u32::from_be_bytes(*last)));
+        return first << 32 | last << (64 - 8 * bytes.len());
+    }
+    let byte = |at: usize| bytes.get(at).map_or(0, |byte| u64::from(*byte));
+    byte(0) << 56 | byte(1) << 48 | byte(2) << 40
+}
