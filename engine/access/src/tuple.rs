@@ -131,6 +131,7 @@ impl<'a> TupleRef<'a> {
         usize::from(u16_at(self.0, AT_NATTS))
     }
 
+    #[inline]
     pub(crate) fn infomask(self) -> u16 {
         u16_at(self.0, AT_INFOMASK)
     }

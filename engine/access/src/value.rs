@@ -289,35 +289,15 @@ impl<'a> Values<'a> {
         self.read_into(&mut value).map(|()| value)
     }
 
-    /// The same into its place: to move a value that was just written takes longer than to decode an integer.
-    #[inline(always)]
-    pub fn read_into(&mut self, to: &mut Datum) -> PgResult<()> {
-        match self.byte()? {
-            NULL => *to = Datum::Null,
-            tag @ INT4..=0x0c => *to = Datum::Int4(self.signed(tag - INT4)? as i32),
-            tag @ INT8..=0x18 => *to = Datum::Int8(self.signed(tag - INT8)?),
-            tag @ (FALSE | TRUE) => *to = Datum::Bool(tag == TRUE),
-            CHAR => *to = Datum::Char(self.byte()?),
-            tag @ INT2..=0x06 => *to = Datum::Int2(self.signed(tag - INT2)? as i16),
-            tag @ OID..=0x24 => *to = Datum::Oid(self.unsigned(tag - OID)?),
-            tag @ DATE..=0x2c => *to = Datum::Date(self.signed(tag - DATE)? as i32),
-            tag @ SHORT_TEXT.. => self.short_text_into(tag, to)?,
-            NUMERIC => self.numeric_into(to)?,
-            tag => *to = self.read_other(tag)?,
-        }
-        Ok(())
-    }
-
     fn read_other(&mut self, tag: u8) -> PgResult<Datum> {
         Ok(match tag {
+            CHAR => Datum::Char(self.byte()?),
+            INT2..=0x06 => Datum::Int2(self.signed(tag - INT2)? as i16),
+            OID..=0x24 => Datum::Oid(self.unsigned(tag - OID)?),
             FLOAT4 => Datum::Float4(f32::from_le_bytes(self.array()?)),
-            FLOAT8 => Datum::Float8(f64::from_le_bytes(self.array()?)),
             XID8 => Datum::Xid8(u64::from_le_bytes(self.array()?)),
             LSN => Datum::Lsn(u64::from_le_bytes(self.array()?)),
             TIME => Datum::Time(i64::from_le_bytes(self.array()?)),
-            TIMESTAMP => Datum::Timestamp(i64::from_le_bytes(self.array()?)),
-            TIMESTAMPTZ => Datum::TimestampTz(i64::from_le_bytes(self.array()?)),
-            UUID => Datum::Uuid(self.array()?),
             TID => Datum::Tid(TidValue {
                 block: u32::from_le_bytes(self.array()?),
                 slot: u16::from_le_bytes(self.array()?),
@@ -373,29 +353,7 @@ impl<'a> Values<'a> {
     /// `XX001` when the bytes are damaged.
     #[inline]
     pub fn skip(&mut self) -> PgResult<()> {
-        let tag = self.byte()?;
-        let len = match tag {
-            SHORT_TEXT.. => usize::from(tag & 0x7f),
-            NULL | FALSE | TRUE => 0,
-            INT4..=0x0c => usize::from(tag - INT4),
-            INT8..=0x18 => usize::from(tag - INT8),
-            INT2..=0x06 => usize::from(tag - INT2),
-            OID..=0x24 => usize::from(tag - OID),
-            DATE..=0x2c => usize::from(tag - DATE),
-            CHAR => 1,
-            FLOAT4 => 4,
-            TID => 6,
-            FLOAT8 | XID8 | LSN | TIME | TIMESTAMP | TIMESTAMPTZ | ENUM => 8,
-            MACADDR => 6,
-            MACADDR8 => 8,
-            INET => INET_BYTES,
-            TIMETZ => 12,
-            UUID | INTERVAL => 16,
-            NUMERIC..=EXTENSION => self.len()?,
-            EXTERNAL => 10,
-            _ => return Err(damaged("unknown tag")),
-        };
-        self.take(len).map(drop)
+        self.skip_many(1)
     }
 
     /// The bytes of the next value, tag included.
@@ -460,7 +418,7 @@ impl<'a> Values<'a> {
         Ok(*taken)
     }
 
-    #[inline]
+    #[inline(always)]
     fn signed(&mut self, len: u8) -> PgResult<i64> {
         Ok(self.high_bytes(len)?.cast_signed().unbounded_shr(64 - 8 * u32::from(len)))
     }
@@ -471,9 +429,9 @@ impl<'a> Values<'a> {
     }
 
     /// Up to eight bytes as the highest of a word, by one load where the row is long enough.
-    #[inline]
+    #[inline(always)]
     fn high_bytes(&mut self, len: u8) -> PgResult<u64> {
-        let bytewise = || self.rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte));
+        let bytewise = || redoubt_functions::key::leading_word(self.rest).swap_bytes();
         let word = self.rest.first_chunk().map_or_else(bytewise, |bytes| u64::from_le_bytes(*bytes));
         self.take(usize::from(len)).map(|_| word.unbounded_shl(64 - 8 * u32::from(len)))
     }
@@ -498,7 +456,12 @@ impl<'a> Values<'a> {
         u32::try_from(self.varint()?).map_err(|_| damaged("an OID beyond 32 bits"))
     }
 
+    #[inline]
     fn long(&mut self) -> PgResult<&'a [u8]> {
+        if let [len @ ..0x80, rest @ ..] = self.rest {
+            self.rest = rest;
+            return self.take(usize::from(*len));
+        }
         let len = self.len()?;
         self.take(len)
     }

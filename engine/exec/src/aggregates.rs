@@ -2,7 +2,7 @@
 
 use crate::exec::Exec;
 use crate::interpret::is_true;
-use crate::keys::{compare_key, same_key};
+use crate::keys::{compare_key, same_key, sort_prefix};
 use crate::spill::sorted_row::SortedRow;
 use crate::spill::{ExternalSort, Reservation};
 use redoubt_analyze::query::Expr;
@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{AggState, Datum};
 use redoubt_plan::aggregate::{AggCall, FinalFunction, Finalizer, Transition};
 use redoubt_plan::node::KeyEquality;
-use redoubt_plan::program::SiteId;
+use redoubt_plan::program::{SiteId, Step};
 use std::cmp::Ordering;
 
 /// One call's state within one group.
@@ -53,7 +53,7 @@ pub(crate) fn new_states(calls: &[AggCall], x: &Exec<'_>) -> Box<[CallState]> {
 
 impl<'a> Exec<'a> {
     /// Takes the current row into a call's state. What the state grows by is taken from `held`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn accumulate(
         &mut self,
         call: &'a AggCall,
@@ -65,16 +65,19 @@ impl<'a> Exec<'a> {
         {
             return Ok(());
         }
-        self.run(&call.program)?;
         if let Some(waiting) = &mut state.waiting {
-            // A strict transition would skip the row anyway; DISTINCT and ORDER BY need not see it.
-            if call.strict && self.has_null_argument(call) {
-                return Ok(());
-            }
-            let row = SortedRow::of(self, &call.inputs);
-            return waiting.push(row, &mut |a, b| self.compare_waiting(call, a, b));
+            return self.keep_for_sort(call, waiting);
         }
-        self.transition(call, state)?;
+        let first = match (&*call.program.steps, call.transition) {
+            // A column is read where it is.
+            ([Step::Copy { from, to }], Transition::State(_))
+                if call.count == 1 && to.index() == call.args.index() + 1 =>
+            {
+                from.index()
+            }
+            _ => self.run(&call.program).map(|_| call.args.index() + 1)?,
+        };
+        self.transition_from(call, first, state)?;
         let grown = state.state.grown_bytes();
         if grown != state.grown {
             held.set(held.bytes() + grown - state.grown)?;
@@ -83,10 +86,26 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
+    #[inline(never)]
+    fn keep_for_sort(&mut self, call: &'a AggCall, waiting: &mut ExternalSort<SortedRow>) -> PgResult<()> {
+        self.run(&call.program)?;
+        // A strict transition would skip the row anyway; DISTINCT and ORDER BY need not see it.
+        if call.strict && self.has_null_argument(call, call.args.index() + 1) {
+            return Ok(());
+        }
+        let row = SortedRow::of(self, sort_prefix(self, &call.order), &call.inputs);
+        waiting.push(row, &mut |a, b| self.compare_waiting(call, a, b))
+    }
+
     /// The calls' arguments are already computed: takes them into the state.
     pub(crate) fn transition(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<()> {
-        let first = call.args.index() + 1;
-        if call.strict && self.has_null_argument(call) {
+        self.transition_from(call, call.args.index() + 1, state)
+    }
+
+    /// The same with the arguments in the frame from `first` on.
+    #[inline(always)]
+    fn transition_from(&mut self, call: &'a AggCall, first: usize, state: &mut CallState) -> PgResult<()> {
+        if call.strict && self.has_null_argument(call, first) {
             return Ok(());
         }
         state.rows += 1;
@@ -102,7 +121,7 @@ impl<'a> Exec<'a> {
             }
         }
         state.blank = false;
-        self.apply(call, (call.transition, call.transition_site), state)
+        self.apply(call, first, (call.transition, call.transition_site), state)
     }
 
     /// Takes the current row out of a moving aggregate's state; false if the state has to be built anew.
@@ -114,7 +133,7 @@ impl<'a> Exec<'a> {
             return Ok(true);
         }
         self.run(&call.program)?;
-        if call.strict && self.has_null_argument(call) {
+        if call.strict && self.has_null_argument(call, call.args.index() + 1) {
             return Ok(true);
         }
         // No inverse leads back to the state without rows, which may be NULL.
@@ -126,18 +145,18 @@ impl<'a> Exec<'a> {
             return Ok(false);
         }
         state.rows -= 1;
-        self.apply(call, inverse, state)?;
+        self.apply(call, call.args.index() + 1, inverse, state)?;
         Ok(!state.state.is_null())
     }
 
-    #[inline]
+    #[inline(always)]
     fn apply(
         &mut self,
         call: &AggCall,
+        first: usize,
         (transition, site): (Transition, SiteId),
         state: &mut CallState,
     ) -> PgResult<()> {
-        let first = call.args.index() + 1;
         let context = self.call_context(site);
         match transition {
             Transition::State(function) => {
@@ -148,16 +167,15 @@ impl<'a> Exec<'a> {
                 let AggState::Value(value) = &mut state.state else {
                     return Err(PgError::internal("an ordinary transition function got an internal state"));
                 };
-                self.frame[first - 1] = std::mem::replace(value, Datum::Null);
+                self.frame[first - 1].set(std::mem::replace(value, Datum::Null));
                 let args = &self.frame[first - 1..first + usize::from(call.count)];
-                *value = function(&context, args)?;
+                value.set(function(&context, args)?);
                 Ok(())
             }
         }
     }
 
-    fn has_null_argument(&self, call: &AggCall) -> bool {
-        let first = call.args.index() + 1;
+    fn has_null_argument(&self, call: &AggCall, first: usize) -> bool {
         self.frame[first..first + usize::from(call.count)].iter().any(Datum::is_null)
     }
 
@@ -209,11 +227,17 @@ impl<'a> Exec<'a> {
     }
 
     /// The order of rows that wait, by the call's keys.
+    #[inline(always)]
     fn compare_waiting(&self, call: &AggCall, left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
+        left.prefix.compare(&right.prefix).map_or_else(|| self.compare_inputs(call, left, right), Ok)
+    }
+
+    #[inline(never)]
+    fn compare_inputs(&self, call: &AggCall, left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
         self.ctx.check_for_interrupts()?;
         for key in &call.order {
             let at = call.inputs.iter().position(|input| *input == key.slot).expect("keys are inputs");
-            let order = compare_key(self, key, &left.0[at], &right.0[at])?;
+            let order = compare_key(self, key, &left.values[at], &right.values[at])?;
             if order.is_ne() {
                 return Ok(order);
             }
@@ -234,11 +258,11 @@ impl<'a> Exec<'a> {
         while let Some(row) = rows.next(&mut |a, b| self.compare_waiting(call, a, b))? {
             if let Some(equalities) = &call.distinct {
                 if let Some(previous) = &previous
-                    && self.same_arguments(equalities, previous, &row.0)?
+                    && self.same_arguments(equalities, previous, &row.values)?
                 {
                     continue;
                 }
-                previous = Some(row.0.clone());
+                previous = Some(row.values.clone());
             }
             row.load(self, &call.inputs);
             self.transition(call, state)?;
@@ -264,8 +288,9 @@ impl<'a> Exec<'a> {
         rows.finish(&mut |a, b| self.compare_waiting(call, a, b))?;
         let mut previous = None;
         while let Some(row) = rows.next(&mut |a, b| self.compare_waiting(call, a, b))? {
+            self.ctx.check_for_interrupts()?;
             let mut order = Ordering::Equal;
-            for (key, (own, asked)) in call.order.iter().zip(row.0.iter().zip(&self.frame[first..])) {
+            for (key, (own, asked)) in call.order.iter().zip(row.values.iter().zip(&self.frame[first..])) {
                 order = order.then(compare_key(self, key, own, asked)?);
             }
             let differs = match &previous {
@@ -277,7 +302,7 @@ impl<'a> Exec<'a> {
                 &mut state.state,
                 &[Datum::Int4(order as i32), Datum::Bool(differs)],
             )?;
-            previous = Some(SortedRow(row.0.clone()));
+            previous = Some(row.clone());
         }
         Ok(())
     }

@@ -4,26 +4,41 @@
 //! *lossy*, and its rows have to be tested again.
 
 use redoubt_access::Tid;
-use std::collections::BTreeMap;
 
-/// A set of rows of one table, by page.
+/// A set of rows of one table, by page. After insertions it has to be [settled](Bitmap::settle) before it is read.
 #[derive(Debug, Default)]
 pub(crate) struct Bitmap {
-    pages: BTreeMap<u32, Page>,
+    /// Once settled, they ascend, and a lossy page has only one.
+    words: Vec<Word>,
+    /// How many of them have been taken out.
+    taken: usize,
+    /// So many words are settled without being asked to, which keeps the memory within bounds.
+    max_words: usize,
     /// How many pages may know their rows.
     exact_max: usize,
     exact: usize,
 }
 
-/// The rows of one page.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Page {
-    /// Exactly these slots: bit `n` of word `w` is slot `64 w + n`.
-    Exact(Vec<u64>),
-    /// Any.
-    Lossy,
+/// Bit `n` stands for slot `64 (number - 1) + n`.
+#[derive(Clone, Copy, Debug)]
+struct Word {
+    block: u32,
+    number: u16,
+    bits: u64,
 }
 
+impl Word {
+    fn place(&self) -> u64 {
+        u64::from(self.block) << 16 | u64::from(self.number)
+    }
+
+    fn first_slot(&self) -> u16 {
+        self.number.checked_sub(1).map_or(0, |before| before * WORD_BITS + self.bits.trailing_zeros() as u16)
+    }
+}
+
+/// The number of a word that stands for its whole page.
+const LOSSY: u16 = 0;
 /// Bytes that a page takes in memory, roughly.
 const PAGE_BYTES: usize = 96;
 const WORD_BITS: u16 = 64;
@@ -31,129 +46,115 @@ const WORD_BITS: u16 = 64;
 impl Bitmap {
     /// An empty set that takes about `bytes` of memory before it gets lossy.
     pub(crate) fn new(bytes: usize) -> Self {
-        Bitmap { pages: BTreeMap::new(), exact_max: (bytes / PAGE_BYTES).max(16), exact: 0 }
+        let exact_max = (bytes / PAGE_BYTES).max(16);
+        Bitmap { words: Vec::with_capacity(32), taken: 0, max_words: exact_max, exact_max, exact: 0 }
+    }
+
+    fn pages(&self) -> impl Iterator<Item = &[Word]> {
+        self.words[self.taken..].chunk_by(|a, b| a.block == b.block)
     }
 
     /// The pages that are left, in order.
     pub(crate) fn blocks(&self) -> impl Iterator<Item = u32> {
-        self.pages.keys().copied()
+        self.pages().map(|page| page[0].block)
     }
 
     /// The same, each with its first slot.
-    pub(crate) fn first_rows(&self) -> impl ExactSizeIterator<Item = (u32, u16)> {
-        self.pages.iter().map(|(block, page)| match page {
-            Page::Exact(words) => (*block, slots(words).next().unwrap_or(0)),
-            Page::Lossy => (*block, 0),
-        })
+    pub(crate) fn first_rows(&self) -> impl Iterator<Item = (u32, u16)> {
+        self.pages().map(|page| (page[0].block, page[0].first_slot()))
     }
 
     /// Adds a row.
+    #[inline]
     pub(crate) fn insert(&mut self, tid: Tid) {
-        let (word, bit) = (usize::from(tid.slot / WORD_BITS), tid.slot % WORD_BITS);
-        let exact = &mut self.exact;
-        let page = self.pages.entry(tid.block).or_insert_with(|| {
-            *exact += 1;
-            Page::Exact(Vec::new())
+        self.add(Word {
+            block: tid.block,
+            number: tid.slot / WORD_BITS + 1,
+            bits: 1 << (tid.slot % WORD_BITS),
         });
-        if let Page::Exact(words) = page {
-            if words.len() <= word {
-                words.resize(word + 1, 0);
-            }
-            words[word] |= 1 << bit;
-        }
-        self.shrink();
     }
 
     /// Adds pages as a whole.
     pub(crate) fn insert_pages(&mut self, blocks: std::ops::Range<u32>) {
-        for block in blocks {
-            self.exact -= usize::from(matches!(self.pages.insert(block, Page::Lossy), Some(Page::Exact(_))));
+        blocks.for_each(|block| self.add(Word { block, number: LOSSY, bits: 0 }));
+    }
+
+    #[inline]
+    fn add(&mut self, word: Word) {
+        match self.words.last_mut() {
+            Some(last) if last.place() == word.place() => last.bits |= word.bits,
+            _ => self.words.push(word),
+        }
+        if self.words.len() > self.max_words {
+            self.settle();
         }
     }
 
-    /// Makes pages lossy until the set is within its limit, with room to grow.
-    fn shrink(&mut self) {
-        if self.exact <= self.exact_max {
-            return;
+    /// Puts the words in order. Makes pages lossy until the set is within its limit, with room to grow.
+    pub(crate) fn settle(&mut self) {
+        self.words.sort_by_key(Word::place);
+        self.merge_words();
+        if self.exact > self.exact_max {
+            let pages =
+                self.words.chunk_by_mut(|a, b| a.block == b.block).filter(|page| page[0].number != LOSSY);
+            pages.take(self.exact - self.exact_max / 2).for_each(|page| page[0].number = LOSSY);
+            self.merge_words();
         }
-        for page in self.pages.values_mut() {
-            if self.exact <= self.exact_max / 2 {
-                break;
-            }
-            if matches!(page, Page::Exact(_)) {
-                *page = Page::Lossy;
-                self.exact -= 1;
-            }
-        }
+        self.max_words = self.exact_max.max(2 * self.words.len());
+    }
+
+    fn merge_words(&mut self) {
+        self.words.dedup_by(|word, kept| {
+            let is_covered = word.block == kept.block && (word.number == kept.number || kept.number == LOSSY);
+            kept.bits |= if is_covered { word.bits } else { 0 };
+            is_covered
+        });
+        self.exact = self.pages().filter(|page| page[0].number != LOSSY).count();
     }
 
     /// Adds all rows of another set.
     pub(crate) fn unite(&mut self, other: Bitmap) {
-        for (block, page) in other.pages {
-            let lossy_before = match self.pages.get(&block) {
-                None => {
-                    self.exact += usize::from(page != Page::Lossy);
-                    self.pages.insert(block, page);
-                    continue;
-                }
-                Some(known) => *known == Page::Lossy,
-            };
-            match (lossy_before, page) {
-                (true, _) => {}
-                (false, Page::Lossy) => {
-                    self.exact -= 1;
-                    self.pages.insert(block, Page::Lossy);
-                }
-                (false, Page::Exact(more)) => {
-                    let Some(Page::Exact(words)) = self.pages.get_mut(&block) else { unreachable!() };
-                    words.resize(words.len().max(more.len()), 0);
-                    words.iter_mut().zip(&more).for_each(|(word, more)| *word |= more);
-                }
-            }
-        }
-        self.shrink();
+        other.words.into_iter().for_each(|word| self.add(word));
     }
 
-    /// Keeps only the rows that are in both sets, or may be.
+    /// Keeps only the rows that are in both sets, or may be. Both are settled.
     pub(crate) fn intersect(&mut self, other: &Bitmap) {
-        self.pages.retain(|block, page| {
-            let Some(with) = other.pages.get(block) else { return false };
-            match (&mut *page, with) {
-                (_, Page::Lossy) => true,
+        let (mut common, mut others) = (Vec::new(), other.pages().peekable());
+        for page in self.pages() {
+            while others.next_if(|with| with[0].block < page[0].block).is_some() {}
+            let Some(with) = others.next_if(|with| with[0].block == page[0].block) else { continue };
+            match (page[0].number, with[0].number) {
+                (_, LOSSY) => common.extend_from_slice(page),
                 // What is known of the rows is what the other set knows.
-                (Page::Lossy, Page::Exact(_)) => {
-                    *page = with.clone();
-                    true
-                }
-                (Page::Exact(words), Page::Exact(with)) => {
-                    words.truncate(with.len());
-                    words.iter_mut().zip(with).for_each(|(word, with)| *word &= with);
-                    words.iter().any(|word| *word != 0)
-                }
+                (LOSSY, _) => common.extend_from_slice(with),
+                _ => common.extend(page.iter().filter_map(|word| {
+                    let bits = word.bits & with.iter().find(|with| with.number == word.number)?.bits;
+                    (bits != 0).then_some(Word { bits, ..*word })
+                })),
             }
-        });
-        self.exact = self.pages.values().filter(|page| **page != Page::Lossy).count();
+        }
+        self.words = common;
     }
 
     /// Whether no row is in the set.
     pub(crate) fn is_empty(&self) -> bool {
-        self.pages.is_empty()
+        self.words.len() == self.taken
     }
 
-    /// Takes the page with the lowest number out.
-    pub(crate) fn pop(&mut self) -> Option<(u32, Page)> {
-        self.pages.pop_first()
+    /// Takes the page with the lowest number out. Replaces `rows` by its rows, ascending, or by none if it is lossy.
+    #[inline]
+    pub(crate) fn pop(&mut self, rows: &mut Vec<Tid>) -> Option<u32> {
+        rows.clear();
+        let block = self.words.get(self.taken)?.block;
+        while let Some(mut word) = self.words.get(self.taken).copied().filter(|word| word.block == block) {
+            while word.number != LOSSY && word.bits != 0 {
+                rows.push(Tid::new(block, word.first_slot()));
+                word.bits &= word.bits - 1;
+            }
+            self.taken += 1;
+        }
+        Some(block)
     }
-}
-
-/// The slots that are set in an exact page, ascending.
-pub(crate) fn slots(words: &[u64]) -> impl Iterator<Item = u16> + '_ {
-    words.iter().enumerate().flat_map(|(at, &word)| {
-        let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
-        rests
-            .take_while(|rest| *rest != 0)
-            .map(move |rest| at as u16 * WORD_BITS + rest.trailing_zeros() as u16)
-    })
 }
 
 #[cfg(test)]
@@ -173,16 +174,17 @@ mod tests {
     fn bitmap(rows: &[(u32, u16)], bytes: usize) -> Bitmap {
         let mut map = Bitmap::new(bytes);
         rows.iter().for_each(|(block, slot)| map.insert(Tid::new(*block, *slot)));
+        map.settle();
         map
     }
 
     /// Every row that the set may hold, on pages that are known to have 290 slots.
     fn members(mut map: Bitmap) -> BTreeSet<(u32, u16)> {
-        let mut found = BTreeSet::new();
-        while let Some((block, page)) = map.pop() {
-            match page {
-                Page::Exact(words) => found.extend(slots(&words).map(|slot| (block, slot))),
-                Page::Lossy => found.extend((1..=290).map(|slot| (block, slot))),
+        let (mut found, mut rows) = (BTreeSet::new(), Vec::new());
+        while let Some(block) = map.pop(&mut rows) {
+            found.extend(rows.iter().map(|row| (row.block, row.slot)));
+            if rows.is_empty() {
+                found.extend((1..=290).map(|slot| (block, slot)));
             }
         }
         found
@@ -196,6 +198,7 @@ mod tests {
                 (a.iter().copied().collect(), b.iter().copied().collect());
             let mut union = bitmap(&a, 1 << 20);
             union.unite(bitmap(&b, 1 << 20));
+            union.settle();
             assert_eq!(members(union), set_a.union(&set_b).copied().collect());
             let mut both = bitmap(&a, 1 << 20);
             both.intersect(&bitmap(&b, 1 << 20));
@@ -212,6 +215,7 @@ mod tests {
             let mut union = bitmap(&a, 0);
             assert!(union.exact <= 16);
             union.unite(bitmap(&b, 0));
+            union.settle();
             assert!(union.exact <= 16);
             assert!(members(union).is_superset(&set_a.union(&set_b).copied().collect()));
             let mut both = bitmap(&a, 0);

@@ -7,6 +7,7 @@ use redoubt_access::{IndexEntry, LongKey, MAX_ENTRY_BYTES, Nearest, gin_keys, gi
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation::{ValueOrder, without_loose_parts};
 use redoubt_functions::{CallContext, Datum, Env, Oid, key, types};
+use redoubt_plan::Slot;
 use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm, SupportFunction};
 
 /// The type by which a column's values are encoded: the operator class's, unless that stands for many.
@@ -29,6 +30,7 @@ pub(crate) fn key_order(column: &IndexColumn) -> ValueOrder {
 }
 
 /// Appends one column's value to a key.
+#[inline]
 pub(crate) fn encode_column(column: &IndexColumn, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
     let order = key_order(column);
     key::encode(order.type_oid, &order.stand_in(value), column.descending, column.nulls_first, out)
@@ -178,31 +180,36 @@ fn check_compressed_size<'v>(index: &IndexFacts, values: impl Iterator<Item = &'
 /// Bytes of a key and what is stored along that fit into an entry, with the row's place.
 const MAX_PAIR_BYTES: usize = MAX_ENTRY_BYTES - 16;
 
-/// Reads an entry's values: those of the first `columns` from the key, then, if there are any, those stored along.
+/// Reads an entry's first columns, each into its slot if it has one: `in_key` from the key, then those stored along.
 /// False if the entry has not all that it should have.
 ///
 /// # Errors
 /// `XX002`, `XX001` for a damaged entry.
+#[inline]
 pub(crate) fn decode_entry(
     index: &IndexFacts,
-    columns: usize,
+    in_key: usize,
     entry: &IndexEntry<'_>,
-    values: &mut Vec<Datum>,
+    slots: &[Option<Slot>],
+    frame: &mut [Datum],
 ) -> PgResult<bool> {
-    values.clear();
-    let in_key = columns_in_key(index);
     let mut key = entry.key;
-    for column in &index.columns[..in_key.min(columns)] {
-        values.push(key_order(column).decode_key(column.descending, &mut key)?);
+    for (column, slot) in index.columns[..in_key].iter().zip(slots) {
+        let value = key_order(column).decode_key(column.descending, &mut key)?;
+        if let Some(slot) = slot {
+            frame[slot.index()].set(value);
+        }
     }
-    if columns > in_key {
+    if slots.len() > in_key {
         let mut stored = Values::new(entry.payload);
         // A GiST entry from before its class kept values has fewer, which shows only at its end.
-        for at in in_key..if index.is_ordered() { columns } else { index.columns.len() } {
-            if index.returns(at) && stored.is_empty() {
-                return Ok(false);
+        let end = if index.is_ordered() { slots.len() } else { index.columns.len() };
+        for at in (in_key..end).filter(|at| index.returns(*at)) {
+            match slots.get(at) {
+                _ if stored.is_empty() => return Ok(false),
+                Some(Some(slot)) => stored.read_into(&mut frame[slot.index()])?,
+                _ => stored.skip()?,
             }
-            values.push(if index.returns(at) { stored.read()? } else { Datum::Null });
         }
     }
     Ok(true)

@@ -4,6 +4,7 @@ use crate::exec::Exec;
 use crate::interpret::is_true;
 use redoubt_error::PgResult;
 use redoubt_functions::collation::ValueOrder;
+use redoubt_functions::key::{Prefix, PrefixBuilder};
 use redoubt_functions::{Datum, compare};
 use redoubt_plan::node::{KeyEquality, SortKey};
 use rustc_hash::FxHasher;
@@ -11,6 +12,7 @@ use std::cmp::Ordering;
 use std::hash::Hasher;
 
 /// Whether two key values fall into one group: NULLs do.
+#[inline]
 pub(crate) fn same_key(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right: &Datum) -> PgResult<bool> {
     match (left, right) {
         (Datum::Null, Datum::Null) => Ok(true),
@@ -27,6 +29,15 @@ pub(crate) fn equal_values(
     left: &Datum,
     right: &Datum,
 ) -> PgResult<bool> {
+    match (&equality.function, left, right) {
+        (None, Datum::Int4(left), Datum::Int4(right)) => Ok(left == right),
+        (None, Datum::Int8(left), Datum::Int8(right)) => Ok(left == right),
+        _ => equal_others(x, equality, left, right),
+    }
+}
+
+#[inline(never)]
+fn equal_others(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right: &Datum) -> PgResult<bool> {
     match &equality.function {
         None => equality.order().equal_in(x.ctx.env, left, right),
         Some((function, site)) => {
@@ -72,6 +83,17 @@ pub(crate) fn compare_key(x: &Exec<'_>, key: &SortKey, left: &Datum, right: &Dat
         },
     };
     Ok(if key.descending { order.reverse() } else { order })
+}
+
+/// The beginning of the normalised key of the row in the slots. A collator's sort key would cost more than it saves.
+pub(crate) fn sort_prefix(x: &Exec<'_>, keys: &[SortKey]) -> Prefix {
+    let mut prefix = PrefixBuilder::default();
+    let is_whole = keys.iter().all(|key| {
+        key.less.is_none()
+            && key.collator.is_none()
+            && prefix.push(key.type_oid, x.get(key.slot), key.descending, key.nulls_first)
+    });
+    prefix.finish(is_whole)
 }
 
 /// A hash of key values, each with its type. Integers of all widths hash alike.

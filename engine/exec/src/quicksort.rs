@@ -23,6 +23,7 @@ pub fn sort<T>(items: &mut [T], compare: &mut impl FnMut(&T, &T) -> PgResult<Ord
         if len < INSERTION_MAX {
             return insertion_sort(items, compare);
         }
+        check_for_interrupts(len)?;
         if is_sorted(items, compare)? {
             return Ok(());
         }
@@ -51,6 +52,13 @@ pub fn sort<T>(items: &mut [T], compare: &mut impl FnMut(&T, &T) -> PgResult<Ord
             items = left;
         }
     }
+}
+
+/// For work on so many items, whose comparisons may not look.
+#[inline]
+pub(crate) fn check_for_interrupts(items: usize) -> PgResult<()> {
+    const MANY_ITEMS: usize = 4096;
+    if items < MANY_ITEMS { Ok(()) } else { redoubt_functions::interrupts::check() }
 }
 
 fn insertion_sort<T>(

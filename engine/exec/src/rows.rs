@@ -33,9 +33,10 @@ impl RowStore {
     }
 
     /// Writes a row back into its slots.
+    #[inline]
     pub(crate) fn load(&self, x: &mut Exec<'_>, slots: &[Slot], row: usize) {
         for (slot, value) in slots.iter().zip(self.row(row)) {
-            x.frame[slot.index()] = value.clone();
+            x.frame[slot.index()].set_copy(value);
         }
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct TableReader {
     pub desc: TupleDesc,
     /// The row delivered last.
     pub last: Cell<Option<TableRow>>,
+    /// A row with so many columns has all that its scan wants, in their present types. [`usize::MAX`] if that is not known.
+    plain_from_natts: usize,
 }
 
 impl TableReader {
@@ -33,11 +35,20 @@ impl TableReader {
             return Err(PgError::internal("a table scan needs a table"));
         };
         let table = x.ctx.storage.relations.open(*relid)?;
-        Ok(TableReader { table, desc: desc.clone(), last: Cell::new(None) })
+        Ok(TableReader { table, desc: desc.clone(), last: Cell::new(None), plain_from_natts: usize::MAX })
+    }
+
+    /// The same for the rows of one scan.
+    pub(crate) fn for_scan(x: &Exec<'_>, scan: &ScanColumns) -> PgResult<Self> {
+        let mut reader = Self::open(x, scan.range)?;
+        let mut attrs = scan.columns.iter().map(|(attno, _)| &reader.desc.attrs[*attno as usize - 1]);
+        if attrs.all(|attr| !attr.dropped && attr.read_as.is_none()) {
+            reader.plain_from_natts = scan.columns.last().map_or(0, |(attno, _)| *attno as usize);
+        }
+        Ok(reader)
     }
 
     /// Writes the columns that are wanted of a row into their slots.
-    #[inline]
     pub(crate) fn deliver(
         &self,
         scan: &ScanColumns,
@@ -45,18 +56,47 @@ impl TableReader {
         tuple: PartialTuple<'_>,
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
+        self.deliver_columns(scan, &scan.columns, tid, tuple, x)
+    }
+
+    /// The same with only some of the scan's user columns.
+    #[inline(always)]
+    pub(crate) fn deliver_columns(
+        &self,
+        scan: &ScanColumns,
+        columns: &[(i16, Slot)],
+        tid: Tid,
+        tuple: PartialTuple<'_>,
+        x: &mut Exec<'_>,
+    ) -> PgResult<()> {
         self.last.set(Some((scan.relid, tid)));
-        x.deform_partial((&self.table.heap, &self.desc), tuple, &scan.columns, &|slot| {
-            scan.late.contains(slot)
-        })?;
-        let frame = &mut x.frame;
+        match tuple.whole().filter(|row| row.natts() >= self.plain_from_natts) {
+            Some(row) => deform::<true>(row, &self.desc, columns, &mut x.frame)?,
+            None => x.deform_partial((&self.table.heap, &self.desc), tuple, columns, &|slot| {
+                scan.late.contains(slot)
+            })?,
+        }
+        if scan.system.is_empty() && scan.whole_row.is_none() {
+            return Ok(());
+        }
+        self.deliver_computed(scan, tid, tuple, &mut x.frame)
+    }
+
+    #[inline(never)]
+    fn deliver_computed(
+        &self,
+        scan: &ScanColumns,
+        tid: Tid,
+        tuple: PartialTuple<'_>,
+        frame: &mut [Datum],
+    ) -> PgResult<()> {
         for &(attno, slot) in &scan.system {
             let locker =
                 (attno == XMAX && !tuple.stamps().xmax.is_valid()).then(|| self.table.heap.locker_of(tid));
-            frame[slot.index()] = match locker.flatten() {
+            frame[slot.index()].set(match locker.flatten() {
                 Some(xid) => Datum::Oid(xid.low_bits()),
                 None => system_column(attno, scan.relid, tid, tuple),
-            };
+            });
         }
         if let Some(slot) = scan.whole_row {
             frame[slot.index()] = self.whole_row(tuple, scan)?;
@@ -79,32 +119,39 @@ impl TableReader {
 }
 
 /// Reads columns (ascending by attribute number) of a row into slots.
-#[inline]
+#[inline(never)]
 pub(crate) fn deform_into(
     tuple: TupleRef<'_>,
     desc: &TupleDesc,
     columns: &[(i16, Slot)],
     frame: &mut [Datum],
 ) -> PgResult<()> {
-    let mut values = tuple.values();
-    let stored = tuple.natts();
-    let mut next = 0;
+    deform::<false>(tuple, desc, columns, frame)
+}
+
+/// `IS_PLAIN`: the row has all these columns, and none of them was dropped or has had another type.
+#[inline(always)]
+fn deform<const IS_PLAIN: bool>(
+    tuple: TupleRef<'_>,
+    desc: &TupleDesc,
+    columns: &[(i16, Slot)],
+    frame: &mut [Datum],
+) -> PgResult<()> {
+    let (mut values, mut next_attno) = (tuple.values(), 1);
     for &(attno, slot) in columns {
-        let wanted = attno as usize - 1;
-        if next < wanted.min(stored) {
-            values.skip_many(wanted.min(stored) - next)?;
-            next = wanted.min(stored);
-        }
-        let attr = &desc.attrs[wanted];
-        let value = &mut frame[slot.index()];
-        if attr.dropped {
-            *value = Datum::Null;
-        } else if wanted < stored {
-            next = wanted + 1;
-            values.read_into(value)?;
-            attr.convert_stored(value)?;
-        } else {
-            *value = attr.missing.clone().unwrap_or(Datum::Null);
+        let (attno, value) = (usize::from(attno as u16), &mut frame[slot.index()]);
+        let attr = (!IS_PLAIN).then(|| &desc.attrs[attno - 1]);
+        match attr {
+            Some(attr) if attr.dropped => value.set(Datum::Null),
+            Some(attr) if attno > tuple.natts() => {
+                value.set_copy(attr.missing.as_ref().unwrap_or(&Datum::Null))
+            }
+            _ => {
+                values.skip_many(attno.saturating_sub(next_attno))?;
+                next_attno = attno + 1;
+                values.read_into(value)?;
+                attr.map_or(Ok(()), |attr| attr.convert_stored(value))?;
+            }
         }
     }
     Ok(())

@@ -94,7 +94,9 @@ impl TransactionScans {
     pub fn clear(&self, kept: usize) {
         let mut all = self.lock();
         all.clear();
-        all.shrink_to(kept);
+        if all.capacity() > 2 * kept {
+            all.shrink_to(kept);
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, FxHashMap<u32, Scanned>> {
@@ -102,7 +104,7 @@ impl TransactionScans {
     }
 }
 
-/// What one scan node has read. Its relation learns of it when the node goes, so that a row costs one plain addition.
+/// What one scan node has read. Its relation learns of it when a run ends, so that a row costs one plain addition.
 #[derive(Default)]
 pub(crate) struct ScanTally {
     relation: Option<Arc<Relation>>,
@@ -118,10 +120,12 @@ impl ScanTally {
         let transaction = Some((x.ctx.storage.relations.scans(), storage));
         Ok(ScanTally { relation, transaction, scans: 0, returned: 0, fetched: 0 })
     }
-}
 
-impl Drop for ScanTally {
-    fn drop(&mut self) {
+    /// Hands over what it has counted.
+    pub(crate) fn flush(&mut self) {
+        if self.scans | self.returned | self.fetched == 0 {
+            return;
+        }
         if let Some(relation) = &self.relation {
             relation.reads.note(Count::Scans, self.scans);
             if self.scans > 0 && Behavior::DetailedStatistics.is_on() {
@@ -137,5 +141,12 @@ impl Drop for ScanTally {
             own.returned += self.returned;
             own.fetched += self.fetched;
         }
+        (self.scans, self.returned, self.fetched) = (0, 0, 0);
+    }
+}
+
+impl Drop for ScanTally {
+    fn drop(&mut self) {
+        self.flush();
     }
 }

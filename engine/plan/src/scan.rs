@@ -108,6 +108,8 @@ pub struct IndexScan {
     pub conditions: Vec<IndexCondition>,
     /// The conditions as expressions, for EXPLAIN and for checking again.
     pub recheck: Filter,
+    /// If ranges of keys can say all that `recheck` does.
+    pub exact: Option<ExactSearch>,
     /// How many rows the index is expected to find, before the filter.
     pub fetched_rows: f64,
     /// Read from the high end.
@@ -120,6 +122,17 @@ pub struct IndexScan {
     pub distance: Option<Box<Distance>>,
     /// Columns that only the predicate of a partial index asks for.
     pub unread: Vec<i16>,
+    /// How many entries it is expected to read before a LIMIT above stops it.
+    pub wanted_entries: Option<usize>,
+}
+
+/// How a scan goes without its recheck. Whether it may depends on the values, so each search decides that anew.
+#[derive(Debug)]
+pub struct ExactSearch {
+    /// The scan's columns without those that only the recheck reads.
+    pub columns: Box<[(i16, Slot)]>,
+    /// For `redoubt.verify_plans`: the recheck runs all the same, and a row that fails it is an error.
+    pub is_verified: bool,
 }
 
 /// An order by the distance of a column from a point.
@@ -144,6 +157,8 @@ pub struct BitmapHeapScan {
     pub bitmap: NodeId,
     /// The index conditions, checked again on the rows.
     pub recheck: Filter,
+    /// If ranges of keys can say all that `recheck` does.
+    pub exact: Option<ExactSearch>,
 }
 
 /// A bitmap of the rows that an index finds.

@@ -111,7 +111,8 @@ impl SlotSet {
     /// The slots in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Slot> + '_ {
         self.words.iter().enumerate().flat_map(|(at, &word)| {
-            (0..64).filter(move |bit| word & (1 << bit) != 0).map(move |bit| Slot((at * 64 + bit) as u32))
+            let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
+            rests.take_while(|rest| *rest != 0).map(move |rest| Slot(at as u32 * 64 + rest.trailing_zeros()))
         })
     }
 }

@@ -105,6 +105,7 @@ impl<'s> Transaction<'s> {
             rewrites: switched_off.fold(Rewrites::ALL, |on, (rewrite, _)| on.without(*rewrite)),
             inlines_shared_ctes: false,
             verifies_plans: settings.bool(P::VerifyPlans),
+            batch_rows: settings.int(P::BatchRows) as usize,
             always_looks_ahead: settings.bool(P::AlwaysLookAhead),
             rechecks_all_rows: settings.bool(P::RecheckAllRows),
         }

@@ -163,6 +163,14 @@ pub(super) fn first_full_key(item: &[u8]) -> &[u8] {
     rest.get(..usize::from(u16::from_le_bytes(*header) & !IS_LIST)).unwrap_or(rest)
 }
 
+/// The place of an item that is one entry with its whole key.
+#[inline]
+pub(super) fn single_tid(item: &[u8]) -> Option<Tid> {
+    let (header, rest) = item.split_first_chunk()?;
+    let length = usize::from(u16::from_le_bytes(*header));
+    rest.get(..length).filter(|_| (TID_BYTES..=MAX_ENTRY_BYTES).contains(&length)).map(tid_of)
+}
+
 fn put_delta(out: &mut Vec<u8>, last: Tid, next: Tid) {
     assert!(last < next, "the places of a list ascend");
     if next.block == last.block {

@@ -10,16 +10,15 @@
 //! Every key on a node is at or above its lower bound and below its high key. Bounds are cut to as few
 //! bytes as tell the two sides apart.
 
-use std::cmp::Ordering;
-
-use redoubt_buffer::fields::{u16_at, u32_at, u64_at};
+use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{BlockNo, Latched, Mtr, kinds};
 use redoubt_error::PgResult;
+use redoubt_functions::key::leading_word;
 use redoubt_page::{Op, Page, PatchTarget};
 use redoubt_txn::Xid;
 
 use crate::btree::corrupted;
-use crate::btree::item::{LeafItem, first_full_key};
+use crate::btree::item::{LeafItem, first_full_key, single_tid};
 
 pub(super) const SPECIAL_BYTES: usize = 16;
 /// Inner nodes are never deleted. Without that field and their first bound they hold three children with the longest
@@ -81,12 +80,15 @@ pub(super) fn special_of_free(since: Xid) -> [u8; SPECIAL_BYTES] {
 #[derive(Clone, Copy)]
 pub(super) struct Node<'a> {
     page: &'a Page,
+    /// Right sibling, level and flags.
+    links: u64,
 }
 
 impl<'a> Node<'a> {
     #[inline]
     pub(super) fn new(page: &'a Page) -> PgResult<Self> {
-        let (node, bytes) = (Self { page }, page.special().len());
+        let links = page.special().first_chunk().map_or(0, |links| u64::from_le_bytes(*links));
+        let (node, bytes) = (Self { page, links }, page.special().len());
         let is_inner =
             || bytes == INNER_SPECIAL_BYTES && node.level() > 0 && node.flags() & (DELETED | FREE) == 0;
         if page.kind() != kinds::BTREE_NODE || bytes != SPECIAL_BYTES && !is_inner() {
@@ -97,17 +99,17 @@ impl<'a> Node<'a> {
 
     /// The right sibling, or [`NONE`].
     pub(super) fn right(self) -> BlockNo {
-        u32_at(self.page.special(), 0)
+        self.links as BlockNo
     }
 
     /// 0 for leaves.
     #[inline]
     pub(super) fn level(self) -> u16 {
-        u16_at(self.page.special(), 4)
+        (self.links >> 32) as u16
     }
 
     fn flags(self) -> u16 {
-        u16_at(self.page.special(), usize::from(AT_FLAGS))
+        (self.links >> 48) as u16
     }
 
     #[inline]
@@ -137,7 +139,7 @@ impl<'a> Node<'a> {
     /// Whether `key` belongs to a node further right.
     #[inline]
     pub(super) fn is_left_of(self, key: &[u8]) -> bool {
-        self.is_deleted() || self.high().is_some_and(|high| key >= high)
+        self.is_deleted() || self.high().is_some_and(|high| !is_below(key, high))
     }
 
     /// Whether the last entry below `key` (nothing: the last of all) lies further right.
@@ -156,6 +158,7 @@ impl<'a> Node<'a> {
         self.end().saturating_sub(FIRST)
     }
 
+    #[inline]
     pub(super) fn item(self, slot: u16) -> &'a [u8] {
         self.page.item(slot).unwrap_or(&[])
     }
@@ -184,7 +187,9 @@ impl<'a> Node<'a> {
             item.is_list()
                 && key.strip_prefix(item.key).is_some_and(|place| place <= &super::tid_bytes(item.last())[..])
         };
-        slot - u16::from(slot > FIRST && reaches(self.leaf_item(slot - 1)))
+        slot - u16::from(
+            slot > FIRST && single_tid(self.item(slot - 1)).is_none() && reaches(self.leaf_item(slot - 1)),
+        )
     }
 
     /// The child of an inner entry.
@@ -198,21 +203,29 @@ impl<'a> Node<'a> {
         self.item(slot).get(4..).unwrap_or(&[])
     }
 
-    #[inline]
-    fn key(self, slot: u16) -> &'a [u8] {
-        if self.level() == 0 { self.leaf_key(slot) } else { self.bound(slot) }
+    /// The first slot whose key is at or above `key`; [`Node::end`] when all are below.
+    pub(super) fn lower_bound(self, key: &[u8]) -> u16 {
+        if self.level() == 0 {
+            self.partition_point(FIRST, |slot| is_below(self.leaf_key(slot), key))
+        } else {
+            self.partition_point(FIRST, |slot| is_below(self.bound(slot), key))
+        }
     }
 
-    /// The first slot whose key is at or above `key`; [`Node::end`] when all are below.
-    #[inline]
-    pub(super) fn lower_bound(self, key: &[u8]) -> u16 {
-        let wanted = head(key);
-        let (mut low, mut high) = (FIRST, self.end().max(FIRST));
+    /// The same on a leaf, but not before `from`. It is often one of the next two.
+    pub(super) fn lower_bound_from(self, from: u16, key: &[u8]) -> u16 {
+        let is_before = |slot| slot < self.end() && is_below(self.leaf_key(slot), key);
+        let near = from..from.saturating_add(2);
+        near.clone().find(|slot| !is_before(*slot)).unwrap_or_else(|| self.lower_bound(key).max(near.end))
+    }
+
+    #[inline(always)]
+    fn partition_point(self, from: u16, is_before: impl Fn(u16) -> bool) -> u16 {
+        let (mut low, mut high) = (from, self.end());
         while low < high {
-            let middle = low + (high - low) / 2;
-            let other = self.key(middle);
-            if head(other).cmp(&wanted).then_with(|| other.cmp(key)) == Ordering::Less {
-                low = middle + 1;
+            let middle = low.midpoint(high);
+            if is_before(middle) {
+                low = middle.wrapping_add(1);
             } else {
                 high = middle;
             }
@@ -221,11 +234,8 @@ impl<'a> Node<'a> {
     }
 
     /// The slot of the child where `key` is: the last whose bound is at or below it.
-    #[inline]
     pub(super) fn child_slot(self, key: &[u8]) -> u16 {
-        let slot = self.lower_bound(key);
-        let is_exact = slot < self.end() && self.bound(slot) == key;
-        if is_exact { slot } else { slot.saturating_sub(1).max(FIRST) }
+        self.partition_point(FIRST + 1, |slot| !is_below(key, self.bound(slot))) - 1
     }
 
     /// The slot of the child where the last key below `key` is, if there is one.
@@ -234,12 +244,18 @@ impl<'a> Node<'a> {
     }
 }
 
-/// A key's first eight bytes, filled with zeros. Where two of these differ, they have the keys' order.
-#[inline]
-fn head(key: &[u8]) -> u64 {
-    match key.first_chunk() {
-        Some(bytes) => u64::from_be_bytes(*bytes),
-        None => key.iter().zip((0..8).rev()).fold(0, |head, (byte, at)| head | u64::from(*byte) << (at * 8)),
+/// `left < right`, mostly without a call.
+#[inline(always)]
+pub(super) fn is_below(left: &[u8], right: &[u8]) -> bool {
+    let (of_left, of_right) = (leading_word(left), leading_word(right));
+    if of_left != of_right {
+        return of_left < of_right;
+    }
+    // A `bigint` ends in the ninth byte.
+    match (left.get(8), right.get(8)) {
+        (Some(of_left), Some(of_right)) if of_left != of_right => of_left < of_right,
+        (Some(_), Some(_)) => left < right,
+        _ => left.len() < right.len(),
     }
 }
 

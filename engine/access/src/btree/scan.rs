@@ -4,6 +4,7 @@
 //! next leaf is the right sibling; going backward, it is looked for from the root, as the leaf with the last entry
 //! below this one's lower bound. So nodes need no left siblings, and a scan may stop, or turn round, anywhere.
 
+mod batch;
 mod long;
 mod skip;
 
@@ -16,15 +17,15 @@ use redoubt_buffer::{Access, BlockNo, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_txn::Keys;
 
-use crate::btree::cleanup::{VacuumCycle, WORTH_JUDGING};
+use crate::btree::cleanup::WORTH_JUDGING;
 use crate::btree::descend::{Found, right_of};
-use crate::btree::item::LeafItem;
 use crate::btree::long_keys::{AUXILIARY, HEAD_BYTES, head_of};
-use crate::btree::node::{FIRST, NONE, Node};
+use crate::btree::node::{FIRST, NONE, Node, is_below};
 use crate::btree::{BTree, MAX_ENTRY_BYTES, full_key, tid_bytes};
 use crate::heap::{Direction, Heap};
 use crate::link_steps::LinkSteps;
 use crate::tuple::Tid;
+use batch::Batch;
 
 /// A batch takes no further item when it has so many entries. Only a leaf with posting lists has more.
 const BATCH_ENTRIES: usize = 640;
@@ -54,23 +55,44 @@ impl KeyRange {
     /// keys that begin so: all of them are included, or all excluded.
     pub fn new(low: Bound<&[u8]>, high: Bound<&[u8]>) -> Self {
         let mut range = Self::default();
+        range.set(low, high);
+        range
+    }
+
+    /// As [`KeyRange::new`], in the memory that this one has.
+    pub fn set(&mut self, low: Bound<&[u8]>, high: Bound<&[u8]>) {
         match low {
-            Bound::Unbounded => (),
-            Bound::Included(low) => range.low = Some(low.to_vec()),
-            Bound::Excluded(low) => {
-                range.low = behind(low);
-                range.is_empty |= range.low.is_none();
-            }
+            Bound::Unbounded => self.low = None,
+            Bound::Included(low) => set_bound(&mut self.low, low),
+            Bound::Excluded(low) => set_behind(&mut self.low, low),
         }
-        range.high = match high {
-            Bound::Unbounded => None,
-            Bound::Excluded(high) => Some(high.to_vec()),
-            Bound::Included(high) => behind(high),
+        match high {
+            Bound::Unbounded => self.high = None,
+            Bound::Excluded(high) => set_bound(&mut self.high, high),
+            Bound::Included(high) => set_behind(&mut self.high, high),
+        }
+        self.is_empty = match (&self.low, &self.high) {
+            (Some(low), Some(high)) => !is_below(low, high),
+            (Some(_), None) => false,
+            (None, _) => matches!(low, Bound::Excluded(_)),
         };
-        if let (Some(low), Some(high)) = (&range.low, &range.high) {
-            range.is_empty |= low >= high;
+        self.exact = None;
+        if self.start().len() > HEAD_BYTES || self.end().len() > HEAD_BYTES {
+            *self = std::mem::take(self).widened();
         }
-        range.widened()
+    }
+
+    /// Whether it has a bound so long that a scan may find more than was asked for.
+    #[inline]
+    pub fn is_widened(&self) -> bool {
+        self.exact.is_some()
+    }
+
+    /// Bytes of memory that its bounds take.
+    #[inline]
+    pub fn held_bytes(&self) -> usize {
+        let KeyRange { low, high, .. } = self.exact();
+        low.as_ref().map_or(0, Vec::capacity) + high.as_ref().map_or(0, Vec::capacity)
     }
 
     /// The range for a predicate lock.
@@ -91,10 +113,26 @@ impl KeyRange {
 
 /// The first bytes behind everything that begins with `prefix`; nothing when that is the end of all.
 fn behind(prefix: &[u8]) -> Option<Vec<u8>> {
-    let last = prefix.iter().rposition(|&byte| byte != 0xff)?;
-    let mut end = prefix[..=last].to_vec();
-    end[last] += 1;
-    Some(end)
+    let mut end = None;
+    set_behind(&mut end, prefix);
+    end
+}
+
+#[inline]
+fn set_behind(bound: &mut Option<Vec<u8>>, prefix: &[u8]) {
+    let Some(last) = prefix.iter().rposition(|&byte| byte != 0xff) else {
+        *bound = None;
+        return;
+    };
+    set_bound(bound, &prefix[..=last]);
+    bound.iter_mut().for_each(|end| end[last] += 1);
+}
+
+#[inline]
+fn set_bound(bound: &mut Option<Vec<u8>>, bytes: &[u8]) {
+    let bound = bound.get_or_insert_with(|| Vec::with_capacity(bytes.len()));
+    bound.clear();
+    bound.extend_from_slice(bytes);
 }
 
 /// An entry handed out by a scan.
@@ -118,6 +156,8 @@ pub struct BTreeScan {
     /// The entry handed out last is before this one.
     at: usize,
     state: State,
+    /// In place of [`BATCH_ENTRIES`], for the next batch only.
+    next_batch_entries: usize,
     /// How many entries without a row are passed before the next look for dead ones.
     unjudged: usize,
     /// Looks in a row that found too few.
@@ -127,20 +167,6 @@ pub struct BTreeScan {
     /// The right links that it has followed since then.
     steps: LinkSteps,
     ahead: ReadAhead,
-}
-
-#[derive(Default)]
-struct Batch {
-    bytes: Vec<u8>,
-    /// Where each entry's key begins, where it ends, and where the payload ends; and its place.
-    entries: Vec<(usize, usize, usize, Tid)>,
-    /// How often it has been filled.
-    fills: u64,
-    /// Rows that the reader did not find, and that have not been judged.
-    missing: Vec<Tid>,
-    /// How many have been.
-    judged: usize,
-    cycle: VacuumCycle,
 }
 
 enum State {
@@ -175,44 +201,6 @@ impl Next {
     }
 }
 
-impl Batch {
-    fn clear(&mut self) {
-        self.bytes.clear();
-        self.entries.clear();
-        self.fills += 1;
-        self.missing.clear();
-        self.judged = 0;
-    }
-
-    /// Adds an item's entries. The caller has compared a single entry with the bounds; a list may cross them.
-    #[inline]
-    fn push(&mut self, item: &[u8], low: &[u8], high: Option<&[u8]>) {
-        let Some(item) = LeafItem::parse(item) else { return };
-        let start = self.bytes.len();
-        self.bytes.extend_from_slice(item.key);
-        let key_end = self.bytes.len();
-        self.bytes.extend_from_slice(item.payload);
-        let end = self.bytes.len();
-        if item.is_list() {
-            let below_high = item.tids().take(high.map_or(usize::MAX, |high| item.count_below(high)));
-            self.entries.extend(below_high.skip(item.count_below(low)).map(|tid| (start, key_end, end, tid)));
-        } else {
-            self.entries.push((start, key_end, end, item.first));
-        }
-    }
-
-    fn full_key(&self, at: usize) -> Vec<u8> {
-        let entry = self.entry(at);
-        [entry.key, &tid_bytes(entry.tid)].concat()
-    }
-
-    #[inline]
-    fn entry(&self, at: usize) -> IndexEntry<'_> {
-        let (start, key_end, end, tid) = self.entries[at];
-        IndexEntry { tid, key: &self.bytes[start..key_end], payload: &self.bytes[key_end..end] }
-    }
-}
-
 impl BTreeScan {
     /// A scan over `range`, before its first and behind its last entry.
     pub fn new(tree: Arc<BTree>, range: KeyRange) -> Self {
@@ -222,6 +210,7 @@ impl BTreeScan {
             batch: Batch::default(),
             at: 0,
             state: State::Fresh,
+            next_batch_entries: BATCH_ENTRIES,
             unjudged: 0,
             vain_looks: 0,
             last_head: Vec::new(),
@@ -236,10 +225,37 @@ impl BTreeScan {
     }
 
     /// Starts over with another range, keeping the allocations: for the inner side of a join.
-    pub fn rescan(&mut self, range: KeyRange) {
-        (self.range, self.ahead) = (range, ReadAhead::default());
+    pub fn rescan(&mut self, mut range: KeyRange) {
+        self.rescan_swapping(&mut range);
+    }
+
+    /// The same, leaving the old range to the caller for its memory.
+    #[inline]
+    pub fn rescan_swapping(&mut self, range: &mut KeyRange) {
+        std::mem::swap(&mut self.range, range);
         self.batch.clear();
-        self.state = State::Fresh;
+        (self.state, self.ahead) = (State::Fresh, ReadAhead::default());
+    }
+
+    /// Before a range's first entry. A scan that omits keys gives only [`BTreeScan::tids`]: it cannot skip, mark or turn round.
+    #[inline]
+    pub fn omit_keys(&mut self, omits: bool) {
+        self.batch.omits_keys = omits;
+    }
+
+    /// Copies only about so many entries at first. Whoever wants more pays for another descent.
+    #[inline]
+    pub fn expect_few(&mut self, entries: usize) {
+        self.next_batch_entries = entries.clamp(1, BATCH_ENTRIES);
+    }
+
+    /// Forgets what it has learnt of dead rows, and frees buffers of more than `kept_bytes`. A rescan has to follow.
+    #[inline]
+    pub fn reset(&mut self, kept_bytes: usize) {
+        (self.unjudged, self.vain_looks) = (0, 0);
+        if self.batch.held_bytes() + self.range.held_bytes() > kept_bytes {
+            *self = Self::new(self.tree.clone(), KeyRange::all());
+        }
     }
 
     /// The next entry in this direction, or nothing at the end; then the other direction starts from that end.
@@ -258,7 +274,7 @@ impl BTreeScan {
     #[inline]
     pub fn advance(&mut self, direction: Direction) -> PgResult<bool> {
         let goes_on = matches!(&self.state, State::Going(next) if next.direction() == direction);
-        let in_batch = goes_on && self.at < self.batch.entries.len();
+        let in_batch = goes_on && self.at < self.batch.tids.len();
         if !in_batch && !self.load(direction)? {
             return Ok(false);
         }
@@ -269,7 +285,7 @@ impl BTreeScan {
     /// In a forward scan of one key: goes to the next entry at or behind a place. If that is not on this leaf, it is
     /// looked for from the root, so that the leaves in between are not read.
     pub(crate) fn skip_to(&mut self, key: &[u8], from: Tid) -> PgResult<Option<Tid>> {
-        let last = self.batch.entries.len().checked_sub(1).map(|last| self.batch.entry(last).tid);
+        let last = self.batch.tids.last().copied();
         let goes_on = matches!(&self.state, State::Going(next) if !matches!(next, Next::Forward(NONE)));
         if goes_on && last.is_some_and(|last| last < from) {
             full_key(key, from, self.range.low.get_or_insert_default());
@@ -292,10 +308,24 @@ impl BTreeScan {
         self.batch.entry(self.at - 1)
     }
 
+    /// The places of the current entry and of those that follow it in its batch.
+    #[inline]
+    pub fn tids(&self) -> &[Tid] {
+        &self.batch.tids[self.at - 1..]
+    }
+
+    /// Advances by so many of those.
+    #[inline]
+    pub fn pass(&mut self, entries: usize) {
+        self.at += entries;
+    }
+
     /// The table's blocks that the rest of the current leaf's entries point to, up to one that fails `filter`.
     pub fn next_blocks(&self, filter: &[ColumnFilter]) -> impl Iterator<Item = BlockNo> {
-        let passes = move |at: &usize| skip::mismatch(filter, self.batch.entry(*at).key, true).is_none();
-        (self.at..self.batch.entries.len()).take_while(passes).map(|at| self.batch.entries[at].3.block)
+        let passes = move |at: &usize| {
+            filter.is_empty() || skip::mismatch(filter, self.batch.entry(*at).key, true).is_none()
+        };
+        (self.at..self.batch.tids.len()).take_while(passes).map(|at| self.batch.tids[at].block)
     }
 
     /// The reader sees no row for the current entry. Such entries are removed, some at a time, if their rows are dead, so that
@@ -304,19 +334,27 @@ impl BTreeScan {
     /// # Errors
     /// As [`BTreeScan::next`].
     pub fn row_missing(&mut self, heap: &Heap) -> PgResult<()> {
+        self.earlier_row_missing(heap, 0)
+    }
+
+    /// The same for an entry that was [passed](BTreeScan::pass), so many before the current one.
+    ///
+    /// # Errors
+    /// As [`BTreeScan::next`].
+    pub fn earlier_row_missing(&mut self, heap: &Heap, before: usize) -> PgResult<()> {
         if self.unjudged > 0 {
             self.unjudged -= 1;
             return Ok(());
         }
-        let batch = &mut self.batch;
-        batch.missing.push(batch.entry(self.at - 1).tid);
+        let (batch, at) = (&mut self.batch, self.at - 1 - before);
+        batch.missing.push(batch.tids[at]);
         let is_last = matches!(self.state, State::Going(Next::Forward(NONE) | Next::Backward(None)));
-        let is_whole_leaf = batch.judged + batch.missing.len() == batch.entries.len() && !is_last;
+        let is_whole_leaf = batch.judged + batch.missing.len() == batch.tids.len() && !is_last;
         // The reader may stop at any entry, so this cannot wait for the leaf's end. Doubling keeps the records few.
         if batch.missing.len() >= batch.judged.max(WORTH_JUDGING) || is_whole_leaf {
             let rows = std::mem::take(&mut batch.missing);
             batch.judged += rows.len();
-            let entry = batch.entry(self.at - 1);
+            let entry = batch.entry(at.min(batch.spans.len() - 1));
             let stored = [head_of(entry.key), &tid_bytes(entry.tid)].concat();
             if self.tree.delete_dead(heap, &stored, rows, batch.cycle)? {
                 self.vain_looks = 0;
@@ -348,15 +386,20 @@ impl BTreeScan {
         if self.range.is_empty {
             return Ok(false);
         }
-        if let State::End(ended) = self.state
-            && ended == direction
-        {
-            return Ok(false);
+        match (&self.state, direction) {
+            (State::End(ended), _) if *ended == direction => return Ok(false),
+            (State::Going(Next::Forward(NONE)), Direction::Forward)
+            | (State::Going(Next::Backward(None)), Direction::Backward) => {
+                self.batch.clear();
+                (self.state, self.at) = (State::End(direction), 0);
+                return Ok(false);
+            }
+            _ => {}
         }
         let mut next = self.start(direction)?;
         loop {
             self.at = 0;
-            if !self.batch.entries.is_empty() {
+            if !self.batch.tids.is_empty() {
                 self.state = State::Going(next);
                 return Ok(true);
             }
@@ -445,21 +488,18 @@ impl BTreeScan {
         let node = Node::new(&page)?;
         let low = from.or(self.range.low.as_deref()).unwrap_or(&[]);
         // Nothing further right is in the range if what is there starts above it.
-        let high = Some(self.range.end()).filter(|end| node.high().is_none_or(|bound| bound >= *end));
-        for slot in node.seek(low)..node.end() {
-            let full = node.leaf_key(slot);
-            if high.is_some_and(|high| full >= high) {
-                return Ok(Next::Forward(NONE));
+        let high = Some(self.range.end()).filter(|end| node.high().is_none_or(|bound| !is_below(bound, end)));
+        let first = node.seek(low);
+        let end = high.map_or(node.end(), |high| node.lower_bound_from(first, high));
+        let max_entries = std::mem::replace(&mut self.next_batch_entries, BATCH_ENTRIES);
+        let stop = self.batch.fill(node, first..end, (low, high), Direction::Forward, max_entries);
+        Ok(match stop.map(|slot| node.leaf_key(slot)) {
+            Some(full) if full.len() > MAX_ENTRY_BYTES => {
+                Next::Long(full[..HEAD_BYTES].to_vec(), Direction::Forward)
             }
-            if full.len() > MAX_ENTRY_BYTES {
-                return Ok(Next::Long(full[..HEAD_BYTES].to_vec(), Direction::Forward));
-            }
-            if self.batch.entries.len() >= BATCH_ENTRIES {
-                return Ok(Next::From(full.to_vec()));
-            }
-            self.batch.push(node.item(slot), low, high);
-        }
-        Ok(Next::Forward(if high.is_some() { NONE } else { node.right() }))
+            Some(full) => Next::From(full.to_vec()),
+            None => Next::Forward(if high.is_some() { NONE } else { node.right() }),
+        })
     }
 
     /// Copies what the leaf with the last entry below `before` has in the range, last first.
@@ -482,16 +522,17 @@ impl BTreeScan {
             None => node.end(),
         };
         let first = low.map_or(FIRST, |low| node.seek(low));
-        for slot in (first..end).rev() {
-            let (count, full) = (self.batch.entries.len(), node.leaf_key(slot));
-            if full.len() > MAX_ENTRY_BYTES {
-                return Ok(Next::Long(full[..HEAD_BYTES].to_vec(), Direction::Backward));
-            }
-            if count >= BATCH_ENTRIES {
-                return Ok(Next::Backward(Some(self.batch.full_key(count - 1))));
-            }
-            self.batch.push(node.item(slot), low.unwrap_or(&[]), before);
-            self.batch.entries[count..].reverse();
+        let max_entries = std::mem::replace(&mut self.next_batch_entries, BATCH_ENTRIES);
+        let bounds = (low.unwrap_or(&[]), before);
+        if let Some(slot) =
+            self.batch.fill(node, (first..end).rev(), bounds, Direction::Backward, max_entries)
+        {
+            return Ok(match node.leaf_key(slot) {
+                full if full.len() > MAX_ENTRY_BYTES => {
+                    Next::Long(full[..HEAD_BYTES].to_vec(), Direction::Backward)
+                }
+                _ => Next::Backward(Some(node.leaf_key(slot + 1).to_vec())),
+            });
         }
         if first > FIRST {
             return Ok(Next::Backward(None));

@@ -1,77 +1,109 @@
 //! The rows that index entries point to in one block, fetched under one pin and latch.
 
-use std::ops::Range;
-
-use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
-use redoubt_txn::Snapshot;
+use redoubt_page::Page;
+use redoubt_txn::{Snapshot, StatusMissing, ViewCache};
 
 use crate::heap::Heap;
 use crate::heap::fetch::{Chain, FetchBuf, visible_in_chain};
-use crate::heap::partial::PartialTuple;
+use crate::heap::partial::{Partial, PartialTuple};
 use crate::tuple::{Tid, TupleRef};
 
 /// Copies of the visible versions; reused from block to block.
 #[derive(Default)]
 pub struct BlockRows {
     bytes: Vec<u8>,
-    /// Their places in the table and in `bytes`, the next one last.
-    rows: Vec<(Tid, Range<usize>)>,
+    /// For each entry: its row's place in the table, and where it begins and ends in `bytes`. Empty if none is visible.
+    rows: Vec<(Tid, u32, u32)>,
+    taken: usize,
 }
 
 impl BlockRows {
-    /// As [`Heap::fetch_from_index`] for each of the slots.
+    /// As [`Heap::fetch_from_index`] for the first of the places and those that follow it in the same block. Says how many
+    /// these are.
     ///
     /// # Errors
     /// What the volume says.
     pub fn fetch(
         &mut self,
         heap: &Heap,
-        (block, roots): (BlockNo, &[u16]),
+        roots: &[Tid],
         snapshot: &Snapshot,
-        buf: &mut FetchBuf,
-    ) -> PgResult<()> {
+        buf: &mut FetchBuf<Partial>,
+    ) -> PgResult<usize> {
         self.clear();
-        let Some(pin) = heap.pin_indexed(block, buf)? else { return Ok(()) };
-        let mut left = roots;
+        let Some(first) = roots.first() else { return Ok(0) };
+        let roots = &roots[..roots.iter().take_while(|root| root.block == first.block).count()];
+        let Some(pin) = heap.pin_indexed(first.block, buf)? else {
+            self.rows.resize(roots.len(), (Tid::INVALID, 0, 0));
+            return Ok(roots.len());
+        };
         heap.retry(|| {
             let page = pin.read();
-            while let [root, rest @ ..] = left {
-                let found =
-                    visible_in_chain(&page, *root, |row| snapshot.sees(&row.stamps(), &mut buf.cache))?;
-                let found = found.map(|(slot, row)| self.push(Tid::new(block, slot), row, left.len()));
-                if let Err(error) = heap.note_read(snapshot, Chain::new(&page, *root), found) {
-                    return Ok(Err(error));
-                }
-                left = rest;
+            self.copy(&page, roots, snapshot, &mut buf.cache)?;
+            if snapshot.serial_reader(heap.table).is_none() {
+                return Ok(Ok(()));
             }
-            Ok(Ok(()))
+            Ok(roots.iter().zip(&self.rows).try_for_each(|(root, (tid, ..))| {
+                heap.note_read(snapshot, Chain::new(&page, root.slot), tid.is_valid().then_some(*tid))
+            }))
         })??;
-        self.rows.reverse();
+        buf.pin = Some(pin);
+        Ok(roots.len())
+    }
+
+    /// After a missing status, it goes on where it has stopped.
+    #[inline]
+    fn copy(
+        &mut self,
+        page: &Page,
+        roots: &[Tid],
+        snapshot: &Snapshot,
+        cache: &mut ViewCache,
+    ) -> Result<(), StatusMissing> {
+        self.rows.reserve(roots.len());
+        for root in &roots[self.rows.len()..] {
+            let (mut tid, start) = (Tid::INVALID, self.bytes.len());
+            if let Some((slot, row)) =
+                visible_in_chain(page, root.slot, |row| snapshot.sees(&row.stamps(), cache))?
+            {
+                if self.bytes.capacity() - start < row.bytes().len() {
+                    self.grow(roots.len(), row.bytes().len());
+                }
+                self.bytes.extend_from_slice(row.bytes());
+                tid = Tid::new(root.block, slot);
+            }
+            self.rows.push((tid, start as u32, self.bytes.len() as u32));
+        }
         Ok(())
     }
 
-    fn push(&mut self, tid: Tid, row: TupleRef<'_>, expected_rows: usize) -> Tid {
-        let start = self.bytes.len();
-        if start == 0 {
-            self.bytes.reserve((expected_rows * row.bytes().len()).min(redoubt_page::PAGE_BYTES));
-            self.rows.reserve(expected_rows);
-        }
-        self.bytes.extend_from_slice(row.bytes());
-        self.rows.push((tid, start..self.bytes.len()));
-        tid
+    /// Never beyond a page, so that the buffer can be kept.
+    #[cold]
+    fn grow(&mut self, rows: usize, row_bytes: usize) {
+        let wanted = (self.bytes.len() + rows * row_bytes).next_power_of_two().min(redoubt_page::PAGE_BYTES);
+        self.bytes.reserve_exact(wanted.saturating_sub(self.bytes.len()));
     }
 
-    /// Takes the next row.
+    /// How many entries have not been taken.
+    #[inline]
+    pub fn left(&self) -> usize {
+        self.rows.len().saturating_sub(self.taken)
+    }
+
+    /// Takes the next entry, and gives its row if it has one.
     #[inline]
     pub fn pop(&mut self) -> Option<(Tid, PartialTuple<'_>)> {
-        let (tid, range) = self.rows.pop()?;
-        Some((tid, TupleRef::new(&self.bytes[range]).expect("a row version was copied").into()))
+        let &(tid, start, end) = self.rows.get(self.taken)?;
+        self.taken += 1;
+        Some((tid, TupleRef::new(&self.bytes[start as usize..end as usize])?.into()))
     }
 
     /// Forgets the rows that are left.
+    #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.rows.clear();
+        self.taken = 0;
     }
 }

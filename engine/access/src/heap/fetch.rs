@@ -22,7 +22,7 @@ pub struct FetchBuf<Row = Whole> {
     ahead: ReadAhead,
     row: PhantomData<Row>,
     /// The page of the last row that an index led to. The next row is often there too.
-    pin: Option<PinnedPage>,
+    pub(super) pin: Option<PinnedPage>,
 }
 
 impl Default for FetchBuf {
@@ -70,6 +70,21 @@ impl<Row> FetchBuf<Row> {
     /// A new scan begins, which may want only one row.
     pub fn restart_read_ahead(&mut self) {
         self.ahead = ReadAhead::default();
+    }
+
+    /// Gives up its page, and what it knows of the snapshot: the next fetch may have another.
+    #[inline]
+    pub fn reset(&mut self) {
+        (self.pin, self.missed, self.cache, self.ahead) = Default::default();
+        if self.bytes.capacity() > redoubt_page::PAGE_BYTES {
+            self.bytes = Vec::new();
+        }
+    }
+
+    /// Gives up its page.
+    #[inline]
+    pub fn unpin(&mut self) {
+        self.pin = None;
     }
 
     /// Its bytes, to be completed.
@@ -283,11 +298,18 @@ impl Heap {
 }
 
 /// Walks the chain that starts in `root` (a slot from 1) and returns the first version that `wanted` accepts.
+#[inline]
 pub(super) fn visible_in_chain<'a>(
     page: &'a Page,
     root: u16,
     mut wanted: impl FnMut(TupleRef<'a>) -> Result<bool, StatusMissing>,
 ) -> Result<Option<(u16, TupleRef<'a>)>, StatusMissing> {
+    // Most rows have one version.
+    if let Item::Tuple(tuple) = item(page, root)
+        && !tuple.has(mask::HEAP_ONLY | mask::HOT_UPDATED)
+    {
+        return Ok(wanted(tuple)?.then_some((root, tuple)));
+    }
     for (slot, tuple) in Chain::new(page, root) {
         if wanted(tuple)? {
             return Ok(Some((slot, tuple)));
@@ -316,16 +338,16 @@ impl<'a> Chain<'a> {
 impl<'a> Iterator for Chain<'a> {
     type Item = (u16, TupleRef<'a>);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        let slot = self.next.take()?;
+        let mut slot = self.next.take()?;
         self.left = self.left.checked_sub(1)?;
-        match item(self.page, slot) {
-            Item::Redirect(first) if self.replaced_by.is_none() => {
-                // Only the root can be a redirect, and what it points to is heap-only.
-                self.next = Some(first);
-                self.replaced_by = Some(Xid::INVALID);
-                self.next()
-            }
+        let mut found = item(self.page, slot);
+        if let (Item::Redirect(first), None) = (found, self.replaced_by) {
+            // Only the root can be a redirect, and what it points to is heap-only.
+            (slot, found, self.replaced_by) = (first, item(self.page, first), Some(Xid::INVALID));
+        }
+        match found {
             Item::Tuple(tuple) => {
                 match self.replaced_by {
                     // An index entry never points to a heap-only version: this one took the place of the row.

@@ -174,6 +174,13 @@ impl HeapScan {
     fn advance(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
         let step = if direction == Direction::Forward { 1 } else { -1 };
         self.at += step;
+        match self.block.zip(self.visible.get(self.at as usize)) {
+            Some((block, slot)) => Ok(Some(Tid::new(block, *slot))),
+            None => self.first_of_next_page(direction),
+        }
+    }
+
+    fn first_of_next_page(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
         let mut pages = 0;
         while self.current_slot().is_none() {
             // The caller looks for interrupts between rows, of which there may be none for long.
@@ -268,9 +275,10 @@ impl HeapScan {
         }
         self.block = Some(block);
         self.visible.clear();
+        self.visible.reserve(self.page.slot_count().into());
         let (page, snapshot, cache, visible) =
             (&self.page, &self.snapshot, &mut self.cache, &mut self.visible);
-        for slot in 1..=page.slot_count() {
+        for slot in (0..page.slot_count()).map(|index| index + 1) {
             if let Item::Tuple(tuple) = item(page, slot) {
                 let stamps = tuple.stamps();
                 let is_visible = self.heap.retry(|| snapshot.sees(&stamps, cache))?;

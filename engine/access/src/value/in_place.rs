@@ -1,21 +1,98 @@
-//! Reading a text or a `numeric` over the same column's value of the row before, which mostly needs no allocation.
+//! Reading a value over the same column's value of the row before, and passing over values.
+//!
+//! What is not inlined gets a copy of the cursor, so that the caller's stays in registers.
 
 use super::*;
 
+/// By tag, the bytes of a value with its tag; 0 where the tag does not say. The tags of neighbouring columns would defeat
+/// branch prediction.
+static STORED_BYTES: [u8; 256] = {
+    let (mut table, mut at) = ([0; 256], 0);
+    while at < table.len() {
+        table[at] = match at as u8 {
+            tag @ SHORT_TEXT.. => 1 + (tag - SHORT_TEXT),
+            NULL | FALSE | TRUE => 1,
+            tag @ INT2..=0x06 => 1 + tag - INT2,
+            tag @ INT4..=0x0c => 1 + tag - INT4,
+            tag @ INT8..=0x18 => 1 + tag - INT8,
+            tag @ OID..=0x24 => 1 + tag - OID,
+            tag @ DATE..=0x2c => 1 + tag - DATE,
+            CHAR => 2,
+            FLOAT4 => 5,
+            TID | MACADDR => 7,
+            FLOAT8 | XID8 | LSN | TIME | TIMESTAMP | TIMESTAMPTZ | ENUM | MACADDR8 => 9,
+            EXTERNAL => 11,
+            TIMETZ => 13,
+            UUID | INTERVAL => 17,
+            INET => 1 + INET_BYTES as u8,
+            _ => 0,
+        };
+        at += 1;
+    }
+    table
+};
+
+/// The check for UTF-8 takes 16 aligned bytes at a step, and all others singly.
+#[repr(align(16))]
+struct PaddedText([u8; 128]);
+
+#[inline(never)]
+fn short_text_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
+    let is_same = |old: &[u8]| old.len() == bytes.len() && old.first() == bytes.first() && old == bytes;
+    if matches!(to, Datum::Text(old) if is_same(old.as_bytes())) {
+        return Ok(());
+    }
+    let mut padded = PaddedText([0; 128]);
+    padded.0[..bytes.len()].copy_from_slice(bytes);
+    let checked = str::from_utf8(&padded.0[..(bytes.len() + 15) & !15]).ok();
+    let text =
+        checked.and_then(|text| text.get(..bytes.len())).ok_or_else(|| damaged("text that is not UTF-8"))?;
+    match to {
+        Datum::Text(old) => *old = text.into(),
+        _ => to.set(Datum::Text(text.into())),
+    }
+    Ok(())
+}
+
 impl Values<'_> {
-    #[inline]
-    pub(super) fn short_text_into(&mut self, tag: u8, to: &mut Datum) -> PgResult<()> {
-        let bytes = self.take(usize::from(tag & 0x7f))?;
-        match to {
-            Datum::Text(old) if old.as_bytes() == bytes => {}
-            Datum::Text(old) => *old = text(bytes)?,
-            _ => *to = Datum::Text(text(bytes)?),
+    /// As [`Values::read`], into its place: to move a value that was just written takes longer than to decode an integer.
+    #[inline(always)]
+    pub fn read_into(&mut self, to: &mut Datum) -> PgResult<()> {
+        let tag = self.byte()?;
+        if tag >= SHORT_TEXT {
+            return short_text_into(self.take(usize::from(tag - SHORT_TEXT))?, to);
+        }
+        if let len @ ..=4 = tag.wrapping_sub(INT4) {
+            to.set(Datum::Int4(self.signed(len)? as i32));
+        } else if let len @ ..=8 = tag.wrapping_sub(INT8) {
+            to.set(Datum::Int8(self.signed(len)?));
+        } else if tag == NULL {
+            to.set(Datum::Null);
+        } else {
+            let mut copy = *self;
+            copy.other_into(tag, to)?;
+            self.rest = copy.rest;
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn other_into(&mut self, tag: u8, to: &mut Datum) -> PgResult<()> {
+        match tag {
+            FALSE | TRUE => to.set(Datum::Bool(tag == TRUE)),
+            DATE..=0x2c => to.set(Datum::Date(self.signed(tag - DATE)? as i32)),
+            FLOAT8 => to.set(Datum::Float8(f64::from_le_bytes(self.array()?))),
+            TIMESTAMP => to.set(Datum::Timestamp(i64::from_le_bytes(self.array()?))),
+            TIMESTAMPTZ => to.set(Datum::TimestampTz(i64::from_le_bytes(self.array()?))),
+            UUID => to.set(Datum::Uuid(self.array()?)),
+            NUMERIC => self.numeric_into(to)?,
+            _ => to.set(self.read_other(tag)?),
         }
         Ok(())
     }
 
     #[inline]
-    pub(super) fn numeric_into(&mut self, to: &mut Datum) -> PgResult<()> {
+    fn numeric_into(&mut self, to: &mut Datum) -> PgResult<()> {
         let bytes = self.long()?;
         if let Datum::Numeric(old) = to
             && let Some(unshared) = Arc::get_mut(old)
@@ -24,7 +101,7 @@ impl Values<'_> {
         }
         let mut new = Arc::new(redoubt_functions::numeric::Numeric::zero());
         numeric::decode(bytes, Arc::make_mut(&mut new))?;
-        *to = Datum::Numeric(new);
+        to.set(Datum::Numeric(new));
         Ok(())
     }
 
@@ -32,23 +109,27 @@ impl Values<'_> {
     ///
     /// # Errors
     /// `XX001` when the bytes are damaged.
-    #[inline]
+    #[inline(always)]
     pub fn skip_many(&mut self, count: usize) -> PgResult<()> {
-        // A table, because the tags of neighbouring columns defeat branch prediction.
-        static LENGTHS: std::sync::LazyLock<[u8; 256]> = std::sync::LazyLock::new(filter::lengths);
         for _ in 0..count {
-            let length = match *self.rest {
-                [NUMERIC..=EXTENSION, length @ ..0x80, ..] => length + 1,
-                [tag, ..] => LENGTHS[usize::from(tag)],
-                [] => u8::MAX,
+            let bytes = match (self.rest.first().map_or(0, |tag| STORED_BYTES[usize::from(*tag)]), self.rest)
+            {
+                (0, [NUMERIC..=EXTENSION, length @ ..0x80, ..]) => 2 + usize::from(*length),
+                (0, rest) => counted_bytes(rest)?,
+                (bytes, _) => usize::from(bytes),
             };
-            match self.rest.get(1 + usize::from(length)..) {
-                Some(rest) if length <= 0x80 => self.rest = rest,
-                _ => self.skip()?,
-            }
+            self.take(bytes)?;
         }
         Ok(())
     }
+}
+
+/// The bytes of a value whose length follows its tag.
+#[inline(never)]
+fn counted_bytes(stored: &[u8]) -> PgResult<usize> {
+    let mut values = Values::new(stored);
+    let NUMERIC..=EXTENSION = values.byte()? else { return Err(damaged("unknown tag")) };
+    values.long().map(|_| stored.len() - values.rest.len())
 }
 
 #[cfg(test)]

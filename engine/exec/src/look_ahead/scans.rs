@@ -2,7 +2,7 @@
 
 use super::has_no_subquery;
 use crate::exec::Exec;
-use crate::nodes::index_scan::ranges;
+use crate::nodes::index_scan::KeyRanges;
 use redoubt_access::{Direction, Lookups};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
@@ -57,8 +57,10 @@ fn add_scan<'a>(
     }
     let tree = x.ctx.storage.open_index(index.storage)?;
     let heap = table.map(|relid| x.ctx.storage.relations.open(relid)).transpose()?.map(|table| table.heap);
-    ranges(x, index, conditions)?
-        .into_iter()
-        .for_each(|range| lookups.add_scan(&tree, range, direction, heap.as_ref()));
+    let mut ranges = KeyRanges::default();
+    ranges.compute(x, index, conditions)?;
+    while let Some(range) = ranges.take() {
+        lookups.add_scan(&tree, std::mem::take(range), direction, heap.as_ref());
+    }
     Ok(())
 }

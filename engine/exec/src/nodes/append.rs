@@ -9,7 +9,7 @@ use redoubt_buffer::ReadAhead;
 use redoubt_error::PgResult;
 use redoubt_plan::node::MergeAppend;
 use redoubt_plan::prune::Pruning;
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 /// The children of an Append or MergeAppend. A scan costs nothing for those that it leaves out.
 pub(super) struct Members {
@@ -59,6 +59,17 @@ impl Members {
         Ok(())
     }
 
+    /// As [`Node::reset`]. Many children would keep too much memory.
+    pub(super) fn reset(&mut self, plan: &Plan) -> bool {
+        const MAX_KEPT_CHILDREN: usize = 8;
+        if self.states.len() > MAX_KEPT_CHILDREN {
+            return false;
+        }
+        self.states.iter_mut().for_each(|state| state.reset(plan));
+        *self = Members::new(std::mem::take(&mut self.states));
+        true
+    }
+
     pub(super) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.ahead = ReadAhead::default();
         self.changed.iter_mut().for_each(|all| all.union_with(changed));
@@ -103,6 +114,11 @@ impl Node for AppendState {
 
     fn scanned_row(&self) -> Option<TableRow> {
         self.members.states[*self.members.chosen.get(self.current?)?].scanned_row()
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        self.current = None;
+        self.members.reset(plan)
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

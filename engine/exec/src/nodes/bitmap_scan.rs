@@ -1,14 +1,14 @@
 //! BitmapHeapScan over BitmapIndexScan, BitmapAnd and BitmapOr: rows in the order of the table's pages.
 
-use super::index_scan::{self, Element, compared};
-use crate::bitmap::{Bitmap, Page, slots};
+use super::index_scan::{self, Element, KEPT_BYTES, KeyRanges, Recheck, compared};
+use crate::bitmap::Bitmap;
 use crate::exec::Exec;
 use crate::node::Node;
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use redoubt_access::{
-    BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Lookups,
-    Skip,
+    BTreeScan, BlockRows, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, KeyRange,
+    Lookups, Partial, Skip, Tid,
 };
 use redoubt_buffer::{Access, BufferPool, ReadAhead};
 use redoubt_error::PgResult;
@@ -16,8 +16,8 @@ use redoubt_functions::brin::{BrinLayout, BrinTest};
 use redoubt_functions::{Datum, GinClass};
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::facts::IndexForm;
-use redoubt_plan::scan::{BitmapIndexScan, IndexTest};
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::scan::{BitmapHeapScan, BitmapIndexScan, IndexTest};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 use std::sync::Arc;
 
 pub(crate) struct BitmapScanState {
@@ -25,15 +25,28 @@ pub(crate) struct BitmapScanState {
     tally: ScanTally,
     table: Option<TableReader>,
     bitmap: Option<Bitmap>,
-    /// Only the rows of lossy pages need the recheck.
-    is_exact: bool,
-    /// The slots that the bitmap has of the current page, and their rows.
-    slots: Vec<u16>,
+    search: Search,
+    /// For the rows that the bitmap names one by one. Those of lossy pages always need it.
+    recheck: Recheck,
+    /// What the bitmap has of the current page, how much of that has been fetched, and the rows fetched last.
+    tids: Vec<Tid>,
+    fetched_tids: usize,
     rows: BlockRows,
+    pages_read: usize,
     /// The current page, when it is read as a whole.
-    whole: Option<HeapScan>,
+    whole: Option<Box<HeapScan>>,
     lossy_ahead: ReadAhead,
-    buf: FetchBuf,
+    buf: FetchBuf<Partial>,
+}
+
+/// What a BitmapIndexScan keeps from one search to the next.
+#[derive(Default)]
+struct Search {
+    tally: Option<ScanTally>,
+    ranges: KeyRanges,
+    scan: Option<BTreeScan>,
+    /// In an inverted index: the rows that it has named one by one surely satisfy its conditions.
+    is_exact: bool,
 }
 
 impl BitmapScanState {
@@ -43,76 +56,89 @@ impl BitmapScanState {
             tally: ScanTally::default(),
             table: None,
             bitmap: None,
-            is_exact: false,
-            slots: Vec::new(),
+            search: Search::default(),
+            recheck: Recheck::Needed,
+            tids: Vec::new(),
+            fetched_tids: 0,
             rows: BlockRows::default(),
+            pages_read: 0,
             whole: None,
             lossy_ahead: ReadAhead::default(),
-            buf: FetchBuf::default(),
+            buf: FetchBuf::partial(),
         }
     }
 
-    /// Goes to the next page; false when there is none.
-    fn next_page(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let Some((block, page)) = self.bitmap.as_mut().and_then(Bitmap::pop) else { return Ok(false) };
-        let lossy = page == Page::Lossy;
-        match page {
-            Page::Exact(words) => {
-                let heap = &self.table.as_ref().expect("open").table.heap;
-                self.slots.clear();
-                self.slots.extend(slots(&words));
-                self.rows.fetch(heap, (block, &self.slots), &x.ctx.storage.snapshot, &mut self.buf)?;
-                heap.fetch_after_miss(&mut self.buf, self.bitmap.iter().flat_map(Bitmap::blocks));
-                if let Some(next) = self.bitmap.as_ref().map(Bitmap::first_rows)
-                    && next.len() > 0
-                    && next.len().is_multiple_of(BufferPool::PREFETCH_PAGES)
-                {
-                    heap.prefetch_rows(next);
-                }
+    #[inline(never)]
+    fn start(&mut self, x: &mut Exec<'_>, node: &BitmapHeapScan) -> PgResult<()> {
+        if self.table.is_none() {
+            let reader = self.table.insert(TableReader::for_scan(x, &node.scan)?);
+            self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
+        }
+        self.search.is_exact = false;
+        self.bitmap = Some(make(x, node.bitmap, &mut self.search)?);
+        self.recheck = match &x.plan.nodes[node.bitmap.index()].kind {
+            NodeKind::BitmapIndexScan(scan)
+                if self.search.is_exact && scan.exprs.len() == node.recheck.exprs.len() =>
+            {
+                Recheck::Spared
             }
-            Page::Lossy => {
-                let heap = self.table.as_ref().expect("open").table.heap.clone();
+            _ => Recheck::of(&node.exact, self.search.ranges.are_exact()),
+        };
+        Ok(())
+    }
+
+    fn forget_rows(&mut self) {
+        (self.bitmap, self.whole, self.pages_read) = (None, None, 0);
+        self.tids.clear();
+        self.rows.clear();
+    }
+
+    /// Fills `rows` or `whole`; false at the end.
+    #[inline(never)]
+    fn fetch(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        let (Some(bitmap), Some(table)) = (&mut self.bitmap, &self.table) else { return Ok(false) };
+        let (heap, snapshot) = (&table.table.heap, &x.ctx.storage.snapshot);
+        if self.fetched_tids >= self.tids.len() {
+            let Some(block) = bitmap.pop(&mut self.tids) else { return Ok(false) };
+            (self.fetched_tids, self.pages_read) = (0, self.pages_read + 1);
+            note_page(x, self.id, self.tids.is_empty());
+            if self.tids.is_empty() {
                 if let window @ 1.. = self.lossy_ahead.step(x.ctx.storage.engine.pool()) {
-                    let following = self.bitmap.iter().flat_map(Bitmap::blocks).take(window);
-                    heap.read_ahead(following.chain([block]), Access::Normal);
+                    heap.read_ahead(bitmap.blocks().take(window).chain([block]), Access::Normal);
                 }
-                let snapshot = x.ctx.storage.snapshot.clone();
-                self.whole = Some(HeapScan::over(heap, snapshot, block, block + 1));
-            }
-        }
-        x.note(self.id, |stats| {
-            let (mut exact_pages, mut lossy_pages) = match stats.detail {
-                Some(NodeDetail::HeapBlocks { exact, lossy }) => (exact, lossy),
-                _ => (0, 0),
-            };
-            if lossy {
-                lossy_pages += 1
-            } else {
-                exact_pages += 1
-            }
-            stats.detail = Some(NodeDetail::HeapBlocks { exact: exact_pages, lossy: lossy_pages });
-        });
-        Ok(true)
-    }
-
-    /// Delivers the next row of the current page; false at its end.
-    fn next_on_page(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let NodeKind::BitmapHeapScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        let table = self.table.as_ref().expect("open");
-        if let Some(scan) = &mut self.whole {
-            if let Some((tid, tuple)) = scan.next_partial(Direction::Forward)? {
-                table.deliver(&node.scan, tid, tuple, x)?;
+                self.whole = Some(Box::new(HeapScan::over(heap.clone(), snapshot.clone(), block, block + 1)));
                 return Ok(true);
             }
-            self.whole = None;
+            if self.pages_read.is_multiple_of(BufferPool::PREFETCH_PAGES) {
+                heap.prefetch_rows(bitmap.first_rows());
+            }
         }
-        let Some((tid, tuple)) = self.rows.pop() else { return Ok(false) };
-        table.deliver(&node.scan, tid, tuple, x).map(|()| true)
+        let tids = &self.tids[self.fetched_tids..];
+        let tids = &tids[..tids.len().min(x.plan.settings.batch_rows)];
+        self.fetched_tids += self.rows.fetch(heap, tids, snapshot, &mut self.buf)?;
+        self.buf.unpin();
+        heap.fetch_after_miss(&mut self.buf, bitmap.blocks());
+        Ok(true)
     }
 }
 
-/// Makes the bitmap of a node. Sets `is_exact` if the rows that it names one by one surely satisfy its conditions.
-fn make<'a>(x: &mut Exec<'a>, id: NodeId, is_exact: &mut bool) -> PgResult<Bitmap> {
+fn note_page(x: &mut Exec<'_>, id: NodeId, lossy: bool) {
+    x.note(id, |stats| {
+        let (mut exact_pages, mut lossy_pages) = match stats.detail {
+            Some(NodeDetail::HeapBlocks { exact, lossy }) => (exact, lossy),
+            _ => (0, 0),
+        };
+        if lossy {
+            lossy_pages += 1
+        } else {
+            exact_pages += 1
+        }
+        stats.detail = Some(NodeDetail::HeapBlocks { exact: exact_pages, lossy: lossy_pages });
+    });
+}
+
+/// Makes the bitmap of a node, settled.
+fn make(x: &mut Exec<'_>, id: NodeId, search: &mut Search) -> PgResult<Bitmap> {
     let plan = x.plan;
     let started = x.meter.as_ref().map(|meter| meter.start());
     let bitmap = match &plan.nodes[id.index()].kind {
@@ -121,7 +147,7 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId, is_exact: &mut bool) -> PgResult<Bitma
             let mut searches = 1;
             let found = match &node.index.form {
                 IndexForm::Ordered | IndexForm::Hashed(_) => {
-                    search_btree(x, node, &mut bitmap, &mut searches)?
+                    search_btree(x, node, search, &mut bitmap, &mut searches)?
                 }
                 IndexForm::Nearest { .. } => {
                     return Err(redoubt_error::PgError::internal("an index by distance gives no bitmaps"));
@@ -130,15 +156,20 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId, is_exact: &mut bool) -> PgResult<Bitma
                     search_each(x, node, |x, element| search_gist(x, node, columns, element, &mut bitmap))?
                 }
                 IndexForm::Inverted(classes) => search_each(x, node, |x, element| {
-                    search_gin(x, node, classes, element, &mut bitmap, is_exact)
+                    search_gin(x, node, classes, element, &mut bitmap, &mut search.is_exact)
                 })?,
                 IndexForm::Bloom(layout) => crate::bloom::search(x, node, layout, &mut bitmap)?,
                 IndexForm::Summarized(layout) => {
                     search_each(x, node, |x, element| search_brin(x, node, layout, element, &mut bitmap))?
                 }
             };
-            let mut tally = ScanTally::of(x, node.index.storage)?;
+            bitmap.settle();
+            let tally = match &mut search.tally {
+                Some(tally) => tally,
+                none => none.insert(ScanTally::of(x, node.index.storage)?),
+            };
             (tally.scans, tally.returned) = (redoubt_version::Behavior::SkipScans.choose(searches, 1), found);
+            tally.flush();
             x.note(id, |stats| stats.searches += searches);
             x.note_loop(id, found, started);
             return Ok(bitmap);
@@ -147,10 +178,10 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId, is_exact: &mut bool) -> PgResult<Bitma
             let mut all: Option<Bitmap> = None;
             for child in children {
                 match &mut all {
-                    None => all = Some(make(x, *child, &mut false)?),
+                    None => all = Some(make(x, *child, &mut Search::default())?),
                     // Nothing can be added any more.
                     Some(all) if all.is_empty() => break,
-                    Some(all) => all.intersect(&make(x, *child, &mut false)?),
+                    Some(all) => all.intersect(&make(x, *child, &mut Search::default())?),
                 }
             }
             all.unwrap_or_default()
@@ -158,8 +189,9 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId, is_exact: &mut bool) -> PgResult<Bitma
         NodeKind::BitmapOr(children) => {
             let mut all = Bitmap::new(x.ctx.storage.work.sort_bytes);
             for child in children {
-                all.unite(make(x, *child, &mut false)?);
+                all.unite(make(x, *child, &mut Search::default())?);
             }
+            all.settle();
             all
         }
         _ => unreachable!("only bitmap nodes make bitmaps"),
@@ -194,33 +226,37 @@ fn search_each<'a>(
 fn search_btree<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
+    Search { ranges, scan, .. }: &mut Search,
     bitmap: &mut Bitmap,
     searches: &mut u64,
 ) -> PgResult<u64> {
-    let (mut scan, mut found) = (None, 0);
-    let mut ranges = index_scan::ranges(x, &node.index, &node.conditions)?;
-    let filter = index_scan::skip_filter(x, &node.index, &node.conditions, &mut ranges)?;
-    *searches = ranges.len() as u64;
-    let (mut ranges, mut ahead) = (ranges.into_iter(), ReadAhead::default());
-    while let Some(range) = ranges.next() {
+    let (mut filter, mut ahead, mut found) = (Vec::new(), ReadAhead::default(), 0);
+    ranges.compute(x, &node.index, &node.conditions)?;
+    index_scan::skip_filter(x, &node.index, &node.conditions, ranges, &mut filter)?;
+    *searches = ranges.left().len() as u64;
+    let scan = match scan {
+        Some(scan) => scan,
+        none => none.insert(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, KeyRange::all())),
+    };
+    scan.omit_keys(filter.is_empty());
+    loop {
         if let window @ 1.. = ahead.step(x.ctx.storage.engine.pool()) {
             let (tree, mut lookups) = (x.ctx.storage.open_index(node.index.storage)?, Lookups::default());
-            for range in [&range].into_iter().chain(ranges.as_slice()).take(window) {
+            for range in ranges.left().iter().take(window) {
                 lookups.add_scan(&tree, range.clone(), Direction::Forward, None);
             }
             lookups.start();
         }
-        x.ctx.storage.index_locks(node.relid, &node.index)?.range(&range);
-        match &mut scan {
-            None => scan = Some(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, range)),
-            Some(scan) => scan.rescan(range),
-        }
-        let scan = scan.as_mut().expect("just made");
+        let Some(range) = ranges.take() else { break };
+        x.ctx.storage.index_locks(node.relid, &node.index)?.range(range);
+        scan.rescan_swapping(range);
         while scan.advance(Direction::Forward)? {
             match if filter.is_empty() { Skip::None } else { scan.skip(&filter, Direction::Forward) } {
                 Skip::None => {
-                    bitmap.insert(scan.entry().tid);
-                    found += 1;
+                    let passing = if filter.is_empty() { scan.tids().len() } else { 1 };
+                    scan.tids()[..passing].iter().for_each(|tid| bitmap.insert(*tid));
+                    scan.pass(passing - 1);
+                    found += passing as u64;
                 }
                 Skip::Near => {}
                 Skip::Search => *searches += 1,
@@ -337,27 +373,26 @@ fn search_brin<'a>(
 impl Node for BitmapScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::BitmapHeapScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        if self.table.is_none() {
-            let reader = self.table.insert(TableReader::open(x, node.scan.range)?);
-            self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
-        }
         if self.bitmap.is_none() {
-            self.is_exact = false;
-            self.bitmap = Some(make(x, node.bitmap, &mut self.is_exact)?);
-            self.is_exact = self.is_exact
-                && matches!(&x.plan.nodes[node.bitmap.index()].kind, NodeKind::BitmapIndexScan(scan) if scan.exprs.len() == node.recheck.exprs.len());
+            self.start(x, node)?;
         }
         loop {
-            while self.next_on_page(x)? {
-                self.tally.fetched += 1;
-                x.ctx.check_for_interrupts()?;
-                if self.is_exact && self.whole.is_none() || x.run(&node.recheck.program)? {
-                    return Ok(true);
-                }
-                x.note(self.id, |stats| stats.recheck_filtered += 1);
-            }
-            if !self.next_page(x)? {
+            x.ctx.check_for_interrupts()?;
+            if self.rows.left() == 0 && self.whole.is_none() && !self.fetch(x)? {
                 return Ok(false);
+            }
+            let (row, recheck) = match &mut self.whole {
+                Some(scan) => (scan.next_partial(Direction::Forward)?, Recheck::Needed),
+                None => (self.rows.pop(), self.recheck),
+            };
+            let (Some((tid, tuple)), Some(table)) = (row, &self.table) else {
+                self.whole = None;
+                continue;
+            };
+            table.deliver_columns(&node.scan, recheck.columns(&node.scan, &node.exact), tid, tuple, x)?;
+            self.tally.fetched += 1;
+            if recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.exact))? {
+                return Ok(true);
             }
         }
     }
@@ -366,9 +401,19 @@ impl Node for BitmapScanState {
         self.table.as_ref()?.last.get()
     }
 
+    fn reset(&mut self, _: &Plan) -> bool {
+        self.tally.flush();
+        self.forget_rows();
+        self.buf.reset();
+        self.lossy_ahead = ReadAhead::default();
+        self.search.ranges.reset();
+        self.search.scan.iter_mut().for_each(|scan| scan.reset(KEPT_BYTES));
+        self.table.iter().for_each(|table| table.last.set(None));
+        true
+    }
+
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        (self.bitmap, self.whole) = (None, None);
-        self.rows.clear();
+        self.forget_rows();
         self.buf.restart_read_ahead();
         Ok(())
     }

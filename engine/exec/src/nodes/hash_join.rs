@@ -16,7 +16,7 @@ use redoubt_functions::Datum;
 use redoubt_functions::collation::ValueOrder;
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::join::{HashJoin, JoinType};
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 use table::{NONE, Table};
 
 pub(crate) struct HashJoinState {
@@ -57,6 +57,7 @@ impl HashJoinState {
     }
 
     /// Reads the inner input: into the table, and what does not fit into the parts.
+    #[inline(never)]
     fn build(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         let node = hash_join(x, self.id);
         let slots = &x.plan.nodes[self.inner.id().index()].live;
@@ -142,14 +143,14 @@ impl HashJoinState {
     }
 
     /// Goes to the next part: fills the table with its inner rows. False if there is none.
+    #[inline(never)]
     fn next_batch(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let fresh = self.new_table(x);
         let Some(batches) = &mut self.batches else { return Ok(false) };
         if !batches.advance()? {
             return Ok(false);
         }
-        self.table = Some(fresh);
         let mut rows = batches.take_inner();
+        self.table = Some(self.new_table(x));
         let width = hash_join(x, self.id).keys.len() + x.plan.nodes[self.inner.id().index()].live.len();
         let mut row = Vec::with_capacity(width);
         while let Some(hash) =
@@ -203,10 +204,11 @@ impl HashJoinState {
             return Ok(None);
         }
         let node = hash_join(x, self.id);
-        self.keys.clear();
-        for key in &node.keys {
-            let value = x.value(&key.outer)?.clone();
-            self.keys.push(value);
+        if self.keys.len() != node.keys.len() {
+            self.keys.resize(node.keys.len(), Datum::Null);
+        }
+        for (key, value) in node.keys.iter().zip(&mut self.keys) {
+            value.set_copy(x.value(&key.outer)?);
         }
         if self.keys.iter().any(Datum::is_null) {
             return Ok(Some(None));
@@ -330,6 +332,15 @@ impl Node for HashJoinState {
                 return Ok(true);
             }
         }
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        (self.table, self.batches) = (None, None);
+        (self.open, self.candidate, self.unmatched) = (false, NONE, None);
+        self.keys.clear();
+        self.outer.reset(plan);
+        self.inner.reset(plan);
+        true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

@@ -4,7 +4,7 @@ use crate::exec::Exec;
 use crate::node::{Node, PlanState};
 use crate::spill::tuple_store::TupleStore;
 use redoubt_error::PgResult;
-use redoubt_plan::SlotSet;
+use redoubt_plan::{Plan, SlotSet};
 
 pub(crate) struct MaterialState {
     child: PlanState,
@@ -41,6 +41,12 @@ impl Node for MaterialState {
         self.store.push(x, slots)?;
         self.next += 1;
         Ok(true)
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        (self.store, self.next, self.complete) = Default::default();
+        self.child.reset(plan);
+        true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

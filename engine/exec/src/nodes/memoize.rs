@@ -9,7 +9,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::explain::{CacheCounts, NodeDetail};
 use redoubt_plan::node::GroupKey;
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 use rustc_hash::FxHashMap;
 
 pub(crate) struct MemoizeState {
@@ -144,10 +144,16 @@ impl Node for MemoizeState {
         Ok(true)
     }
 
+    fn reset(&mut self, plan: &Plan) -> bool {
+        (self.cache, self.held, self.used, self.counts) = Default::default();
+        self.scan = Scan::Fresh;
+        self.child.reset(plan);
+        true
+    }
+
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        let mut others = changed.clone();
-        others.subtract(&self.keys(x).iter().map(|key| key.slot).collect());
-        if self.child.depends_on(x, &others) {
+        let (keys, external) = (self.keys(x), &x.plan.nodes[self.child.id().index()].external);
+        if external.iter().any(|slot| changed.contains(slot) && keys.iter().all(|key| key.slot != slot)) {
             self.clear();
         }
         self.scan = Scan::Fresh;

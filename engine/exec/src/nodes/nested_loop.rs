@@ -7,7 +7,7 @@ use redoubt_access::Lookups;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::join::JoinType;
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 pub(crate) struct NestedLoopState {
     id: NodeId,
@@ -59,7 +59,9 @@ impl Node for NestedLoopState {
                 }
                 (self.open, self.matched) = (true, false);
                 x.reset(&x.plan.nodes[self.id.index()].dependents)?;
-                if self.used {
+                if self.used && self.changed.is_empty() {
+                    self.inner.rescan(x, &node.params)?;
+                } else if self.used {
                     self.changed.union_with(&node.params);
                     self.inner.rescan(x, &self.changed)?;
                     self.changed = SlotSet::new();
@@ -96,6 +98,13 @@ impl Node for NestedLoopState {
         }
     }
 
+    fn reset(&mut self, plan: &Plan) -> bool {
+        (self.open, self.matched, self.used, self.changed) = Default::default();
+        self.outer.reset(plan);
+        self.inner.reset(plan);
+        true
+    }
+
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.open = false;
         self.changed.union_with(changed);
@@ -106,6 +115,6 @@ impl Node for NestedLoopState {
 /// Makes all columns that a node delivers NULL: its side of an outer join has no match.
 pub(crate) fn null_slots(x: &mut Exec<'_>, id: NodeId) {
     for slot in &x.plan.nodes[id.index()].live {
-        x.frame[slot.index()] = Datum::Null;
+        x.frame[slot.index()].set(Datum::Null);
     }
 }

@@ -10,7 +10,8 @@ use crate::tally::ScanTally;
 use redoubt_access::{Direction, HeapScan, Pushdown};
 use redoubt_analyze::query::SampleMethod;
 use redoubt_error::PgResult;
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::scan::ScanColumns;
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 /// A scan tests stored bytes once it has decoded so many rows, and for as long as that rejects more rows than it passes.
 const TRIAL_ROWS: u64 = 256;
@@ -20,7 +21,8 @@ const RETRIAL_ROWS: u64 = 8192;
 pub(crate) struct SeqScanState {
     id: NodeId,
     tally: ScanTally,
-    open: Option<(TableReader, HeapScan)>,
+    table: Option<TableReader>,
+    scan: Option<HeapScan>,
     /// TABLESAMPLE, once its arguments are known.
     sampling: Option<Sampling>,
     sample_seed: Option<u32>,
@@ -37,7 +39,8 @@ impl SeqScanState {
         SeqScanState {
             id,
             tally: ScanTally::default(),
-            open: None,
+            table: None,
+            scan: None,
             foreign: Default::default(),
             sampling: None,
             sample_seed: None,
@@ -48,13 +51,27 @@ impl SeqScanState {
         }
     }
 
+    #[inline(never)]
+    fn start(&mut self, x: &Exec<'_>, columns: &ScanColumns) -> PgResult<()> {
+        if self.table.is_none() {
+            let reader = self.table.insert(TableReader::for_scan(x, columns)?);
+            self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
+        }
+        let heap = &self.table.as_ref().expect("just opened").table.heap;
+        let scan = self.scan.insert(HeapScan::new(heap.clone(), x.ctx.storage.snapshot.clone()));
+        self.pushdown = pushdown_of(x.ctx, x.plan, self.id, &x.frame, heap);
+        self.pushdown.iter().for_each(|pushdown| scan.push_down(pushdown));
+        self.tally.scans += 1;
+        Ok(())
+    }
+
     #[inline]
     fn skip_failing(&mut self, x: &mut Exec<'_>) {
         self.decoded_rows += 1;
         if self.decoded_rows % RETRIAL_ROWS == TRIAL_ROWS {
             self.conditions = stored_conditions(x, self.id).map(|conditions| (conditions, TRIAL_ROWS));
         }
-        if let (Some((conditions, credit @ 1..)), Some((_, scan))) = (&mut self.conditions, &mut self.open) {
+        if let (Some((conditions, credit @ 1..)), Some(scan)) = (&mut self.conditions, &mut self.scan) {
             let skipped = scan.skip_failing(conditions) as u64;
             *credit = *credit + skipped - 1;
             self.tally.returned += skipped;
@@ -71,22 +88,16 @@ impl SeqScanState {
 impl Node for SeqScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::SeqScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        if self.open.is_none() {
+        if self.scan.is_none() {
             if let redoubt_plan::range::RangeKind::Relation { relkind: 'f', desc, .. } =
                 &x.plan.ranges[node.scan.range].kind
             {
                 return self.foreign.next(x, self.id, &node.scan, desc);
             }
-            let reader = TableReader::open(x, node.scan.range)?;
-            let mut scan = HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone());
-            self.pushdown = pushdown_of(x.ctx, x.plan, self.id, &x.frame, &reader.table.heap);
-            self.pushdown.iter().for_each(|pushdown| scan.push_down(pushdown));
-            self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
-            self.tally.scans += 1;
-            self.open = Some((reader, scan));
+            self.start(x, &node.scan)?;
         }
         self.skip_failing(x);
-        let (reader, scan) = self.open.as_mut().expect("just opened");
+        let (reader, scan) = self.table.as_ref().zip(self.scan.as_mut()).expect("just opened");
         if let Some(sample) = &node.sample
             && self.sampling.is_none()
         {
@@ -103,7 +114,7 @@ impl Node for SeqScanState {
         while let Some((tid, tuple)) = scan.next_partial(Direction::Forward)? {
             if self.sampling.as_ref().is_none_or(|sampling| sampling.chooses(tid)) {
                 self.tally.returned += 1;
-                reader.deliver(&node.scan, tid, tuple, x)?;
+                reader.deliver_columns(&node.scan, &node.scan.columns, tid, tuple, x)?;
                 self.note_pushdown(x);
                 return Ok(true);
             }
@@ -113,14 +124,23 @@ impl Node for SeqScanState {
     }
 
     fn scanned_row(&self) -> Option<TableRow> {
-        self.open.as_ref()?.0.last.get()
+        self.table.as_ref()?.last.get()
+    }
+
+    fn reset(&mut self, _: &Plan) -> bool {
+        self.tally.flush();
+        (self.scan, self.pushdown, self.conditions, self.decoded_rows) = (None, None, None, 0);
+        (self.sampling, self.sample_seed, self.rows_sample) = (None, None, None);
+        self.foreign = Default::default();
+        self.table.iter().for_each(|table| table.last.set(None));
+        true
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
         (self.sampling, self.foreign.at) = (None, 0);
         self.rows_sample.iter_mut().for_each(|rows| rows.rewind());
         (self.conditions, self.decoded_rows) = (None, 0);
-        if let Some((_, scan)) = &mut self.open {
+        if let Some(scan) = &mut self.scan {
             scan.rewind();
             self.tally.scans += 1;
         }

@@ -1,7 +1,7 @@
 //! Sort.
 
 use crate::exec::Exec;
-use crate::keys::compare_key;
+use crate::keys::{compare_key, sort_prefix};
 use crate::node::{Node, PlanState};
 use crate::spill::ExternalSort;
 use crate::spill::external_sort::TopItems;
@@ -13,7 +13,7 @@ use redoubt_functions::Datum;
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::node::{Bound, SortKey};
 use redoubt_plan::range::RangeKind;
-use redoubt_plan::{NodeId, NodeKind, Slot, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::cmp::Ordering;
 
 pub(crate) struct SortState {
@@ -34,7 +34,12 @@ impl SortState {
         SortState { id, child, slots: Vec::new(), sorted: None, pending: None }
     }
 
-    fn sort(&mut self, x: &mut Exec<'_>, slots: &[Slot]) -> PgResult<ExternalSort<SortedRow>> {
+    #[inline(never)]
+    fn sort(&mut self, x: &mut Exec<'_>) -> PgResult<ExternalSort<SortedRow>> {
+        if self.slots.is_empty() {
+            self.slots = stored_slots(x, self.id, self.child.id());
+        }
+        let slots = &self.slots;
         let (keys, bound) = sort_of(x, self.id);
         let wanted = bound.as_ref().map_or(Ok(None), |bound| row_bound(x, bound))?.filter(|rows| *rows > 0);
         let work = &x.ctx.storage.work;
@@ -44,17 +49,18 @@ impl SortState {
         let (mut taken, mut last_group) = (0, None);
         // The input goes on from the row that it left in the slots.
         while self.pending.take().map(|row| row.load(x, slots)).is_some() || self.child.next(x)? {
-            let row = SortedRow::of(x, slots);
+            x.ctx.check_for_interrupts()?;
+            let prefix = sort_prefix(x, keys);
+            if let (Some(top), []) = (&top, presorted)
+                && prefix.compare(&top.last().prefix).is_some_and(Ordering::is_ge)
+            {
+                continue;
+            }
+            let row = SortedRow::of(x, prefix, slots);
             taken += 1;
             if !presorted.is_empty()
                 && taken >= MIN_BATCH
-                && compare_rows(
-                    x,
-                    presorted,
-                    last_group.get_or_insert_with(|| SortedRow::of(x, slots)),
-                    &row,
-                )?
-                .is_ne()
+                && compare_values(x, presorted, last_group.get_or_insert_with(|| row.clone()), &row)?.is_ne()
             {
                 self.pending = Some(row);
                 break;
@@ -120,9 +126,15 @@ fn row_bound<'a>(x: &mut Exec<'a>, bound: &'a Bound) -> PgResult<Option<usize>> 
     Ok(count.checked_add(offset).and_then(|rows| usize::try_from(rows).ok()))
 }
 
+#[inline(always)]
 fn compare_rows(x: &Exec<'_>, keys: &[SortKey], left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
+    left.prefix.compare(&right.prefix).map_or_else(|| compare_values(x, keys, left, right), Ok)
+}
+
+#[inline(never)]
+fn compare_values(x: &Exec<'_>, keys: &[SortKey], left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
     x.ctx.check_for_interrupts()?;
-    for (key, (left, right)) in keys.iter().zip(left.0.iter().zip(&right.0)) {
+    for (key, (left, right)) in keys.iter().zip(left.values.iter().zip(&right.values)) {
         let order = compare_key(x, key, left, right)?;
         if order.is_ne() {
             return Ok(order);
@@ -147,9 +159,7 @@ fn stored_slots(x: &Exec<'_>, id: NodeId, child: NodeId) -> Vec<Slot> {
 impl Node for SortState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         if self.sorted.is_none() {
-            let slots = stored_slots(x, self.id, self.child.id());
-            self.sorted = Some(self.sort(x, &slots)?);
-            self.slots = slots;
+            self.sorted = Some(self.sort(x)?);
         }
         let (keys, _) = sort_of(x, self.id);
         let sorted = self.sorted.as_mut().expect("just sorted");
@@ -162,6 +172,12 @@ impl Node for SortState {
         };
         row.load(x, &self.slots);
         Ok(true)
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        (self.sorted, self.pending) = (None, None);
+        self.child.reset(plan);
+        true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

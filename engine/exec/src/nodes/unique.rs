@@ -5,7 +5,7 @@ use crate::keys::same_key;
 use crate::node::{Node, PlanState};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 pub(crate) struct UniqueState {
     id: NodeId,
@@ -34,7 +34,7 @@ impl Node for UniqueState {
             for (key, value) in keys.iter().zip(last.iter()) {
                 if !same_key(x, &key.equality, x.get(key.slot), value)? {
                     for (key, value) in keys.iter().zip(last.iter_mut()) {
-                        *value = x.get(key.slot).clone();
+                        value.set_copy(x.get(key.slot));
                     }
                     return Ok(true);
                 }
@@ -42,6 +42,12 @@ impl Node for UniqueState {
             x.ctx.check_for_interrupts()?;
         }
         Ok(false)
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        self.last = None;
+        self.child.reset(plan);
+        true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

@@ -283,6 +283,7 @@ impl<T: Sortable> TopItems<T> {
     ) -> PgResult<Self> {
         let mut top = TopItems { heap: Vec::with_capacity(wanted) };
         for item in std::mem::take(&mut sort.items) {
+            quicksort::check_for_interrupts(wanted)?;
             if top.heap.len() < wanted {
                 heap::insert(&mut top.heap, item, &mut |a, b| Ok(compare(a, b)?.reverse()))?;
             } else {
@@ -291,6 +292,11 @@ impl<T: Sortable> TopItems<T> {
         }
         sort.held.set(top.heap.iter().map(|item| item.bytes() + size_of::<T>()).sum())?;
         Ok(top)
+    }
+
+    /// The item that another has to come before.
+    pub(crate) fn last(&self) -> &T {
+        &self.heap[0]
     }
 
     /// Takes an item, in place of the last one if it comes before that.
@@ -318,6 +324,7 @@ impl<T: Sortable> TopItems<T> {
         let mut backwards = Vec::with_capacity(self.heap.len());
         while let Some(item) = heap::pop(&mut self.heap, &mut |a, b| Ok(compare(a, b)?.reverse()))? {
             backwards.push(item);
+            quicksort::check_for_interrupts(self.heap.len())?;
         }
         backwards.reverse();
         sort.items = backwards;

@@ -6,10 +6,16 @@ use super::work::row_bytes;
 use crate::exec::Exec;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
+use redoubt_functions::key::Prefix;
 use redoubt_plan::Slot;
 
 /// A row of some sort; all rows of one sort have the same width.
-pub(crate) struct SortedRow(pub Box<[Datum]>);
+#[derive(Clone)]
+pub(crate) struct SortedRow {
+    /// Files do not keep it: rows that come from there are compared only with each other.
+    pub prefix: Prefix,
+    pub values: Box<[Datum]>,
+}
 
 /// How the rows of a sort look in its file.
 #[derive(Default)]
@@ -20,14 +26,15 @@ pub(crate) struct SortedRows {
 
 impl SortedRow {
     /// The current values of these slots.
-    pub(crate) fn of(x: &Exec<'_>, slots: &[Slot]) -> Self {
-        SortedRow(slots.iter().map(|slot| x.get(*slot).clone()).collect())
+    #[inline]
+    pub(crate) fn of(x: &Exec<'_>, prefix: Prefix, slots: &[Slot]) -> Self {
+        SortedRow { prefix, values: slots.iter().map(|slot| x.get(*slot).clone()).collect() }
     }
 
     /// Writes the row back into its slots.
     pub(crate) fn load(&self, x: &mut Exec<'_>, slots: &[Slot]) {
-        for (slot, value) in slots.iter().zip(&self.0) {
-            x.frame[slot.index()] = value.clone();
+        for (slot, value) in slots.iter().zip(&self.values) {
+            x.frame[slot.index()].set_copy(value);
         }
     }
 }
@@ -36,19 +43,17 @@ impl Sortable for SortedRow {
     type Format = SortedRows;
 
     fn write(&self, format: &mut SortedRows, out: &mut Vec<u8>) -> PgResult<()> {
-        format.width = self.0.len();
-        format.format.write(&self.0, out)
+        format.width = self.values.len();
+        format.format.write(&self.values, out)
     }
 
     fn read(format: &SortedRows, bytes: &[u8]) -> PgResult<Self> {
         let mut row = Vec::with_capacity(format.width);
         format.format.read(bytes, format.width, &mut row)?;
-        Ok(SortedRow(row.into()))
+        Ok(SortedRow { prefix: Prefix::UNKNOWN, values: row.into() })
     }
 
     fn bytes(&self) -> usize {
-        /// What the allocator needs.
-        const ALLOCATION: usize = 16;
-        ALLOCATION + row_bytes(&self.0)
+        row_bytes(&self.values)
     }
 }

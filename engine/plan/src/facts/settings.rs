@@ -54,6 +54,8 @@ pub struct PlannerSettings {
     pub rechecks_all_rows: bool,
     /// `redoubt.always_look_ahead`.
     pub always_looks_ahead: bool,
+    /// `redoubt.batch_rows`.
+    pub batch_rows: usize,
 }
 
 /// What the planner may do to a query that changes no answer. Each has a setting `redoubt.enable_*`, which describes it.
@@ -150,6 +152,7 @@ impl Default for PlannerSettings {
             verifies_plans: false,
             rechecks_all_rows: false,
             always_looks_ahead: false,
+            batch_rows: 1024,
         }
     }
 }

@@ -379,6 +379,7 @@ parameters! {
     ReaderConnections "redoubt.reader_connections" Kind::Int(1, MAX_INT, Unit::None), "50", Postmaster, [], "Redoubt", "Connections for each reader above which another is started.";
     ReaderTimeout "redoubt.reader_timeout_s" Kind::Int(1, 3600, Unit::S), "10", Postmaster, [], "Redoubt", "How long the writer keeps rows and records for a silent reader.";
     AlwaysLookAhead "redoubt.always_look_ahead" Kind::Bool, "off", Postmaster, [NotInSample], "Developer Options", "Whether nested loops and changes compute rows before their turn, as over cold pages, even if all pages are cached.";
+    BatchRows "redoubt.batch_rows" Kind::Int(1, 1024, Unit::None), "1024", User, [NotInSample], "Developer Options", "The most entries that an index scan copies at first, and the most rows that a scan by an index fetches in one visit to a page.";
     EnableAntiJoins "redoubt.enable_anti_joins" Kind::Bool, "on", User, [Explain NotInSample], "Query Tuning / Planner Method Configuration", "Lets the planner make a left join under IS NULL an anti join.";
     EnableCrossTypeIndex "redoubt.enable_cross_type_index" Kind::Bool, "on", User, [Explain NotInSample], "Query Tuning / Planner Method Configuration", "Lets the planner search an index for a date, time or float of another type than its column's.";
     EnableDistinctLimit "redoubt.enable_distinct_limit" Kind::Bool, "on", User, [Explain NotInSample], "Query Tuning / Planner Method Configuration", "Lets the planner stop DISTINCT at the first row if all its keys are constant.";

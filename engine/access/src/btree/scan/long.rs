@@ -11,12 +11,8 @@ use crate::tuple::Tid;
 
 impl KeyRange {
     /// Widens long bounds to whole heads, and keeps them for the keys with those heads.
-    #[inline]
+    #[cold]
     pub(super) fn widened(self) -> Self {
-        let is_long = |bound: &Option<Vec<u8>>| bound.as_ref().is_some_and(|bound| bound.len() > HEAD_BYTES);
-        if !is_long(&self.low) && !is_long(&self.high) {
-            return self;
-        }
         let high = match &self.high {
             Some(high) if high.len() > HEAD_BYTES => behind(head_of(high)),
             short => short.clone(),
@@ -25,6 +21,7 @@ impl KeyRange {
         Self { low, high, is_empty: self.is_empty, exact: Some(Box::new(self)) }
     }
 
+    #[inline]
     pub(super) fn exact(&self) -> &Self {
         self.exact.as_deref().unwrap_or(self)
     }
@@ -63,15 +60,14 @@ impl BTreeScan {
         };
         for (key, tids) in self.tree.long_keys(head, wanted)? {
             memory::keep(key.len())?;
-            let start = self.batch.bytes.len();
-            self.batch.bytes.extend(key);
-            let end = self.batch.bytes.len();
-            self.batch.entries.extend(tids.into_iter().map(|tid| (start, end, end, tid)));
+            self.batch.tids.extend(tids);
+            self.batch.extend_spans(self.batch.tids.len(), &key, &[]);
         }
         if is_forward {
             return Ok(self.behind_last_head());
         }
-        self.batch.entries.reverse();
+        self.batch.tids.reverse();
+        self.batch.spans.reverse();
         Ok(Next::Backward(Some(head.to_vec())))
     }
 

@@ -73,9 +73,9 @@ impl BTreeScan {
             None if is_forward => behind(prefix).unwrap_or_else(|| self.range.end().to_vec()),
             None => prefix.to_vec(),
         };
-        let (bytes, entries) = (&self.batch.bytes, &self.batch.entries);
+        let (bytes, entries) = (&self.batch.bytes, &self.batch.spans);
         let passed =
-            entries[self.at..].partition_point(|entry| (bytes[entry.0..entry.1] < *bound) == is_forward);
+            entries[self.at..].partition_point(|entry| (bytes[entry.key.clone()] < *bound) == is_forward);
         self.at += passed;
         let is_last = matches!(self.state, State::Going(Next::Forward(NONE) | Next::Backward(None)));
         if self.at < entries.len() || is_last || 2 * (passed + 1) < entries.len() {

@@ -6,7 +6,7 @@
 
 use super::aggregation;
 use super::spilled::{Part, Spilled};
-use crate::aggregates::{CallState, new_states};
+use crate::aggregates::CallState;
 use crate::exec::Exec;
 use crate::keys::{hash_collated, same_key};
 use crate::node::{Node, PlanState};
@@ -16,7 +16,8 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::aggregate::Aggregation;
 use redoubt_plan::explain::NodeDetail;
-use redoubt_plan::{NodeId, SlotSet};
+use redoubt_plan::node::KeyEquality;
+use redoubt_plan::{NodeId, Plan, Slot, SlotSet};
 
 pub(crate) struct HashedState {
     id: NodeId,
@@ -33,24 +34,16 @@ pub(crate) struct HashedState {
 }
 
 /// The groups of one grouping set.
-#[derive(Default)]
 struct Table {
+    /// The keys of the set.
+    keys: Vec<(Slot, KeyEquality)>,
     index: HashTable<(u64, u32)>,
-    groups: Vec<Group>,
-}
-
-struct Group {
-    keys: Box<[Datum]>,
-    carried: Box<[Datum]>,
-    states: Box<[CallState]>,
-}
-
-/// What became of a row.
-enum Found {
-    /// It belongs to this group.
-    Group(usize),
-    /// Its group, of this hash, has no room.
-    NoRoom(u64),
+    groups: usize,
+    /// Group after group: its keys, then its carried columns.
+    values: Vec<Datum>,
+    width: usize,
+    /// Group after group, one for each call.
+    states: Vec<CallState>,
 }
 
 impl HashedState {
@@ -62,7 +55,7 @@ impl HashedState {
     fn build(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         let node = aggregation(x, self.id);
         let sets = node.sets.as_ref().map_or(1, |sets| sets.sets.len());
-        self.tables = Some((0..sets).map(|_| Table::default()).collect());
+        self.tables = Some((0..sets).map(|set| Table::new(node, set)).collect());
         self.held = Some(x.ctx.storage.work.reserve());
         (self.at, self.peak, self.parts) = ((0, 0), 0, 1);
         while self.child.next(x)? {
@@ -78,12 +71,9 @@ impl HashedState {
         if let Some(sets) = &node.sets {
             let tables = self.tables.as_mut().expect("just made");
             for (members, table) in sets.sets.iter().zip(tables) {
-                if table.groups.is_empty() && !members.contains(&true) {
-                    table.groups.push(Group {
-                        keys: Box::default(),
-                        carried: Box::default(),
-                        states: new_states(&node.calls, x),
-                    });
+                if table.groups == 0 && !members.contains(&true) {
+                    table.values.resize(table.width, Datum::Null);
+                    table.add_states(x, node);
                 }
             }
         }
@@ -92,6 +82,7 @@ impl HashedState {
     }
 
     /// Takes the current row into its group of one set; or keeps it, if the group has no room.
+    #[inline(always)]
     fn take_in<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -99,31 +90,33 @@ impl HashedState {
         set: usize,
         depth: u32,
     ) -> PgResult<()> {
-        let members = node.sets.as_ref().map(|sets| &sets.sets[set][..]);
         let held = self.held.as_mut().expect("set before rows come");
         let table = &mut self.tables.as_mut().expect("set before rows come")[set];
         let work = &x.ctx.storage.work;
+        let hash =
+            hash_collated(x, table.keys.iter().map(|(slot, equality)| (equality.order(), x.get(*slot))))?;
         // States can shrink, but a group that has rows in a file must not be made here too.
         let is_full =
-            held.bytes() > work.hash_bytes || self.spilled.as_ref().is_some_and(|rows| rows.is_open());
-        // One group always has room: every pass gets on.
-        let room = !is_full || table.groups.is_empty() || !Spilled::can_divide(depth);
-        match table.find_or_add(x, node, members, room, held)? {
-            Found::Group(group) => {
-                for (call, state) in node.calls.iter().zip(table.groups[group].states.iter_mut()) {
-                    x.accumulate(call, state, held)?;
-                }
-                Ok(())
+            || held.bytes() > work.hash_bytes || self.spilled.as_ref().is_some_and(|rows| rows.is_open());
+        let group = match table.find(x, hash)? {
+            Some(group) => group,
+            // One group always has room: every pass gets on.
+            None if !is_full() || table.groups == 0 || !Spilled::can_divide(depth) => {
+                table.add(x, node, hash, held)?
             }
-            Found::NoRoom(hash) => {
+            None => {
                 let child = self.child.id();
                 let spilled = match &mut self.spilled {
                     Some(spilled) => spilled,
                     None => self.spilled.insert(Box::new(Spilled::new(work, x, child)?)),
                 };
-                spilled.put(x, set, depth, hash)
+                return spilled.put(x, set, depth, hash);
             }
+        };
+        for (call, state) in node.calls.iter().zip(&mut table.states[group * node.calls.len()..]) {
+            x.accumulate(call, state, held)?;
         }
+        Ok(())
     }
 
     /// Aggregates the next of the parts that were kept; false if there is none.
@@ -133,7 +126,7 @@ impl HashedState {
         };
         let node = aggregation(x, self.id);
         let tables = self.tables.as_mut().expect("built");
-        tables.iter_mut().for_each(|table| *table = Table::default());
+        tables.iter_mut().enumerate().for_each(|(set, table)| *table = Table::new(node, set));
         self.held.as_mut().expect("built").clear();
         self.at = (part.set, 0);
         self.parts += 1;
@@ -156,57 +149,55 @@ impl HashedState {
 }
 
 impl Table {
-    /// The current row's group, made if it is the first of it and there is room.
-    fn find_or_add(
+    fn new(node: &Aggregation, set: usize) -> Self {
+        let keys = node
+            .keys
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| node.sets.as_ref().is_none_or(|sets| sets.sets[set][*at]));
+        let keys = Vec::from_iter(keys.map(|(_, key)| (key.slot, key.equality.clone())));
+        let width = keys.len() + node.carried.len();
+        Table { keys, index: HashTable::new(), groups: 0, values: Vec::new(), width, states: Vec::new() }
+    }
+
+    /// The current row's group.
+    #[inline(always)]
+    fn find(&self, x: &Exec<'_>, hash: u64) -> PgResult<Option<usize>> {
+        'groups: for &(_, group) in self.index.iter_hash(hash).filter(|(known, _)| *known == hash) {
+            for ((slot, equality), value) in self.keys.iter().zip(&self.values[group as usize * self.width..])
+            {
+                if !same_key(x, equality, x.get(*slot), value)? {
+                    continue 'groups;
+                }
+            }
+            return Ok(Some(group as usize));
+        }
+        Ok(None)
+    }
+
+    /// Makes a group for the current row.
+    #[inline(never)]
+    fn add(
         &mut self,
         x: &Exec<'_>,
         node: &Aggregation,
-        members: Option<&[bool]>,
-        room: bool,
+        hash: u64,
         held: &mut Reservation,
-    ) -> PgResult<Found> {
-        let in_set = |at: usize| members.is_none_or(|members| members[at]);
-        let keys = || node.keys.iter().enumerate().filter(|(at, _)| in_set(*at)).map(|(_, key)| key);
-        let hash = hash_collated(x, keys().map(|key| (key.equality.order(), x.get(key.slot))))?;
-        let mut failure = None;
-        let groups = &self.groups;
-        let found = self.index.find(hash, |&(known, group)| {
-            known == hash
-                && keys().zip(&groups[group as usize].keys).all(|(key, value)| {
-                    same_key(x, &key.equality, x.get(key.slot), value).unwrap_or_else(|error| {
-                        failure.get_or_insert(error);
-                        false
-                    })
-                })
-        });
-        if let Some(error) = failure {
-            return Err(error);
-        }
-        if let Some(&(_, group)) = found {
-            return Ok(Found::Group(group as usize));
-        }
-        if !room {
-            return Ok(Found::NoRoom(hash));
-        }
-        let group = Group {
-            keys: keys().map(|key| x.get(key.slot).clone()).collect(),
-            carried: node.carried.iter().map(|(from, _)| x.get(*from).clone()).collect(),
-            states: new_states(&node.calls, x),
-        };
-        held.add(group.bytes())?;
-        let at = self.groups.len();
-        self.groups.push(group);
-        self.index.insert_unique(hash, (hash, at as u32), |&(hash, _)| hash);
-        Ok(Found::Group(at))
+    ) -> PgResult<usize> {
+        /// A group's place in the table, and its share of the vectors' spare room.
+        const FIXED_BYTES: usize = 18 + 96;
+        let (group, start) = (self.groups, self.values.len());
+        self.values.extend(self.keys.iter().map(|(slot, _)| x.get(*slot).clone()));
+        self.values.extend(node.carried.iter().map(|(from, _)| x.get(*from).clone()));
+        self.add_states(x, node);
+        self.index.insert_unique(hash, (hash, group as u32), |&(hash, _)| hash);
+        held.add(FIXED_BYTES + row_bytes(&self.values[start..]) + node.calls.len() * size_of::<CallState>())?;
+        Ok(group)
     }
-}
 
-impl Group {
-    /// Bytes of memory before its first row.
-    fn bytes(&self) -> usize {
-        /// The group itself, its place in the table, and what three allocations need.
-        const FIXED: usize = size_of::<Group>() + 18 + 3 * 16;
-        FIXED + row_bytes(&self.keys) + row_bytes(&self.carried) + size_of_val(&*self.states)
+    fn add_states(&mut self, x: &Exec<'_>, node: &Aggregation) {
+        self.states.extend(node.calls.iter().map(|call| CallState::new(call, x)));
+        self.groups += 1;
     }
 }
 
@@ -224,15 +215,21 @@ impl Node for HashedState {
                 }
                 return Ok(false);
             };
-            let set = self.at.0;
-            let Some(group) = table.groups.get_mut(self.at.1) else {
-                self.at = (self.at.0 + 1, 0);
+            let (set, group) = self.at;
+            if group >= table.groups {
+                self.at = (set + 1, 0);
                 continue;
-            };
+            }
             self.at.1 += 1;
-            deliver(x, node, set, group)?;
+            deliver(x, node, set, table, group)?;
             return Ok(true);
         }
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        (self.tables, self.held, self.spilled) = (None, None, None);
+        self.child.reset(plan);
+        true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
@@ -243,16 +240,22 @@ impl Node for HashedState {
 }
 
 /// Writes a group's keys and results to their slots.
-fn deliver<'a>(x: &mut Exec<'a>, node: &'a Aggregation, set: usize, group: &mut Group) -> PgResult<()> {
+fn deliver<'a>(
+    x: &mut Exec<'a>,
+    node: &'a Aggregation,
+    set: usize,
+    table: &mut Table,
+    group: usize,
+) -> PgResult<()> {
     let members = node.sets.as_ref().map(|sets| &sets.sets[set]);
-    let mut values = group.keys.iter();
+    let mut values = table.values[group * table.width..].iter();
     for (at, slot) in node.key_outs.iter().enumerate() {
         let in_set = members.is_none_or(|members| members[at]);
-        let value = if in_set { values.next().cloned().unwrap_or(Datum::Null) } else { Datum::Null };
-        x.set(*slot, value);
+        let value = if in_set { values.next() } else { None };
+        x.frame[slot.index()].set_copy(value.unwrap_or(&Datum::Null));
     }
-    for (at, (_, slot)) in node.carried.iter().enumerate() {
-        x.set(*slot, group.carried.get(at).cloned().unwrap_or(Datum::Null));
+    for ((_, slot), value) in node.carried.iter().zip(values) {
+        x.frame[slot.index()].set_copy(value);
     }
     if let (Some(sets), Some(members)) = (&node.sets, members) {
         for (keys, slot) in &sets.groupings {
@@ -260,7 +263,7 @@ fn deliver<'a>(x: &mut Exec<'a>, node: &'a Aggregation, set: usize, group: &mut 
             x.set(*slot, Datum::Int4(mask));
         }
     }
-    for (call, state) in node.calls.iter().zip(group.states.iter_mut()) {
+    for (call, state) in node.calls.iter().zip(&mut table.states[group * node.calls.len()..]) {
         x.finish_call(call, state)?;
     }
     Ok(())

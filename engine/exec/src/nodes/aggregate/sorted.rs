@@ -1,14 +1,14 @@
 //! Groups that come one after the other; or one group of all rows.
 
 use super::aggregation;
-use crate::aggregates::new_states;
+use crate::aggregates::CallState;
 use crate::exec::Exec;
 use crate::keys::same_key;
 use crate::node::{Node, PlanState};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::aggregate::{AggStrategy, Aggregation};
-use redoubt_plan::{NodeId, SlotSet};
+use redoubt_plan::{NodeId, Plan, SlotSet};
 
 pub(crate) struct SortedState {
     id: NodeId,
@@ -16,12 +16,15 @@ pub(crate) struct SortedState {
     /// The first row of the next group, as the input delivered it: finishing a group's calls and what is
     /// computed on it write the input's slots.
     pending: Option<Vec<Datum>>,
+    /// Memory for a group's keys and carried columns, and for its states.
+    values: Vec<Datum>,
+    states: Vec<CallState>,
     done: bool,
 }
 
 impl SortedState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        SortedState { id, child, pending: None, done: false }
+        SortedState { id, child, pending: None, values: Vec::new(), states: Vec::new(), done: false }
     }
 }
 
@@ -43,9 +46,10 @@ impl Node for SortedState {
                 return Ok(false);
             }
         }
-        let keys: Vec<Datum> = node.keys.iter().map(|key| x.get(key.slot).clone()).collect();
-        let carried: Vec<Datum> = node.carried.iter().map(|(from, _)| x.get(*from).clone()).collect();
-        let mut states = new_states(&node.calls, x);
+        let (mut values, mut states) = (std::mem::take(&mut self.values), std::mem::take(&mut self.states));
+        values.extend(node.keys.iter().map(|key| x.get(key.slot).clone()));
+        values.extend(node.carried.iter().map(|(from, _)| x.get(*from).clone()));
+        states.extend(node.calls.iter().map(|call| CallState::new(call, x)));
         let mut held = x.ctx.storage.work.reserve();
         while found {
             for (call, state) in node.calls.iter().zip(states.iter_mut()) {
@@ -54,21 +58,26 @@ impl Node for SortedState {
             x.ctx.check_for_interrupts()?;
             if !self.child.next(x)? {
                 (found, self.done) = (false, true);
-            } else if !same_group(x, node, &keys)? {
+            } else if !same_group(x, node, &values)? {
                 self.pending = Some(x.read_live(self.child.id()));
                 break;
             }
         }
-        for (slot, value) in node.key_outs.iter().zip(keys) {
-            x.set(*slot, value);
-        }
-        for ((_, slot), value) in node.carried.iter().zip(carried) {
-            x.set(*slot, value);
-        }
+        let outs = node.key_outs.iter().chain(node.carried.iter().map(|(_, to)| to));
+        outs.zip(values.iter()).for_each(|(slot, value)| x.frame[slot.index()].set_copy(value));
         for (call, state) in node.calls.iter().zip(states.iter_mut()) {
             x.finish_call(call, state)?;
         }
+        values.clear();
+        states.clear();
+        (self.values, self.states) = (values, states);
         Ok(true)
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        (self.pending, self.done) = (None, false);
+        self.child.reset(plan);
+        true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

@@ -4,7 +4,7 @@
 //! row and marked the block. So an answer counts only if no block of the table was marked since the leaf
 //! was read ([`redoubt_access::Heap::visibility_marks`]); PostgreSQL keeps vacuum off by a pin on the leaf instead.
 
-use crate::index_key::decode_entry;
+use crate::index_key::{columns_in_key, decode_entry};
 use redoubt_access::{Heap, IndexEntry, MapPin};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -15,11 +15,10 @@ use redoubt_txn::{Read, Snapshot};
 
 /// The state of an index-only scan.
 pub(super) struct IndexOnly {
-    /// Index columns and where they are wanted.
-    columns: Vec<(usize, Slot)>,
-    /// Columns to be read of an entry.
-    width: usize,
-    values: Vec<Datum>,
+    /// Where the index's columns are wanted, up to the last that is.
+    slots: Vec<Option<Slot>>,
+    /// See [`columns_in_key`].
+    in_key: usize,
     /// The leaf that entries come from, and the table's marks before it was read.
     leaf: u64,
     marks: u64,
@@ -36,28 +35,33 @@ impl IndexOnly {
         if !node.index_only || !node.scan.system.is_empty() || node.scan.whole_row.is_some() {
             return None;
         }
-        let index = &node.index;
-        let place = |attno: i16| {
-            (0..index.columns.len()).find(|at| index.columns[*at].attno == attno && index.returns(*at))
-        };
-        let columns = node
-            .scan
-            .columns
-            .iter()
-            .filter(|(attno, _)| !node.unread.contains(attno))
-            .map(|&(attno, slot)| Some((place(attno)?, slot)));
-        let columns: Vec<(usize, Slot)> = columns.collect::<Option<_>>()?;
-        let width = columns.iter().map(|(at, _)| at + 1).max().unwrap_or(0);
         Some(IndexOnly {
-            columns,
-            width,
-            values: Vec::new(),
+            slots: slots_of(node, &node.scan.columns)?,
+            in_key: columns_in_key(&node.index),
             leaf: u64::MAX,
             marks: 0,
             known: None,
             map: MapPin::default(),
             heap_fetches: 0,
         })
+    }
+
+    /// From now on it delivers these of the scan's columns.
+    pub(super) fn choose(&mut self, node: &IndexScan, columns: &[(i16, Slot)]) {
+        self.slots = slots_of(node, columns).expect("the index has all the scan's columns");
+    }
+
+    pub(super) fn needs_keys(&self) -> bool {
+        !self.slots.is_empty()
+    }
+
+    /// Whether everybody sees all of the last entry's block.
+    pub(super) fn is_block_visible(&self) -> bool {
+        matches!(self.known, Some((_, true)))
+    }
+
+    pub(super) fn reset(&mut self) {
+        (self.map, self.heap_fetches) = (MapPin::default(), 0);
     }
 
     /// The scan starts over, and numbers leaves anew.
@@ -96,13 +100,17 @@ impl IndexOnly {
                 visible
             }
         };
-        if !visible || !decode_entry(index, self.width, entry, &mut self.values)? {
-            self.heap_fetches += 1;
-            return Ok(false);
-        }
-        for (at, slot) in &self.columns {
-            frame[slot.index()] = self.values[*at].clone();
-        }
-        Ok(true)
+        Ok(visible && decode_entry(index, self.in_key, entry, &self.slots, frame)?)
     }
+}
+
+fn slots_of(node: &IndexScan, columns: &[(i16, Slot)]) -> Option<Vec<Option<Slot>>> {
+    let (index, mut slots) = (&node.index, Vec::new());
+    for &(attno, slot) in columns.iter().filter(|(attno, _)| !node.unread.contains(attno)) {
+        let at =
+            (0..index.columns.len()).find(|at| index.columns[*at].attno == attno && index.returns(*at))?;
+        slots.resize(slots.len().max(at + 1), None);
+        slots[at] = Some(slot);
+    }
+    Some(slots)
 }

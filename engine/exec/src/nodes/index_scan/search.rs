@@ -170,6 +170,7 @@ impl IndexScanState {
         {
             table.last.set(Some((node.scan.relid, entry.tid)));
         } else {
+            self.only.iter_mut().for_each(|only| only.heap_fetches += 1);
             let Some(tid) = heap.fetch_partial_from_index(entry.tid, snapshot, &mut self.buf)? else {
                 return Ok(false);
             };

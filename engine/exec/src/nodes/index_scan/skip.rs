@@ -1,19 +1,34 @@
 //! The conditions of a skip scan, as ranges of each column's bytes.
 
-use super::{ColumnRange, bounded, restrict};
+use super::KeyRanges;
+use super::column_range::ColumnRange;
 use crate::exec::Exec;
-use crate::index_key::encode_column;
 use redoubt_access::{ColumnEnd, ColumnFilter, KeyRange};
 use redoubt_error::PgResult;
 use redoubt_plan::facts::IndexFacts;
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 
-/// Empty if the scan's ranges say it all. Clears `ranges` if no entry can pass.
+/// Replaces `filter`, by none if the scan's ranges say it all. Clears `ranges` if no entry can pass.
+#[inline]
 pub(in crate::nodes) fn skip_filter<'a>(
     x: &mut Exec<'a>,
     index: &IndexFacts,
     conditions: &'a [IndexCondition],
-    ranges: &mut Vec<KeyRange>,
+    ranges: &mut KeyRanges,
+    filter: &mut Vec<ColumnFilter>,
+) -> PgResult<()> {
+    filter.clear();
+    if !ranges.are_exact() {
+        *filter = column_filters(x, index, conditions, ranges)?;
+    }
+    Ok(())
+}
+
+fn column_filters<'a>(
+    x: &mut Exec<'a>,
+    index: &IndexFacts,
+    conditions: &'a [IndexCondition],
+    ranges: &mut KeyRanges,
 ) -> PgResult<Vec<ColumnFilter>> {
     let of = |at| conditions.iter().filter(move |condition| condition.column == at);
     let is_equality = |condition: &IndexCondition| {
@@ -28,26 +43,22 @@ pub(in crate::nodes) fn skip_filter<'a>(
     if !index.is_ordered() || lists.count() < 2 && (0..last).all(|at| of(at).any(is_equality)) {
         return Ok(filter);
     }
+    let mut range = ColumnRange::default();
     for (at, column) in index.columns[..=last].iter().enumerate() {
-        let mut range = ColumnRange::default();
-        of(at).try_for_each(|condition| restrict(x, &index.columns[at..], condition, &mut range))?;
-        let between = bounded(&[], column, &range)?;
-        if range.empty || between.is_empty() {
+        let mut between = KeyRange::all();
+        range.compute(x, index, at, conditions)?;
+        range.bound(&[], column, &mut between)?;
+        if range.is_empty || between.is_empty() {
             ranges.clear();
             break;
         }
-        let Some(points) = &range.points else {
-            let end = ColumnEnd::OfType(column.key_layout(), column.descending);
-            filter.push(ColumnFilter { ranges: vec![between], end });
-            continue;
-        };
-        let mut keys = vec![Vec::new(); points.len()];
-        points.iter().zip(&mut keys).try_for_each(|(point, key)| encode_column(column, point, key))?;
-        keys.sort_unstable();
-        keys.dedup();
-        filter.push(ColumnFilter {
-            ranges: keys.iter().map(|key| KeyRange::prefix(key)).collect(),
-            end: ColumnEnd::OfValue,
+        filter.push(if range.points().len() == 0 {
+            ColumnFilter {
+                ranges: vec![between],
+                end: ColumnEnd::OfType(column.key_layout(), column.descending),
+            }
+        } else {
+            ColumnFilter { ranges: range.points().map(KeyRange::prefix).collect(), end: ColumnEnd::OfValue }
         });
     }
     Ok(filter)

@@ -5,6 +5,7 @@
 //! wanted above every node: that is what sorts, hash tables and stores keep.
 
 mod dependents;
+mod index_scans;
 mod late_values;
 mod modify;
 mod verify;
@@ -98,6 +99,7 @@ impl Pass<'_> {
         }
         dependents::annotate(self.plan, &self.effects);
         self.postpone_long_values();
+        self.trim_index_scans();
     }
 
     /// What a subplan reads from outside, the left sides of its comparisons included.

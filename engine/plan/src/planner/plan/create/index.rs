@@ -1,12 +1,19 @@
 //! Index scan nodes.
 
 use crate::builder::Builder;
-use crate::facts::IndexForm;
+use crate::equal::same;
+use crate::facts::{IndexColumn, IndexFacts, IndexForm};
 use crate::node::{Estimate, Filter, NodeId, NodeKind};
 use crate::planner::conditions::clause::Clause;
 use crate::planner::path::{BitmapKind, BitmapPath, IndexClause, IndexClauseTest, Path, PathKind};
-use crate::scan::{BitmapHeapScan, BitmapIndexScan, Distance, IndexCondition, IndexScan, IndexTest};
+use crate::scan::{
+    BitmapHeapScan, BitmapIndexScan, Distance, ExactSearch, IndexCondition, IndexScan, IndexTest,
+};
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::types;
+use redoubt_version::is_built_in;
 use std::rc::Rc;
 
 impl Builder<'_> {
@@ -54,6 +61,8 @@ impl Builder<'_> {
             index: index.clone(),
             conditions: tests,
             recheck,
+            exact: self.exact_search(index, conditions),
+            wanted_entries: None,
             backward: *backward,
             fetched_rows: *fetched_rows,
             index_only: *index_only,
@@ -65,7 +74,7 @@ impl Builder<'_> {
         Ok(id)
     }
 
-    /// Rows of a bitmap. All conditions are tested again on the rows.
+    /// Rows of a bitmap.
     pub(super) fn create_bitmap_scan(
         &mut self,
         range: usize,
@@ -77,7 +86,15 @@ impl Builder<'_> {
         let recheck = self.filter(&exact)?.unwrap_or_default();
         let filter = self.clause_filter(filter)?;
         let scan = self.scan_of(range)?;
-        let id = self.node(NodeKind::BitmapHeapScan(BitmapHeapScan { scan, bitmap: child, recheck }));
+        let exact = match &bitmap.kind {
+            BitmapKind::Index { index, conditions }
+                if exact.iter().all(|expr| conditions.iter().any(|own| same(&own.clause.expr, expr))) =>
+            {
+                self.exact_search(index, conditions)
+            }
+            _ => None,
+        };
+        let id = self.node(NodeKind::BitmapHeapScan(BitmapHeapScan { scan, bitmap: child, recheck, exact }));
         self.node_mut(id).filter = filter;
         Ok(id)
     }
@@ -135,9 +152,50 @@ impl Builder<'_> {
             .collect()
     }
 
+    /// Its columns are filled in with the plan's liveness.
+    fn exact_search(&self, index: &IndexFacts, conditions: &[IndexClause]) -> Option<ExactSearch> {
+        // Rows of the catalogs may be changed in place.
+        let is_exact = index.is_ordered()
+            && !is_built_in(index.oid)
+            && conditions.iter().all(|own| is_decided_by_key(&index.columns[own.column], own));
+        let is_repeatable = |expr: &Expr| {
+            !visit::any(expr, &mut |node, _| {
+                matches!(node, Expr::SubLink(_))
+                    || visit::own_calls(node)
+                        .any(|call| !call.properties.is_native || !call.properties.is_immutable())
+            })
+        };
+        let is_verified =
+            self.ctx.settings.verifies_plans && conditions.iter().all(|own| is_repeatable(&own.clause.expr));
+        is_exact.then(|| ExactSearch { columns: Box::default(), is_verified })
+    }
+
     /// The conditions as a filter over the row, for rows found by a lossy or changed entry.
     pub(super) fn recheck(&mut self, conditions: &[IndexClause]) -> PgResult<Filter> {
         let exprs: Vec<_> = conditions.iter().map(|condition| condition.clause.expr.clone()).collect();
         Ok(self.filter(&exprs)?.unwrap_or_default())
     }
+}
+
+/// Whether comparing keys' bytes, as the condition's test says, gives the answer that its clause does.
+fn is_decided_by_key(column: &IndexColumn, condition: &IndexClause) -> bool {
+    let is_own_operator = match &condition.clause.expr {
+        // Its bound is inclusive, and says nothing of NULLs in later fields.
+        Expr::RowCompare { .. } => false,
+        Expr::Call(call) => is_built_in(call.proc_oid),
+        Expr::ScalarArrayOp { call, .. } => is_built_in(call.proc_oid),
+        _ => true,
+    };
+    let is_inequality = matches!(condition.test, IndexClauseTest::Compare { strategy: 1 | 2 | 4 | 5, .. });
+    let has_exact_key = match column.class_type {
+        types::BOOL | types::INT2 | types::INT4 | types::INT8 | types::UUID | types::BYTEA => true,
+        types::FLOAT4 | types::FLOAT8 | types::NUMERIC => true,
+        types::DATE | types::TIME | types::TIMESTAMP | types::TIMESTAMPTZ => true,
+        types::TEXT | types::BPCHAR => {
+            column.collator.is_none_or(|collator| collator.deterministic && !is_inequality)
+        }
+        types::ANYENUM => !is_inequality,
+        _ => false,
+    };
+    is_own_operator && has_exact_key && is_built_in(column.family)
 }

@@ -1,0 +1,124 @@
+//! The entries that a scan has copied from one leaf.
+
+use super::IndexEntry;
+use crate::btree::cleanup::VacuumCycle;
+use crate::btree::item::{LeafItem, single_tid};
+use crate::btree::node::Node;
+use crate::btree::{MAX_ENTRY_BYTES, TID_BYTES, tid_bytes};
+use crate::heap::Direction;
+use crate::tuple::Tid;
+
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) tids: Vec<Tid>,
+    pub(super) bytes: Vec<u8>,
+    /// Where each entry's key and payload are in `bytes`.
+    pub(super) spans: Vec<Span>,
+    /// Only the first entry needs a span, by which its leaf is found again.
+    pub(super) omits_keys: bool,
+    /// How often it has been filled.
+    pub(super) fills: u64,
+    /// Rows that the reader did not find, and that have not been judged.
+    pub(super) missing: Vec<Tid>,
+    /// How many have been.
+    pub(super) judged: usize,
+    pub(super) cycle: VacuumCycle,
+}
+
+#[derive(Clone)]
+pub(super) struct Span {
+    pub(super) key: std::ops::Range<usize>,
+    pub(super) payload: std::ops::Range<usize>,
+}
+
+/// At or above the first, and below the second.
+type Bounds<'a> = (&'a [u8], Option<&'a [u8]>);
+
+impl Batch {
+    #[inline]
+    pub(super) fn clear(&mut self) {
+        self.tids.clear();
+        self.bytes.clear();
+        self.spans.clear();
+        self.fills += 1;
+        self.missing.clear();
+        self.judged = 0;
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        (self.tids.capacity() + self.missing.capacity()) * size_of::<Tid>()
+            + self.bytes.capacity()
+            + self.spans.capacity() * size_of::<Span>()
+    }
+
+    /// Adds the entries of some slots. Single entries there are within the bounds; a list may cross them. Returns the slot
+    /// before which it has stopped, because the batch is full or the key is long.
+    #[inline]
+    pub(super) fn fill(
+        &mut self,
+        node: Node<'_>,
+        slots: impl ExactSizeIterator<Item = u16>,
+        bounds: Bounds<'_>,
+        direction: Direction,
+        max_entries: usize,
+    ) -> Option<u16> {
+        self.tids.reserve(slots.len().min(max_entries));
+        for slot in slots {
+            if self.tids.len() >= max_entries {
+                return Some(slot);
+            }
+            let item = node.item(slot);
+            match single_tid(item) {
+                Some(tid) if self.omits_keys && !self.tids.is_empty() => self.tids.push(tid),
+                Some(tid) => self.push_single(item, tid),
+                None if node.leaf_key(slot).len() > MAX_ENTRY_BYTES => return Some(slot),
+                None => self.push_list(item, bounds, direction),
+            }
+        }
+        None
+    }
+
+    #[inline(never)]
+    fn push_single(&mut self, item: &[u8], tid: Tid) {
+        let [low, high, entry @ ..] = item else { return };
+        let start = self.bytes.len();
+        let payload = start + usize::from(u16::from_le_bytes([*low, *high]));
+        self.bytes.extend_from_slice(entry);
+        self.spans.push(Span { key: start..payload - TID_BYTES, payload: payload..self.bytes.len() });
+        self.tids.push(tid);
+    }
+
+    #[inline(never)]
+    fn push_list(&mut self, item: &[u8], (low, high): Bounds<'_>, direction: Direction) {
+        let Some(item) = LeafItem::parse(item) else { return };
+        let before = self.tids.len();
+        let below_high = item.tids().take(high.map_or(usize::MAX, |high| item.count_below(high)));
+        below_high.skip(item.count_below(low)).for_each(|tid| self.tids.push(tid));
+        if direction == Direction::Backward {
+            self.tids[before..].reverse();
+        }
+        let spans = if self.omits_keys { self.tids.len().min(1) } else { self.tids.len() };
+        self.extend_spans(spans, item.key, item.payload);
+    }
+
+    /// Gives one key to those among the first `entries` that have none yet.
+    pub(super) fn extend_spans(&mut self, entries: usize, key: &[u8], payload: &[u8]) {
+        if entries > self.spans.len() {
+            let (start, key_end) = (self.bytes.len(), self.bytes.len() + key.len());
+            self.bytes.extend_from_slice(key);
+            self.bytes.extend_from_slice(payload);
+            self.spans.resize(entries, Span { key: start..key_end, payload: key_end..self.bytes.len() });
+        }
+    }
+
+    pub(super) fn full_key(&self, at: usize) -> Vec<u8> {
+        let entry = self.entry(at);
+        [entry.key, &tid_bytes(entry.tid)].concat()
+    }
+
+    #[inline]
+    pub(super) fn entry(&self, at: usize) -> IndexEntry<'_> {
+        let Span { key, payload } = self.spans[at].clone();
+        IndexEntry { tid: self.tids[at], key: &self.bytes[key], payload: &self.bytes[payload] }
+    }
+}

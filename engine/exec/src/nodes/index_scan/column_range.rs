@@ -1,0 +1,275 @@
+//! What the conditions leave of one column of a B-tree, in the bytes of its keys.
+
+use crate::exec::Exec;
+use crate::index_key::{encode_column, key_type};
+use redoubt_access::KeyRange;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Env, Oid, neighbours, types};
+use redoubt_plan::facts::{IndexColumn, IndexFacts};
+use redoubt_plan::scan::{IndexCondition, IndexTest};
+use std::ops::{Bound, Range};
+
+/// Strategy numbers of B-tree operator families.
+const LESS: u8 = 1;
+const AT_MOST: u8 = 2;
+const EQUAL: u8 = 3;
+const AT_LEAST: u8 = 4;
+const GREATER: u8 = 5;
+
+#[derive(Default)]
+pub(super) struct ColumnRange {
+    /// The keys that the other fields point into.
+    bytes: Vec<u8>,
+    /// If there are any, it equals one of these values (NULL for IS NULL). They ascend.
+    points: Vec<Range<usize>>,
+    /// Its ends in the index's order: in a descending column the greater values come first.
+    first: Option<End>,
+    last: Option<End>,
+    not_null: bool,
+    /// Some condition lets fewer values pass than was noted of it.
+    is_loose: bool,
+    /// No value satisfies the conditions.
+    pub is_empty: bool,
+}
+
+#[derive(Clone, Copy)]
+struct End {
+    start: usize,
+    value_end: usize,
+    /// Behind the key of the columns that follow, in a row comparison.
+    end: usize,
+    inclusive: bool,
+}
+
+impl ColumnRange {
+    /// Starts over with the conditions on a column, and counts them.
+    pub(super) fn compute<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        index: &IndexFacts,
+        at: usize,
+        conditions: &'a [IndexCondition],
+    ) -> PgResult<usize> {
+        self.bytes.clear();
+        self.points.clear();
+        (self.first, self.last, self.not_null, self.is_loose, self.is_empty) = Default::default();
+        let mut used = 0;
+        for condition in conditions.iter().filter(|condition| condition.column == at) {
+            self.restrict(x, &index.columns[at..], condition)?;
+            used += 1;
+        }
+        Ok(used)
+    }
+
+    pub(super) fn points(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.points.iter().map(|point| &self.bytes[point.clone()])
+    }
+
+    /// Whether its points alone, or else its ends, say all that the conditions do.
+    pub(super) fn is_exact(&self) -> bool {
+        !self.is_loose && (self.points.is_empty() || !self.not_null)
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.bytes.capacity() + self.points.capacity() * size_of::<Range<usize>>()
+    }
+
+    /// Makes `range` what lies between the ends, behind a prefix.
+    pub(super) fn bound(
+        &mut self,
+        prefix: &[u8],
+        column: &IndexColumn,
+        range: &mut KeyRange,
+    ) -> PgResult<()> {
+        let kept = self.bytes.len();
+        let low = self.append_bound(prefix, self.first, column, column.nulls_first)?;
+        let high = self.append_bound(prefix, self.last, column, !column.nulls_first)?;
+        range.set(low.map(|key| &self.bytes[key]), high.map(|key| &self.bytes[key]));
+        self.bytes.truncate(kept);
+        Ok(())
+    }
+
+    #[inline]
+    fn append_bound(
+        &mut self,
+        prefix: &[u8],
+        end: Option<End>,
+        column: &IndexColumn,
+        has_nulls: bool,
+    ) -> PgResult<Bound<Range<usize>>> {
+        let (start, excludes_nulls) = (self.bytes.len(), has_nulls && self.not_null);
+        self.bytes.extend_from_slice(prefix);
+        match end {
+            Some(end) => self.bytes.extend_from_within(end.start..end.end),
+            None if excludes_nulls => encode_column(column, &Datum::Null, &mut self.bytes)?,
+            None => {}
+        }
+        let key = start..self.bytes.len();
+        Ok(if end.map_or(!excludes_nulls, |end| end.inclusive) {
+            Bound::Included(key)
+        } else {
+            Bound::Excluded(key)
+        })
+    }
+
+    #[inline]
+    fn restrict<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        columns: &[IndexColumn],
+        condition: &'a IndexCondition,
+    ) -> PgResult<()> {
+        let (column, env, known) = (&columns[0], x.ctx.env, self.points.len());
+        match &condition.test {
+            IndexTest::Compare { strategy: EQUAL, value, .. } => {
+                self.add_equals(column, x.value(value)?, env)?
+            }
+            IndexTest::AnyOf { array, .. } => {
+                if let Datum::Array(array) = x.value(array)? {
+                    array.elems.iter().try_for_each(|value| self.add_equals(column, value, env))?;
+                }
+            }
+            IndexTest::IsNull => self.add_point(column, &Datum::Null)?,
+            IndexTest::NotNull => {
+                self.not_null = true;
+                return Ok(());
+            }
+            IndexTest::Compare { strategy, value, .. } => {
+                let mut further = Vec::new();
+                self.is_loose |= !condition.further.is_empty();
+                for (column, value) in columns[1..].iter().zip(&condition.further) {
+                    let value = x.value(value)?;
+                    match fit(column, value, EQUAL, env) {
+                        Fitted::Same => encode_column(column, value, &mut further)?,
+                        Fitted::Value(value) => encode_column(column, &value, &mut further)?,
+                        _ => break,
+                    }
+                }
+                return self.add_inequality(column, *strategy, x.value(value)?, &further, env);
+            }
+        }
+        if known > 0 || self.points.len() > 1 {
+            self.keep_common_points(known);
+        }
+        self.is_empty |= self.points.is_empty();
+        Ok(())
+    }
+
+    fn add_equals(&mut self, column: &IndexColumn, value: &Datum, env: &dyn Env) -> PgResult<()> {
+        match fit(column, value, EQUAL, env) {
+            Fitted::Same => self.add_point(column, value),
+            Fitted::Value(value) => self.add_point(column, &value),
+            Fitted::Around(values) => {
+                self.is_loose = true;
+                values.iter().try_for_each(|value| self.add_point(column, value))
+            }
+            Fitted::Nothing | Fitted::Everything => Ok(()),
+        }
+    }
+
+    fn add_point(&mut self, column: &IndexColumn, value: &Datum) -> PgResult<()> {
+        let start = self.bytes.len();
+        encode_column(column, value, &mut self.bytes)?;
+        self.points.push(start..self.bytes.len());
+        Ok(())
+    }
+
+    /// Sorts the points of the last condition, and keeps those among the `known` ones of earlier conditions, if there are any.
+    #[inline(never)]
+    fn keep_common_points(&mut self, known: usize) {
+        let key = |point: &Range<usize>| &self.bytes[point.clone()];
+        let earlier = Vec::from_iter(self.points.drain(..known));
+        self.points.sort_unstable_by_key(key);
+        self.points.dedup_by(|a, b| key(a) == key(b));
+        self.points.retain(|point| known == 0 || earlier.binary_search_by_key(&key(point), key).is_ok());
+    }
+
+    fn add_inequality(
+        &mut self,
+        column: &IndexColumn,
+        strategy: u8,
+        value: &Datum,
+        further: &[u8],
+        env: &dyn Env,
+    ) -> PgResult<()> {
+        self.not_null = true;
+        match fit(column, value, strategy, env) {
+            Fitted::Nothing => self.is_empty = true,
+            Fitted::Everything => {}
+            Fitted::Same => self.narrow(column, strategy, value, further)?,
+            Fitted::Value(value) => self.narrow(column, strategy, &value, further)?,
+            Fitted::Around(values) => {
+                self.is_loose = true;
+                match strategy {
+                    LESS | AT_MOST => self.narrow(column, AT_MOST, &values[values.len() - 1], &[])?,
+                    _ => self.narrow(column, AT_LEAST, &values[0], &[])?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The looser of two ends is dropped.
+    fn narrow(&mut self, column: &IndexColumn, strategy: u8, value: &Datum, further: &[u8]) -> PgResult<()> {
+        let (start, inclusive) = (self.bytes.len(), matches!(strategy, AT_MOST | AT_LEAST));
+        encode_column(column, value, &mut self.bytes)?;
+        let (value_end, is_first) = (self.bytes.len(), (strategy > EQUAL) != column.descending);
+        let end = if is_first { &mut self.first } else { &mut self.last };
+        let is_tighter = end.is_none_or(|old| {
+            let order = self.bytes[start..].cmp(&self.bytes[old.start..old.value_end]);
+            if order.is_eq() { !inclusive } else { order.is_gt() == is_first }
+        });
+        if is_tighter {
+            self.bytes.extend_from_slice(further);
+            *end = Some(End { start, value_end, end: self.bytes.len(), inclusive });
+        }
+        Ok(())
+    }
+}
+
+/// A comparison value made one of the column's type.
+enum Fitted {
+    /// It is one.
+    Same,
+    Value(Datum),
+    /// Its [`neighbours`], which may let more rows pass.
+    Around(Vec<Datum>),
+    /// The comparison is true for no value.
+    Nothing,
+    /// The comparison is true for every value but NULL.
+    Everything,
+}
+
+/// Integers of other widths are brought to the column's, or found to be beyond all its values.
+#[inline(always)]
+fn fit(column: &IndexColumn, value: &Datum, strategy: u8, env: &dyn Env) -> Fitted {
+    let wide = match (value, column.class_type) {
+        (Datum::Int4(_), types::INT4) | (Datum::Int8(_), types::INT8) => return Fitted::Same,
+        (Datum::Null, _) => return Fitted::Nothing,
+        (Datum::Int2(value), _) => i64::from(*value),
+        (Datum::Int4(value), _) => i64::from(*value),
+        (Datum::Int8(value), _) => *value,
+        _ => return neighbours(value, key_type(column), env).map_or(Fitted::Same, Fitted::Around),
+    };
+    let Some((low, high)) = integer_range(key_type(column)) else { return Fitted::Same };
+    if wide < low {
+        return if matches!(strategy, AT_LEAST | GREATER) { Fitted::Everything } else { Fitted::Nothing };
+    }
+    if wide > high {
+        return if matches!(strategy, LESS | AT_MOST) { Fitted::Everything } else { Fitted::Nothing };
+    }
+    Fitted::Value(match key_type(column) {
+        types::INT2 => Datum::Int2(wide as i16),
+        types::INT4 => Datum::Int4(wide as i32),
+        _ => Datum::Int8(wide),
+    })
+}
+
+fn integer_range(type_oid: Oid) -> Option<(i64, i64)> {
+    match type_oid {
+        types::INT2 => Some((i64::from(i16::MIN), i64::from(i16::MAX))),
+        types::INT4 => Some((i64::from(i32::MIN), i64::from(i32::MAX))),
+        types::INT8 => Some((i64::MIN, i64::MAX)),
+        _ => None,
+    }
+}

@@ -1,0 +1,181 @@
+//! The ranges of a B-tree's keys that a search has to read.
+
+use super::KEPT_BYTES;
+use super::column_range::ColumnRange;
+use crate::exec::Exec;
+use crate::index_key::hash_code;
+use redoubt_access::KeyRange;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid};
+use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm, SupportFunction};
+use redoubt_plan::scan::{IndexCondition, IndexTest};
+use redoubt_txn::Isolation;
+use std::ops::Bound::Included;
+use std::ops::Range;
+
+/// Their memory serves one search after the other.
+#[derive(Default)]
+pub(crate) struct KeyRanges {
+    all: Vec<KeyRange>,
+    /// Those that are still to be read.
+    left: Range<usize>,
+    are_exact: bool,
+    column: ColumnRange,
+    /// The values of the leading columns that have only equalities, in all combinations, one after the other.
+    prefixes: Vec<u8>,
+    /// Where each of these but the last ends.
+    prefix_ends: Vec<usize>,
+}
+
+impl KeyRanges {
+    /// Finds the ranges that can hold rows, in the index's order.
+    pub(crate) fn compute<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        index: &IndexFacts,
+        conditions: &'a [IndexCondition],
+    ) -> PgResult<()> {
+        self.clear();
+        self.prefixes.clear();
+        self.prefix_ends.clear();
+        self.are_exact = index.is_ordered();
+        if let IndexForm::Hashed(functions) = &index.form {
+            for code in hash_codes(x, functions, &index.columns[0], conditions)? {
+                let key = &code.to_be_bytes()[..];
+                add(&mut self.all, &mut self.left).set(Included(key), Included(key));
+            }
+            return Ok(());
+        }
+        let (mut unused, mut bounded) = (conditions.len(), None);
+        for at in 0..index.key_columns {
+            if unused == 0 {
+                break;
+            }
+            let used = self.column.compute(x, index, at, conditions)?;
+            if self.column.is_empty {
+                return Ok(());
+            }
+            self.are_exact &= self.column.is_exact();
+            // A wider range would also be a wider predicate lock.
+            if self.column.points().len() > 1
+                && redoubt_plan::skips_among(self.prefix_ends.len() + 1, self.column.points().len())
+                && x.ctx.storage.txn.isolation() != Isolation::Serializable
+            {
+                break;
+            }
+            unused -= used;
+            if self.column.points().len() == 0 {
+                bounded = Some(&index.columns[at]);
+                break;
+            }
+            self.extend_prefixes();
+        }
+        self.are_exact &= unused == 0;
+        for at in 0..self.prefix_ends.len() + 1 {
+            let (prefix, range) =
+                (prefix_at(&self.prefixes, &self.prefix_ends, at), add(&mut self.all, &mut self.left));
+            match bounded {
+                Some(column) => self.column.bound(prefix, column, range)?,
+                None => range.set(Included(prefix), Included(prefix)),
+            }
+            self.are_exact &= !range.is_widened();
+        }
+        Ok(())
+    }
+
+    /// Puts each of the column's values behind each prefix. Both ascend, so the results do.
+    #[inline]
+    fn extend_prefixes(&mut self) {
+        if self.prefix_ends.is_empty() && self.column.points().len() == 1 {
+            return self.column.points().for_each(|point| self.prefixes.extend_from_slice(point));
+        }
+        let (shorter, ends) = (self.prefixes.clone(), self.prefix_ends.clone());
+        self.prefixes.clear();
+        self.prefix_ends.clear();
+        for at in 0..=ends.len() {
+            for point in self.column.points() {
+                self.prefixes.extend_from_slice(prefix_at(&shorter, &ends, at));
+                self.prefixes.extend_from_slice(point);
+                self.prefix_ends.push(self.prefixes.len());
+            }
+        }
+        self.prefix_ends.pop();
+    }
+
+    /// Whether every key in them passes the tests of all conditions.
+    pub(crate) fn are_exact(&self) -> bool {
+        self.are_exact
+    }
+
+    /// Those that have not been taken.
+    pub(crate) fn left(&self) -> &[KeyRange] {
+        &self.all[self.left.clone()]
+    }
+
+    /// The next one. It may be swapped for any other.
+    pub(crate) fn take(&mut self) -> Option<&mut KeyRange> {
+        self.left.next().map(|at| &mut self.all[at])
+    }
+
+    pub(crate) fn reverse(&mut self) {
+        self.all[self.left.clone()].reverse();
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.left = 0..0;
+    }
+
+    /// Frees the memory if it is much.
+    pub(crate) fn reset(&mut self) {
+        let ranges: usize = self.all.iter().map(|range| size_of::<KeyRange>() + range.held_bytes()).sum();
+        if ranges + self.prefixes.capacity() + self.column.held_bytes() > KEPT_BYTES {
+            *self = Self::default();
+        }
+    }
+}
+
+/// One more range, to be set.
+#[inline]
+fn add<'r>(all: &'r mut Vec<KeyRange>, left: &mut Range<usize>) -> &'r mut KeyRange {
+    if all.len() == left.end {
+        all.push(KeyRange::all());
+    }
+    left.end += 1;
+    &mut all[left.end - 1]
+}
+
+#[inline]
+fn prefix_at<'p>(prefixes: &'p [u8], ends: &[usize], at: usize) -> &'p [u8] {
+    &prefixes
+        [at.checked_sub(1).map_or(0, |before| ends[before])..ends.get(at).copied().unwrap_or(prefixes.len())]
+}
+
+/// The hash codes that rows can have: those that all conditions leave.
+fn hash_codes<'a>(
+    x: &mut Exec<'a>,
+    functions: &[(Oid, SupportFunction)],
+    column: &IndexColumn,
+    conditions: &'a [IndexCondition],
+) -> PgResult<Vec<u32>> {
+    let mut left: Option<Vec<u32>> = None;
+    for condition in conditions {
+        let (type_oid, values) = match &condition.test {
+            IndexTest::Compare { value, type_oid, .. } => (*type_oid, vec![x.value(value)?.clone()]),
+            IndexTest::AnyOf { array, type_oid, .. } => match x.value(array)? {
+                Datum::Array(array) => (*type_oid, array.elems.to_vec()),
+                _ => (*type_oid, Vec::new()),
+            },
+            // Of a hash index nothing else is asked.
+            IndexTest::IsNull | IndexTest::NotNull => continue,
+        };
+        let values = values.iter().filter(|value| !value.is_null());
+        let codes = values.map(|value| hash_code(functions, column, (type_oid, value), x.ctx.env));
+        let mut codes: Vec<u32> = codes.collect::<PgResult<_>>()?;
+        codes.retain(|code| left.as_ref().is_none_or(|left| left.contains(code)));
+        left = Some(codes);
+    }
+    let mut codes = left.unwrap_or_default();
+    codes.sort_unstable();
+    codes.dedup();
+    Ok(codes)
+}
