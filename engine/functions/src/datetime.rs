@@ -11,6 +11,7 @@ mod infinity;
 pub(crate) mod interval;
 pub(crate) mod interval_ops;
 pub(crate) mod interval_parse;
+mod iso;
 pub(crate) mod number;
 pub(crate) mod relative;
 pub(crate) mod scan;

@@ -217,9 +217,9 @@ fn parse_float<F: Copy + PartialEq + Into<f64>>(
         }
         Literal::Decimal(digits) => {
             let value = decimal(digits).ok_or_else(|| invalid_syntax(type_name, text))?;
-            let mantissa = digits.split(['e', 'E']).next().unwrap_or("");
-            let is_zero = !mantissa.bytes().any(|byte| (b'1'..=b'9').contains(&byte));
-            if value.into().is_infinite() || (value.into() == 0.0 && !is_zero) {
+            let mantissa = || digits.split(['e', 'E']).next().unwrap_or("");
+            let is_zero = || !mantissa().bytes().any(|byte| (b'1'..=b'9').contains(&byte));
+            if value.into().is_infinite() || (value.into() == 0.0 && !is_zero()) {
                 return Err(out_of_range(quoted(len), type_name));
             }
             value

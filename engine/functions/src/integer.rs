@@ -2,8 +2,11 @@
 //!
 //! Their operators are in [`crate::integer_ops`].
 
+pub(crate) mod digits;
 pub(crate) mod notation;
 pub(crate) mod ops;
+
+pub(crate) use digits::{write_int, write_uint};
 
 use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
@@ -103,18 +106,6 @@ pub(crate) fn wrong_length(found: usize, expected: usize) -> PgError {
     if found < expected { crate::io::binary::insufficient() } else { crate::io::binary::incorrect() }
 }
 
-/// Appends a decimal integer.
-#[inline]
-pub(crate) fn write_int(value: i64, out: &mut Vec<u8>) {
-    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
-}
-
-/// Appends an unsigned decimal integer.
-#[inline]
-pub(crate) fn write_uint(value: u64, out: &mut Vec<u8>) {
-    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
-}
-
 /// `22003`, as the input functions say it.
 #[cold]
 pub(crate) fn value_out_of_range(text: &str, type_name: &str) -> PgError {
@@ -128,7 +119,17 @@ pub(crate) fn value_out_of_range(text: &str, type_name: &str) -> PgError {
 ///
 /// # Errors
 /// `22P02` for anything else, `22003` when it does not fit in 64 bits.
+#[inline]
 pub(crate) fn parse_signed(text: &str, type_name: &str) -> PgResult<i64> {
+    let plain = match text.as_bytes() {
+        [b'-', rest @ ..] => digits::read_digits(rest).map(|value| -value),
+        all => digits::read_digits(all),
+    };
+    plain.map_or_else(|| parse_any_notation(text, type_name), Ok)
+}
+
+#[inline(never)]
+fn parse_any_notation(text: &str, type_name: &str) -> PgResult<i64> {
     let bytes = text.trim_matches(is_c_space).as_bytes();
     let (negative, digits) = match bytes {
         [b'-', rest @ ..] => (true, rest),

@@ -12,6 +12,7 @@ use crate::{
     snapshot_values, system_types, text, text_search::tsquery, text_search::tsvector,
 };
 use redoubt_error::{ErrorClass, PgError, PgResult, code};
+use std::borrow::Cow;
 
 /// The four I/O functions of a base type. A typmod of -1 asks for no length coercion.
 pub struct TypeIo {
@@ -27,6 +28,7 @@ pub struct TypeIo {
 
 /// The I/O functions of a built-in base type; `None` for arrays, composites and user types,
 /// which are handled generically, and for types that are not built yet.
+#[inline(always)]
 pub(crate) fn base_io(type_oid: Oid) -> Option<&'static TypeIo> {
     Some(match type_oid {
         types::BOOL => &boolean::BOOL_IO,
@@ -162,6 +164,7 @@ fn is_sent_as_text(type_oid: Oid) -> bool {
 }
 
 /// Refuses binary forms that have words between numbers where the words would have to be converted.
+#[inline]
 fn check_convertible(type_oid: Oid, env: &dyn Env) -> PgResult<()> {
     if matches!(type_oid, types::TSVECTOR | types::TSQUERY) && env.settings().client_encoding.is_converted() {
         return Err(PgError::unsupported("the binary form of text search types in this client encoding"));
@@ -177,6 +180,25 @@ pub fn output_string(datum: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<St
     let mut out = Vec::new();
     output(datum, type_oid, env, &mut out)?;
     into_string(out)
+}
+
+/// As [`output_string`], for a text that is not kept. A string is not copied.
+///
+/// # Errors
+/// As [`output`].
+pub fn output_text<'a>(datum: &'a Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Cow<'a, str>> {
+    if is_verbatim(type_oid) {
+        return datum.as_str().map(Cow::Borrowed);
+    }
+    let mut out = Vec::with_capacity(64);
+    output(datum, type_oid, env, &mut out)?;
+    into_string(out).map(Cow::Owned)
+}
+
+/// Whether a type's text and binary forms are the bytes of its string, in the client's encoding.
+#[inline]
+pub fn is_verbatim(type_oid: Oid) -> bool {
+    matches!(type_oid, types::TEXT | types::VARCHAR | types::BPCHAR | types::NAME | types::JSON)
 }
 
 /// Output functions write valid UTF-8; anything else is a broken invariant reported softly.
@@ -282,6 +304,7 @@ fn write_enum(datum: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     Ok(())
 }
 
+#[inline(never)]
 fn generic_input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgResult<Datum> {
     if type_oid == types::VOID {
         return Ok(Datum::Void);
@@ -305,6 +328,7 @@ fn generic_input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgRes
     }
 }
 
+#[inline(never)]
 fn generic_output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     match datum {
         Datum::Void => return Ok(()),
@@ -317,7 +341,10 @@ fn generic_output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>
             if matches!(array.elem_type, types::OID | types::INT2)
                 && env.type_info(type_oid)?.is_some_and(|info| info.typtype == 'd') => {}
         Datum::Array(array) => {
-            let delim = env.type_info(array.elem_type)?.map_or(',', |elem| elem.delim);
+            let delim = match crate::builtin_type(array.elem_type) {
+                Some(elem) => elem.delim,
+                None => env.type_info(array.elem_type)?.map_or(',', |elem| elem.delim),
+            };
             let elem = ElementType { oid: array.elem_type, delim };
             return crate::array::io::output(array, &elem, env, out);
         }
@@ -331,6 +358,7 @@ fn generic_output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>
     }
 }
 
+#[inline(never)]
 fn generic_recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
     if type_oid == types::VOID {
         return Ok(Datum::Void);
@@ -355,6 +383,7 @@ fn generic_recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgRe
     }
 }
 
+#[inline(never)]
 fn generic_send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     match datum {
         Datum::Void => return Ok(()),

@@ -7,13 +7,12 @@ mod stored;
 
 pub use stored::JsonbValue;
 
+use crate::Datum;
 use crate::hash::{Width, hash_bytes, hash_numeric, hash_u32};
 use crate::json::parse::{Escapes, MAX_DEPTH, Node, NodeKind, parse, too_deep};
 use crate::numeric::Numeric;
-use crate::{Datum, PlainEnv, io, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
-use std::sync::LazyLock;
 
 /// A `jsonb` value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -184,9 +183,9 @@ impl Jsonb {
 
     /// The text form on one line.
     pub(crate) fn to_text(&self) -> String {
-        let mut out = String::new();
+        let mut out = Vec::new();
         crate::json::text::write_jsonb(self, &mut out);
-        out
+        String::from_utf8(out).expect("JSON is made of text")
     }
 
     /// Where a kind of value stands in the order.
@@ -359,9 +358,6 @@ fn fold(state: &mut u64, hash: u64, width: Width) {
     *state = if matches!(width, Width::Short) { low ^ hash } else { (high | low) ^ hash };
 }
 
-/// Numbers ask nothing of their environment, but their formats take one.
-static ENV: LazyLock<PlainEnv> = LazyLock::new(PlainEnv::default);
-
 const ENTRY_STRING: u32 = 0x0000_0000;
 const ENTRY_NUMBER: u32 = 0x1000_0000;
 const ENTRY_FALSE: u32 = 0x2000_0000;
@@ -383,7 +379,7 @@ impl Jsonb {
     /// `54000` for a container beyond 256 MB, `54001` for values nested more deeply than input may be.
     pub fn to_bytes(&self) -> PgResult<Vec<u8>> {
         check_depth(self)?;
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(128);
         match self {
             Jsonb::Array(_) | Jsonb::Object(_) => write_container(self, &mut out)?,
             scalar => {
@@ -451,7 +447,7 @@ fn write_part(part: &Part<'_>, out: &mut Vec<u8>) -> PgResult<u32> {
         Jsonb::Bool(false) => ENTRY_FALSE,
         Jsonb::Bool(true) => ENTRY_TRUE,
         Jsonb::Number(number) => {
-            io::send(&Datum::numeric(number.clone()), types::NUMERIC, &*ENV, out)?;
+            crate::numeric::io::write_binary(number, out);
             ENTRY_NUMBER
         }
         Jsonb::String(text) => {

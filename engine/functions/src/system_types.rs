@@ -13,12 +13,12 @@ pub(crate) static UUID_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_uuid(text).map(Datum::Uuid).ok_or_else(|| invalid_syntax("uuid", text)),
     output: |datum, _, out| {
         let UuidArg(bytes) = UuidArg::from_datum(datum)?;
-        for (at, byte) in bytes.iter().enumerate() {
-            if matches!(at, 4 | 6 | 8 | 10) {
-                out.push(b'-');
-            }
-            crate::bytea::encoding::hex_encode(&[*byte], out);
+        const PLACES: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
+        let mut text = [b'-'; 36];
+        for (&at, byte) in PLACES.iter().zip(&bytes) {
+            text[at..at + 2].copy_from_slice(&crate::bytea::encoding::hex_pair(*byte));
         }
+        out.extend_from_slice(&text);
         Ok(())
     },
     recv: |bytes, _, _| match bytes.try_into() {

@@ -126,15 +126,17 @@ pub(crate) fn coerce_bpchar(text: &str, typmod: i32, explicit: bool) -> PgResult
         }
         return Err(too_long("character", limit));
     }
-    let missing = limit - text.chars().count();
+    let missing = limit - ops::char_count(text);
     if missing == 0 {
         return Ok(Cow::Borrowed(text));
     }
     check_allocation(text.len() + missing + 4)?;
-    let mut padded = Vec::with_capacity(text.len() + missing);
-    padded.extend_from_slice(text.as_bytes());
-    padded.resize(text.len() + missing, b' ');
-    Ok(Cow::Owned(String::from_utf8(padded).expect("text and blanks are text")))
+    const BLANKS: &str = "                                                                ";
+    let mut padded = String::with_capacity(text.len() + missing);
+    padded.push_str(text);
+    (0..missing / BLANKS.len()).for_each(|_| padded.push_str(BLANKS));
+    padded.push_str(&BLANKS[..missing % BLANKS.len()]);
+    Ok(Cow::Owned(padded))
 }
 
 /// Values are limited to a gigabyte, as in PostgreSQL. `bytes` includes the length word.

@@ -252,6 +252,7 @@ impl Zone {
     }
 
     /// The local time in force at a moment.
+    #[inline]
     pub(crate) fn at(&self, unix_s: i64) -> &LocalKind {
         let (moment, _) = self.mapped(unix_s);
         self.kind_at(self.position(moment))

@@ -55,10 +55,11 @@ pub(crate) fn input(elem: &ElementType, typmod: i32, text: &str, env: &dyn Env) 
     let nulls = env.settings().array_nulls;
     let mut elems = Vec::with_capacity(parsed.items.len());
     for item in &parsed.items {
-        elems.push(if nulls && !item.quoted && item.text.eq_ignore_ascii_case("null") {
+        let text = &parsed.texts[item.start..item.end];
+        elems.push(if nulls && !item.quoted && text.eq_ignore_ascii_case("null") {
             io::null_input(elem.oid, env)?
         } else {
-            io::input(elem.oid, typmod, &item.text, env)?
+            io::input(elem.oid, typmod, text, env)?
         });
     }
     Ok(Datum::Array(ArrayValue::with_dims(elem.oid, &dims, elems)?.into()))
@@ -143,13 +144,18 @@ fn c_integer(text: &str) -> i32 {
     (if negative { magnitude.wrapping_neg() } else { magnitude }) as i32
 }
 
-/// One element's text, without quotes and escapes.
+/// Where an element is among the texts, up to its last significant character.
+#[derive(Default)]
 struct Item {
-    text: String,
+    start: usize,
+    end: usize,
     quoted: bool,
 }
 
+#[derive(Default)]
 struct Parsed {
+    /// Those of all elements, without quotes and escapes.
+    texts: String,
     /// Lengths of the dimensions; empty for an empty array.
     lengths: Vec<i32>,
     items: Vec<Item>,
@@ -179,8 +185,7 @@ struct Parser<'a> {
     lengths: Vec<Option<i32>>,
     items: Vec<Item>,
     item: Item,
-    /// Bytes of the item up to its last significant character.
-    significant: usize,
+    texts: String,
     /// The depth at which elements appear.
     leaf_depth: Option<usize>,
 }
@@ -194,8 +199,8 @@ impl<'a> Parser<'a> {
             counts: Vec::new(),
             lengths: Vec::new(),
             items: Vec::new(),
-            item: Item { text: String::new(), quoted: false },
-            significant: 0,
+            item: Item::default(),
+            texts: String::with_capacity(body.len()),
             leaf_depth: None,
         }
     }
@@ -228,7 +233,7 @@ impl<'a> Parser<'a> {
             } else if c == '"' {
                 self.quote()?;
             } else if self.state == State::InQuotes {
-                self.item.text.push(c);
+                self.texts.push(c);
             } else if c == '{' {
                 self.open()?;
             } else if c == '}' {
@@ -239,8 +244,8 @@ impl<'a> Parser<'a> {
                 self.delimiter()?;
             } else if is_c_space(c) {
                 // Blanks inside an element count when something follows them.
-                if !self.item.text.is_empty() && self.state == State::InElement {
-                    self.item.text.push(c);
+                if self.state == State::InElement {
+                    self.texts.push(c);
                 }
             } else {
                 self.character(c)?;
@@ -250,10 +255,10 @@ impl<'a> Parser<'a> {
             return Err(self.fail("Junk after closing right brace."));
         }
         if self.items.is_empty() {
-            return Ok(Parsed { lengths: Vec::new(), items: Vec::new() });
+            return Ok(Parsed::default());
         }
         let lengths = self.lengths.iter().map(|len| len.unwrap_or(0)).collect();
-        Ok(Parsed { lengths, items: self.items })
+        Ok(Parsed { texts: self.texts, lengths, items: self.items })
     }
 
     fn may_start_element(&self) -> bool {
@@ -267,16 +272,16 @@ impl<'a> Parser<'a> {
         if self.state != State::InQuotes {
             self.state = State::InElement;
         }
-        self.item.text.push(escaped);
+        self.texts.push(escaped);
         self.item.quoted = true;
-        self.significant = self.item.text.len();
+        self.item.end = self.texts.len();
         Ok(())
     }
 
     fn quote(&mut self) -> PgResult<()> {
         if self.state == State::InQuotes {
             self.state = State::AfterQuotes;
-            self.significant = self.item.text.len();
+            self.item.end = self.texts.len();
             return Ok(());
         }
         if !self.may_start_element() {
@@ -292,8 +297,8 @@ impl<'a> Parser<'a> {
             return Err(self.misplaced_element());
         }
         self.state = State::InElement;
-        self.item.text.push(c);
-        self.significant = self.item.text.len();
+        self.texts.push(c);
+        self.item.end = self.texts.len();
         Ok(())
     }
 
@@ -328,10 +333,8 @@ impl<'a> Parser<'a> {
         if *self.leaf_depth.get_or_insert(depth) != depth {
             return Err(self.fail(""));
         }
-        let mut item = std::mem::replace(&mut self.item, Item { text: String::new(), quoted: false });
-        item.text.truncate(self.significant);
-        self.significant = 0;
-        self.items.push(item);
+        let next = Item { start: self.texts.len(), end: self.texts.len(), quoted: false };
+        self.items.push(std::mem::replace(&mut self.item, next));
         *self.counts.last_mut().expect("an element is inside a level") += 1;
         Ok(())
     }
@@ -430,12 +433,20 @@ fn write_element(datum: &Datum, elem: &ElementType, env: &dyn Env, out: &mut Vec
     }
     let start = out.len();
     io::output(datum, elem.oid, env, out)?;
+    if matches!(elem.oid, types::INT2 | types::INT4 | types::INT8 | types::NUMERIC | types::UUID) {
+        return Ok(());
+    }
     let text = &out[start..];
     let special = |byte: &u8| {
         matches!(byte, b'"' | b'\\' | b'{' | b'}' | b' ' | b'\t' | b'\n' | b'\r' | 0x0B | 0x0C)
             || char::from(*byte) == elem.delim
     };
     if !text.is_empty() && !text.eq_ignore_ascii_case(b"null") && !text.iter().any(special) {
+        return Ok(());
+    }
+    if memchr::memchr2(b'"', b'\\', text).is_none() {
+        out.insert(start, b'"');
+        out.push(b'"');
         return Ok(());
     }
     let text = out.split_off(start);

@@ -51,10 +51,25 @@ pub(crate) fn decode(text: &str, encoding: &str) -> PgResult<Vec<u8>> {
 
 /// Appends two lower-case digits per byte.
 pub(crate) fn hex_encode(bytes: &[u8], out: &mut Vec<u8>) {
-    out.reserve(bytes.len() * 2);
-    for &byte in bytes {
-        out.extend([HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 15)]]);
+    let start = out.len();
+    out.resize(start + bytes.len() * 2, 0);
+    for (pair, byte) in out[start..].as_chunks_mut().0.iter_mut().zip(bytes) {
+        *pair = hex_pair(*byte);
     }
+}
+
+/// The two digits of a byte.
+#[inline]
+pub(crate) fn hex_pair(byte: u8) -> [u8; 2] {
+    static PAIRS: [[u8; 2]; 256] = {
+        let (mut pairs, mut at) = ([[0; 2]; 256], 0);
+        while at < 256 {
+            pairs[at] = [HEX[at >> 4], HEX[at & 15]];
+            at += 1;
+        }
+        pairs
+    };
+    PAIRS[usize::from(byte)]
 }
 
 /// Reads pairs of digits; blanks between pairs are skipped.

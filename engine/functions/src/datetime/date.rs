@@ -2,8 +2,7 @@
 
 use crate::args::{DateArg, FromDatum, TimeArg};
 use crate::datetime::calendar::{
-    CivilTime, DATE_END_JULIAN, POSTGRES_EPOCH_JDATE, UNIX_EPOCH_JDATE, USECS_PER_DAY, days_in_month,
-    is_valid_julian, to_julian,
+    CivilTime, DATE_END_JULIAN, POSTGRES_EPOCH_JDATE, UNIX_EPOCH_JDATE, USECS_PER_DAY, is_valid_julian,
 };
 use crate::datetime::decode::{Decoded, Kind, decode_datetime, decode_time};
 use crate::datetime::format::{self as format, Style};
@@ -156,22 +155,9 @@ pub(crate) fn clock(time_us: i64) -> CivilTime {
     civil
 }
 
-/// A valid `YYYY-MM-DD`, which is the same day under every setting.
-fn parse_iso(text: &str) -> Option<i32> {
-    let bytes @ [_, _, _, _, b'-', _, _, b'-', _, _] = text.as_bytes() else { return None };
-    let number = |digits: &[u8]| {
-        digits
-            .iter()
-            .try_fold(0, |sum, digit| digit.is_ascii_digit().then(|| sum * 10 + i32::from(digit - b'0')))
-    };
-    let (year, month, day) = (number(&bytes[..4])?, number(&bytes[5..7])?, number(&bytes[8..])?);
-    let exists = year > 0 && (1..=12).contains(&month) && (1..=days_in_month(year, month)).contains(&day);
-    exists.then(|| to_julian(year, month, day) - POSTGRES_EPOCH_JDATE)
-}
-
 fn parse(text: &str, env: &dyn Env) -> PgResult<i32> {
-    if let Some(days) = parse_iso(text) {
-        return Ok(days);
+    if let Some(civil) = super::iso::date(text.as_bytes()) {
+        return Ok(civil.julian() - POSTGRES_EPOCH_JDATE);
     }
     let report = |refusal: Refusal| refusal.report(text, "date");
     let fields = split_fields(text, INPUT_BUFFER).map_err(report)?;

@@ -1,6 +1,7 @@
 //! Text forms of dates and times in the four date styles.
 
 use crate::datetime::calendar::{CivilTime, day_of_week};
+use crate::integer::digits::{four_digits, two_digits, write_millionths, write_padded};
 use crate::{DateFormat, DateOrder};
 
 const WEEKDAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
@@ -25,39 +26,55 @@ pub(crate) struct ShownZone<'a> {
 }
 
 /// Appends a number with at least `width` digits.
+#[inline]
 pub(crate) fn padded(value: i32, width: usize, out: &mut Vec<u8>) {
-    let mut buffer = itoa::Buffer::new();
-    let digits = buffer.format(value.unsigned_abs());
-    out.resize(out.len() + width.saturating_sub(digits.len()), b'0');
-    out.extend_from_slice(digits.as_bytes());
+    match (value, width) {
+        (0..100, 2) => out.extend_from_slice(&two_digits(value as u8)),
+        (0..10_000, 4) => out.extend_from_slice(&four_digits(value as u16)),
+        _ => padded_otherwise(value, width, out),
+    }
+}
+
+#[inline(never)]
+fn padded_otherwise(value: i32, width: usize, out: &mut Vec<u8>) {
+    write_padded(value.unsigned_abs().into(), width, out);
 }
 
 /// Appends seconds, with a fraction when there is one. Signs are dropped.
 pub(crate) fn seconds(second: i32, usec: i32, pad: bool, out: &mut Vec<u8>) {
     padded(second, if pad { 2 } else { 1 }, out);
-    let mut usec = usec.unsigned_abs();
-    if usec == 0 {
-        return;
-    }
-    out.push(b'.');
-    let mut digits = [b'0'; 6];
-    for digit in digits.iter_mut().rev() {
-        *digit = b'0' + (usec % 10) as u8;
-        usec /= 10;
-    }
-    let end = digits.iter().rposition(|digit| *digit != b'0').map_or(0, |at| at + 1);
-    out.extend_from_slice(&digits[..end]);
+    fraction(usec, out);
 }
 
+#[inline]
+fn fraction(usec: i32, out: &mut Vec<u8>) {
+    if usec != 0 {
+        out.push(b'.');
+        write_millionths(usec.unsigned_abs(), out);
+    }
+}
+
+#[inline(always)]
 fn clock(civil: &CivilTime, out: &mut Vec<u8>) {
-    padded(civil.hour, 2, out);
-    out.push(b':');
-    padded(civil.minute, 2, out);
-    out.push(b':');
-    seconds(civil.second, civil.usec, true, out);
+    let mut text = *b"hh:mm:ss";
+    text[..2].copy_from_slice(&two_digits(civil.hour as u8));
+    text[3..5].copy_from_slice(&two_digits(civil.minute as u8));
+    text[6..].copy_from_slice(&two_digits(civil.second as u8));
+    out.extend_from_slice(&text);
+    fraction(civil.usec, out);
+}
+
+#[inline(always)]
+fn iso_date(civil: &CivilTime, out: &mut Vec<u8>) {
+    year(civil, out);
+    let mut text = *b"-mm-dd";
+    text[1..3].copy_from_slice(&two_digits(civil.month as u8));
+    text[4..].copy_from_slice(&two_digits(civil.day as u8));
+    out.extend_from_slice(&text);
 }
 
 /// The year as it is shown: years before 1 AD count from 1 BC.
+#[inline]
 fn year(civil: &CivilTime, out: &mut Vec<u8>) {
     padded(if civil.year > 0 { civil.year } else { 1 - civil.year }, 4, out);
 }
@@ -101,11 +118,7 @@ fn abbreviation(name: &str, out: &mut Vec<u8>) {
 /// Appends a date.
 pub(crate) fn date(civil: &CivilTime, style: Style, out: &mut Vec<u8>) {
     match style.format {
-        DateFormat::Iso => {
-            year(civil, out);
-            out.push(b'-');
-            day_and_month(civil, DateOrder::Ymd, b'-', out);
-        }
+        DateFormat::Iso => iso_date(civil, out),
         DateFormat::Sql => {
             day_and_month(civil, style.order, b'/', out);
             out.push(b'/');
@@ -137,9 +150,7 @@ pub(crate) fn time(civil: &CivilTime, west_s: Option<i32>, out: &mut Vec<u8>) {
 pub(crate) fn timestamp(civil: &CivilTime, shown: Option<ShownZone<'_>>, style: Style, out: &mut Vec<u8>) {
     match style.format {
         DateFormat::Iso => {
-            year(civil, out);
-            out.push(b'-');
-            day_and_month(civil, DateOrder::Ymd, b'-', out);
+            iso_date(civil, out);
             out.push(b' ');
             clock(civil, out);
             if let Some(shown) = shown {

@@ -160,10 +160,7 @@ fn number(value: i64, out: &mut Vec<u8>) {
 
 /// Appends `hh:mm:ss.ffffff` without signs.
 fn clock(fields: &Fields, hour_width: usize, out: &mut Vec<u8>) {
-    let mut buffer = itoa::Buffer::new();
-    let hours = buffer.format(fields.hours.unsigned_abs());
-    out.resize(out.len() + hour_width.saturating_sub(hours.len()), b'0');
-    out.extend_from_slice(hours.as_bytes());
+    crate::integer::digits::write_padded(fields.hours.unsigned_abs(), hour_width, out);
     out.push(b':');
     padded(fields.minutes, 2, out);
     out.push(b':');

@@ -131,6 +131,7 @@ pub(crate) fn checked(value: Option<i64>) -> PgResult<i64> {
 }
 
 /// Breaks a finite timestamp into fields.
+#[inline]
 pub(crate) fn to_civil(value: i64) -> CivilTime {
     let days = value.div_euclid(USECS_PER_DAY);
     let mut civil = CivilTime::default();
@@ -210,6 +211,10 @@ pub(crate) fn utc_to_local(value: i64, zone: &Zone) -> PgResult<i64> {
 /// # Errors
 /// `22007`, `22008`, `22009`.
 pub(crate) fn parse(text: &str, type_name: &str, with_zone: bool, env: &dyn Env) -> PgResult<i64> {
+    if let Some((civil, given_s)) = super::iso::timestamp(text.as_bytes()) {
+        let of_session = || crate::datetime::zone::west_of(&env.settings().timezone, &civil);
+        return checked(from_local(&civil, if with_zone { given_s.unwrap_or_else(of_session) } else { 0 }));
+    }
     let report = |refusal: Refusal| refusal.report(text, type_name);
     let fields = split_fields(text, INPUT_BUFFER).map_err(report)?;
     let decoded = decode_datetime(fields, env).map_err(report)?;

@@ -6,6 +6,12 @@
 //! prefers an even last digit when two decimals are equally near. The two rules differ only where a decimal
 //! hits a bound or a midpoint exactly, which is found out with integer arithmetic.
 
+/// Those that are exact as a `float8`; up to the tenth also as a `float4`.
+pub(crate) static POWERS_OF_TEN: [f64; 23] = [
+    1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18,
+    1e19, 1e20, 1e21, 1e22,
+];
+
 /// A decimal: digits without leading zero, and the power of ten of the first digit.
 pub(crate) struct Decimal {
     pub(crate) negative: bool,
@@ -123,8 +129,11 @@ impl Binary {
 
 /// `decimal * 10^scale == mantissa * 2^exponent`. Both integers are below 2^60; then equality is
 /// impossible for larger scales, because a power of five would have to divide one of them.
+#[inline]
 fn equal(decimal: u64, scale: i32, mantissa: u64, exponent: i32) -> bool {
-    if scale.abs() > 27 || decimal == 0 || mantissa == 0 {
+    let has_other_twos =
+        decimal.trailing_zeros() as i32 + scale != mantissa.trailing_zeros() as i32 + exponent;
+    if has_other_twos || scale.abs() > 27 || decimal == 0 || mantissa == 0 {
         return false;
     }
     let fives = 5u128.pow(scale.unsigned_abs());
@@ -135,12 +144,35 @@ fn equal(decimal: u64, scale: i32, mantissa: u64, exponent: i32) -> bool {
     };
     let odd = |value: u128| value >> value.trailing_zeros();
     odd(left) == odd(right)
-        && left.trailing_zeros() as i32 + scale == right.trailing_zeros() as i32 + exponent
+}
+
+/// The decimal of at most `certain` digits that reads back as the value, which most values that people enter have. A float
+/// has only one such, and it has too few bits to be a bound. `reads_back` divides the digits by a power of ten.
+fn short_decimal(value: f64, certain: u32, reads_back: impl Fn(f64, f64) -> bool) -> Option<Decimal> {
+    let whole_bits = ((value.to_bits() >> 52) & 0x7FF) as i32 - 1022;
+    // 77 / 256 is about the decimal logarithm of 2. A wrong guess only fails the tests below.
+    let decimals = certain as i32 - 1 - ((whole_bits * 77) >> 8);
+    let power = *POWERS_OF_TEN.get(usize::try_from(decimals).ok()?)?;
+    let (mut digits, mut scale) = ((value.abs() * power + 0.5) as u64, -decimals);
+    if digits >= 10u64.pow(certain) || !reads_back(digits as f64, power) {
+        return None;
+    }
+    for (divisor, zeros) in [(100_000_000, 8), (10_000, 4), (100, 2)] {
+        if digits.is_multiple_of(divisor) {
+            (digits, scale) = (digits / divisor, scale + zeros);
+        }
+    }
+    let mut decimal = Decimal { negative: value < 0.0, digits: [0; 40], len: 0, exponent: 0 };
+    decimal.set_integer(digits, scale);
+    Some(decimal)
 }
 
 /// The shortest decimal of a finite, non-zero `float8`.
 pub(crate) fn shortest_f64(value: f64) -> Decimal {
     let magnitude = value.abs();
+    if let Some(decimal) = short_decimal(value, f64::DIGITS, |digits, power| digits / power == magnitude) {
+        return decimal;
+    }
     let mut decimal = Decimal::parse(format_args!("{value:e}"));
     adjust(
         &mut decimal,
@@ -155,6 +187,10 @@ pub(crate) fn shortest_f64(value: f64) -> Decimal {
 /// The shortest decimal of a finite, non-zero `float4`.
 pub(crate) fn shortest_f32(value: f32) -> Decimal {
     let magnitude = value.abs();
+    let reads_back = |digits: f64, power: f64| power <= 1e10 && digits as f32 / power as f32 == magnitude;
+    if let Some(decimal) = short_decimal(value.into(), f32::DIGITS, reads_back) {
+        return decimal;
+    }
     let mut decimal = Decimal::parse(format_args!("{value:e}"));
     adjust(
         &mut decimal,

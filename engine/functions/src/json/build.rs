@@ -39,6 +39,7 @@ pub(super) fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(Category, Oi
                 Category::Number
             }
             types::DATE | types::TIMESTAMP | types::TIMESTAMPTZ => Category::DateTime,
+            types::TEXT | types::VARCHAR | types::BPCHAR | types::UNKNOWN | types::UUID => Category::Text,
             types::JSON => Category::Json,
             types::JSONB => Category::Jsonb,
             types::RECORD => Category::Composite,
@@ -62,7 +63,7 @@ pub(super) fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(Category, Oi
 /// Dates and times as XML Schema writes them, whatever `DateStyle` says.
 pub(crate) fn datetime_text(value: &Datum, env: &dyn Env) -> PgResult<String> {
     let style = Style { format: DateFormat::Iso, order: DateOrder::Mdy };
-    let mut out = Vec::new();
+    let mut out = Vec::with_capacity(40);
     let zone_at = match value {
         Datum::Date(days) if !date::is_infinite(*days) => {
             format::date(&date::to_civil(*days), style, &mut out);
@@ -134,11 +135,11 @@ pub(super) fn write_json(
     match category {
         Category::Bool => out.push_str(if value.as_bool()? { "true" } else { "false" }),
         Category::Number => {
-            let text = io::output_string(value, base, env)?;
+            let text = io::output_text(value, base, env)?;
             if is_number(&text) { out.push_str(&text) } else { write_string(&text, out) }
         }
         Category::DateTime => write_string(&datetime_text(value, env)?, out),
-        Category::Json | Category::Jsonb => out.push_str(&io::output_string(value, base, env)?),
+        Category::Json | Category::Jsonb => out.push_str(&io::output_text(value, base, env)?),
         Category::Array => {
             let array = value.as_array()?;
             let mut elems = array.elems.iter();
@@ -150,7 +151,7 @@ pub(super) fn write_json(
         }
         Category::Composite => write_row(&*value.as_record()?, env, lines, out)?,
         Category::Extension(to_json) => out.push_str(&to_json(value, env)?),
-        Category::Text => write_string(&io::output_string(value, type_oid, env)?, out),
+        Category::Text => write_string(&io::output_text(value, type_oid, env)?, out),
     }
     crate::text::check_allocation(out.len())
 }
@@ -231,9 +232,13 @@ pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResul
     match category {
         Category::Bool => Ok(Jsonb::Bool(value.as_bool()?)),
         Category::Number => {
-            let text = io::output_string(value, base, env)?;
-            let number = crate::numeric::io::parse(&text)?;
-            if number.is_finite() { Ok(Jsonb::Number(number)) } else { Jsonb::string(text) }
+            let number: crate::numeric::Numeric = match value {
+                Datum::Int4(value) => (*value).into(),
+                Datum::Int8(value) => (*value).into(),
+                Datum::Numeric(value) => (**value).clone(),
+                _ => crate::numeric::io::parse(&io::output_text(value, base, env)?)?,
+            };
+            if number.is_finite() { Ok(Jsonb::Number(number)) } else { Jsonb::string(number.to_string()) }
         }
         Category::DateTime => Jsonb::string(datetime_text(value, env)?),
         Category::Json => Jsonb::from_text(value.as_str()?),
@@ -263,7 +268,7 @@ pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResul
             Jsonb::object(members)
         }
         Category::Extension(to_json) => Jsonb::from_text(&to_json(value, env)?),
-        Category::Text => Jsonb::string(io::output_string(value, type_oid, env)?),
+        Category::Text => Jsonb::string(&*io::output_text(value, type_oid, env)?),
     }
 }
 
@@ -285,7 +290,7 @@ fn jsonb_array(
 }
 
 fn json(ctx: &CallContext<'_>, args: &[Datum], lines: bool) -> PgResult<Datum> {
-    let mut out = String::new();
+    let mut out = String::with_capacity(256);
     write_json(arg(args, 0)?, ctx.arg_type(0).map_err(|_| undetermined())?, ctx.env, lines, &mut out)?;
     Ok(Datum::text(out))
 }

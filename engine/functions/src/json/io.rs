@@ -53,9 +53,7 @@ const BINARY_VERSION: u8 = 1;
 
 fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     let Datum::Jsonb(value) = datum else { return Err(datum.mismatch("jsonb")) };
-    let mut text = String::new();
-    json::text::write_jsonb(value, &mut text);
-    out.extend_from_slice(text.as_bytes());
+    value.write(out);
     Ok(())
 }
 

@@ -313,7 +313,7 @@ impl<'a> Parser<'a> {
                 }
                 b'\\' => at = self.escape(at + 1, &mut decoded, &mut high)?,
                 _ => {
-                    let len = char_len(byte);
+                    let len = super::text::plain_bytes(&bytes[at..]);
                     self.no_pending_surrogate(high, at)?;
                     if self.escapes == Escapes::Decode {
                         decoded.push_str(&self.text[at..at + len]);

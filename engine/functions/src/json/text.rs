@@ -4,74 +4,113 @@ use crate::Jsonb;
 
 /// Appends a JSON string literal (PostgreSQL's `escape_json`).
 pub(crate) fn write_string(text: &str, out: &mut String) {
+    out.reserve(text.len() + 2);
     out.push('"');
-    for char in text.chars() {
-        match char {
-            '\u{8}' => out.push_str("\\b"),
-            '\u{c}' => out.push_str("\\f"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\0'..' ' => out.push_str(&format!("\\u{:04x}", u32::from(char))),
-            _ => out.push(char),
-        }
-    }
+    escape(text, |piece| out.push_str(piece));
     out.push('"');
 }
 
+/// The same of bytes that are known to be UTF-8.
+#[inline(always)]
+pub(crate) fn write_utf8(text: &[u8], out: &mut Vec<u8>) {
+    out.push(b'"');
+    if plain_bytes(text) == text.len() {
+        out.extend_from_slice(text);
+    } else {
+        write_escaped(text, out);
+    }
+    out.push(b'"');
+}
+
+/// How many bytes at the start stand for themselves in a string literal.
+#[inline]
+pub(super) fn plain_bytes(text: &[u8]) -> usize {
+    static IS_ESCAPED: [bool; 256] = {
+        let (mut table, mut at) = ([false; 256], 0);
+        while at < 256 {
+            table[at] = matches!(at as u8, ..b' ' | b'"' | b'\\');
+            at += 1;
+        }
+        table
+    };
+    text.iter().position(|byte| IS_ESCAPED[usize::from(*byte)]).unwrap_or(text.len())
+}
+
+#[inline(never)]
+fn write_escaped(text: &[u8], out: &mut Vec<u8>) {
+    escape(&String::from_utf8_lossy(text), |piece| out.extend_from_slice(piece.as_bytes()));
+}
+
+fn escape(mut text: &str, mut write: impl FnMut(&str)) {
+    loop {
+        let (plain, rest) = text.split_at(plain_bytes(text.as_bytes()));
+        write(plain);
+        match rest.bytes().next() {
+            None => return,
+            Some(0x08) => write("\\b"),
+            Some(0x0C) => write("\\f"),
+            Some(b'\n') => write("\\n"),
+            Some(b'\r') => write("\\r"),
+            Some(b'\t') => write("\\t"),
+            Some(b'"') => write("\\\""),
+            Some(b'\\') => write("\\\\"),
+            Some(control) => write(&format!("\\u{control:04x}")),
+        }
+        text = &rest[1..];
+    }
+}
+
 /// Appends a `jsonb` on one line.
-pub(crate) fn write_jsonb(value: &Jsonb, out: &mut String) {
+pub(crate) fn write_jsonb(value: &Jsonb, out: &mut Vec<u8>) {
     write(value, None, out);
 }
 
 /// Appends a `jsonb` with one member or element on each line (`jsonb_pretty`).
-pub(crate) fn write_pretty(value: &Jsonb, out: &mut String) {
+pub(crate) fn write_pretty(value: &Jsonb, out: &mut Vec<u8>) {
     write(value, Some(0), out);
 }
 
 /// A line break and the indentation of a level, where there is any.
-fn indent(level: Option<usize>, out: &mut String) {
+fn indent(level: Option<usize>, out: &mut Vec<u8>) {
     if let Some(level) = level {
-        out.push('\n');
-        (0..level).for_each(|_| out.push_str("    "));
+        out.push(b'\n');
+        (0..level).for_each(|_| out.extend_from_slice(b"    "));
     }
 }
 
-fn write(value: &Jsonb, level: Option<usize>, out: &mut String) {
+fn write(value: &Jsonb, level: Option<usize>, out: &mut Vec<u8>) {
     let inner = level.map(|level| level + 1);
     let separator = if level.is_some() { "," } else { ", " };
     match value {
-        Jsonb::Null => out.push_str("null"),
-        Jsonb::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
-        Jsonb::Number(number) => out.push_str(&number.to_string()),
-        Jsonb::String(text) => write_string(text, out),
+        Jsonb::Null => out.extend_from_slice(b"null"),
+        Jsonb::Bool(value) => out.extend_from_slice(if *value { b"true" } else { b"false" }),
+        Jsonb::Number(number) => number.write(out),
+        Jsonb::String(text) => write_utf8(text.as_bytes(), out),
         Jsonb::Array(items) => {
-            out.push('[');
+            out.push(b'[');
             for (at, item) in items.iter().enumerate() {
                 if at > 0 {
-                    out.push_str(separator);
+                    out.extend_from_slice(separator.as_bytes());
                 }
                 indent(inner, out);
                 write(item, inner, out);
             }
             indent(level, out);
-            out.push(']');
+            out.push(b']');
         }
         Jsonb::Object(members) => {
-            out.push('{');
+            out.push(b'{');
             for (at, (key, item)) in members.iter().enumerate() {
                 if at > 0 {
-                    out.push_str(separator);
+                    out.extend_from_slice(separator.as_bytes());
                 }
                 indent(inner, out);
-                write_string(key, out);
-                out.push_str(": ");
+                write_utf8(key.as_bytes(), out);
+                out.extend_from_slice(b": ");
                 write(item, inner, out);
             }
             indent(level, out);
-            out.push('}');
+            out.push(b'}');
         }
     }
 }

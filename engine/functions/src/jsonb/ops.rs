@@ -111,9 +111,9 @@ fn concat(a: &Jsonb, b: &Jsonb) -> PgResult<Jsonb> {
 }
 
 fn pretty(value: &Jsonb) -> String {
-    let mut out = String::new();
+    let mut out = Vec::new();
     json::text::write_pretty(value, &mut out);
-    out
+    String::from_utf8(out).expect("JSON is made of text")
 }
 
 fn strip_nulls(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {

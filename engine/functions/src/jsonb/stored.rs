@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::json::get::path_index;
+use crate::json::text::{write_jsonb, write_utf8};
 use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::OnceLock;
@@ -50,6 +51,14 @@ impl JsonbValue {
         match &self.stored {
             Some(bytes) => Ok(Cow::Borrowed(bytes)),
             None => self.to_bytes().map(Cow::Owned),
+        }
+    }
+
+    /// Appends the text form, for which a stored value need not be decoded.
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        match self.root() {
+            Some(root) => root.write_container(out).expect("the stored form was checked"),
+            None => write_jsonb(self, out),
         }
     }
 
@@ -116,6 +125,7 @@ struct Container<'a> {
 }
 
 impl<'a> Stored<'a> {
+    #[inline]
     fn container(self) -> Option<Container<'a>> {
         let (header, rest) = self.bytes.split_first_chunk::<4>().filter(|_| self.kind == ENTRY_CONTAINER)?;
         let header = u32::from_le_bytes(*header);
@@ -154,6 +164,51 @@ impl<'a> Stored<'a> {
         is_sound.then_some(())
     }
 
+    #[inline(always)]
+    fn write(self, out: &mut Vec<u8>) -> Option<()> {
+        match self.kind {
+            ENTRY_STRING => write_utf8(self.bytes, out),
+            ENTRY_NUMBER => {
+                let (weight, sign, scale, digits) = self.fields()?;
+                Numeric::write_fields(weight, sign, scale, digits, out);
+            }
+            ENTRY_FALSE => out.extend_from_slice(b"false"),
+            ENTRY_TRUE => out.extend_from_slice(b"true"),
+            ENTRY_NULL => out.extend_from_slice(b"null"),
+            _ => self.write_container(out)?,
+        }
+        Some(())
+    }
+
+    fn write_container(self, out: &mut Vec<u8>) -> Option<()> {
+        let container = self.container()?;
+        let mut parts = container.parts(0);
+        if container.is_object() {
+            out.push(b'{');
+            for (at, value) in container.parts(container.count).enumerate() {
+                if at > 0 {
+                    out.extend_from_slice(b", ");
+                }
+                write_utf8(parts.next()??.bytes, out);
+                out.extend_from_slice(b": ");
+                value?.write(out)?;
+            }
+            out.push(b'}');
+        } else if container.is_scalar() {
+            parts.next()??.write(out)?;
+        } else {
+            out.push(b'[');
+            for (at, element) in parts.enumerate() {
+                if at > 0 {
+                    out.extend_from_slice(b", ");
+                }
+                element?.write(out)?;
+            }
+            out.push(b']');
+        }
+        Some(())
+    }
+
     fn decode(self) -> Option<Jsonb> {
         Some(match self.kind {
             ENTRY_STRING => Jsonb::String(std::str::from_utf8(self.bytes).ok()?.into()),
@@ -176,6 +231,7 @@ impl<'a> Container<'a> {
     }
 
     /// The parts from one on; `None` for a part beyond the data.
+    #[inline]
     fn parts(&self, first: usize) -> impl Iterator<Item = Option<Stored<'a>>> {
         let mut start = 0;
         for entry in self.entries[..first].iter().rev().map(|entry| u32::from_le_bytes(*entry)) {

@@ -1,5 +1,6 @@
 //! `numeric`: text and binary formats, type modifiers, conversions from and to other types.
 
+use crate::integer::digits::{four_digits, write_first, write_uint};
 use crate::integer::notation::{plain_digits, value_of};
 use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
@@ -30,14 +31,17 @@ fn output(datum: &Datum, _env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
 }
 
 fn send(datum: &Datum, _env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    let value = datum.as_numeric()?;
+    write_binary(datum.as_numeric()?, out);
+    Ok(())
+}
+
+pub(crate) fn write_binary(value: &Numeric, out: &mut Vec<u8>) {
     let (weight, sign, dscale) = value.header();
     out.extend_from_slice(&(value.digits.len() as u16).to_be_bytes());
     out.extend_from_slice(&weight.to_be_bytes());
     out.extend_from_slice(&sign.to_be_bytes());
     out.extend_from_slice(&dscale.to_be_bytes());
     value.write_digits(out);
-    Ok(())
 }
 
 fn receive(bytes: &[u8]) -> PgResult<Numeric> {
@@ -294,6 +298,15 @@ impl Numeric {
         Ok(rounded)
     }
 
+    /// Whether it has the scale and fits the precision, so that [`Numeric::coerced`] would change nothing.
+    pub(crate) fn has_typmod(&self, typmod: i32) -> bool {
+        unpack_typmod(typmod).is_none_or(|(precision, scale)| {
+            self.dscale == scale
+                && is_in_form(&self.digits, self.weight, scale)
+                && self.whole_digits() <= precision - scale
+        })
+    }
+
     /// Decimal digits before the point, counted from the first that is not zero; negative for
     /// small fractions.
     fn whole_digits(&self) -> i32 {
@@ -316,30 +329,16 @@ impl Numeric {
             Kind::Negative => out.push(b'-'),
             Kind::Positive => {}
         }
-        let digit = |weight: i32| {
-            usize::try_from(self.weight - weight)
-                .ok()
-                .and_then(|at| self.digits.get(at))
-                .copied()
-                .unwrap_or(0)
-        };
-        if self.weight < 0 || self.digits.is_empty() {
-            out.push(b'0');
-        } else {
-            crate::integer::write_int(i64::from(digit(self.weight)), out);
-            for weight in (0..self.weight).rev() {
-                push_digit(digit(weight), 4, out);
-            }
+        write_magnitude(self.digits.iter().map(|digit| *digit as u16), self.weight, self.dscale, out);
+    }
+
+    /// Appends the text form of a finite number from the fields that [`Numeric::header`] and [`Numeric::write_digits`] gave.
+    pub(crate) fn write_fields(weight: i16, sign: u16, dscale: u16, digits: &[u8], out: &mut Vec<u8>) {
+        if sign == SIGN_NEGATIVE {
+            out.push(b'-');
         }
-        if self.dscale > 0 {
-            out.push(b'.');
-            let (mut weight, mut left) = (-1, self.dscale);
-            while left > 0 {
-                push_digit(digit(weight), left.min(DEC_DIGITS), out);
-                weight -= 1;
-                left -= DEC_DIGITS;
-            }
-        }
+        let digits = digits.as_chunks().0.iter().map(|digit| u16::from_be_bytes(*digit));
+        write_magnitude(digits, weight.into(), dscale.into(), out);
     }
 
     /// The nearest double, going through text as PostgreSQL does; infinite when out of range.
@@ -361,12 +360,28 @@ impl std::fmt::Display for Numeric {
     }
 }
 
-/// The first `count` decimal digits of a base-10000 digit.
-fn push_digit(digit: i16, count: i32, out: &mut Vec<u8>) {
-    let mut unit = 1000;
-    for _ in 0..count {
-        out.push(b'0' + (digit / unit % 10) as u8);
-        unit /= 10;
+/// Appends digits to base 10000, of which the first has this weight.
+#[inline]
+fn write_magnitude(mut digits: impl Iterator<Item = u16>, weight: i32, dscale: i32, out: &mut Vec<u8>) {
+    if weight >= 0
+        && let Some(first) = digits.next()
+    {
+        write_uint(first.into(), out);
+        for _ in 0..weight {
+            out.extend_from_slice(&four_digits(digits.next().unwrap_or(0)));
+        }
+    } else {
+        out.push(b'0');
+    }
+    if dscale > 0 {
+        out.push(b'.');
+        let (mut place, mut left) = (-1, dscale);
+        while left > 0 {
+            let digit = if place > weight { 0 } else { digits.next().unwrap_or(0) };
+            write_first(four_digits(digit), left.min(DEC_DIGITS) as usize, out);
+            place -= 1;
+            left -= DEC_DIGITS;
+        }
     }
 }
 

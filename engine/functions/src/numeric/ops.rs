@@ -188,8 +188,11 @@ fn trim_scale(a: &Numeric) -> Numeric {
 }
 
 /// Cast function `numeric(numeric, int4)`: applies a type modifier.
-fn coerce(a: &Numeric, typmod: i32) -> PgResult<Numeric> {
-    a.clone().coerced(typmod)
+fn coerce(a: &Arc<Numeric>, typmod: i32) -> PgResult<Datum> {
+    if a.has_typmod(typmod) {
+        return Ok(Datum::Numeric(a.clone()));
+    }
+    Numeric::clone(a).coerced(typmod).map(Datum::numeric)
 }
 
 fn int2_to_numeric(a: i16) -> Numeric {
@@ -232,6 +235,14 @@ fn to_int8(a: &Numeric) -> PgResult<i64> {
 }
 
 pub(crate) fn to_float8(a: &Numeric) -> PgResult<f64> {
+    // A division of two exact floats rounds as reading the text would.
+    if a.is_finite()
+        && let Some((units, scale)) = a.to_units()
+        && units.unsigned_abs() < 1 << f64::MANTISSA_DIGITS
+        && let Some(power) = crate::float::shortest::POWERS_OF_TEN.get(scale as usize)
+    {
+        return Ok(units as i64 as f64 / power);
+    }
     if a.is_finite() { parse_float8(&a.to_string(), "double precision") } else { Ok(a.to_f64_lossy()) }
 }
 

@@ -74,8 +74,7 @@ fn bpchar_ge(a: &str, b: &str) -> bool {
 /// Number of characters.
 #[inline]
 pub(crate) fn char_count(text: &str) -> usize {
-    // Every character has exactly one byte that is no continuation byte.
-    text.bytes().filter(|byte| (*byte as i8) >= -0x40).count()
+    if text.is_ascii() { text.len() } else { text.chars().count() }
 }
 
 fn length(text: &str) -> i32 {
@@ -104,7 +103,7 @@ fn char_offset(text: &str, index: usize) -> usize {
     if index == 0 {
         return 0;
     }
-    if text.is_ascii() {
+    if index >= text.len() || text.as_bytes()[..index].is_ascii() {
         return index.min(text.len());
     }
     text.char_indices().nth(index).map_or(text.len(), |(offset, _)| offset)
@@ -444,7 +443,7 @@ pub(crate) fn value_text<'a>(
     {
         return Ok(Cow::Borrowed(text));
     }
-    crate::io::output_string(value, type_oid, ctx.env).map(Cow::Owned)
+    crate::io::output_text(value, type_oid, ctx.env)
 }
 
 builtins! {

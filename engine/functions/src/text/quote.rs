@@ -61,8 +61,11 @@ pub(crate) fn spread(
     first: usize,
 ) -> PgResult<Option<Vec<(Datum, Oid)>>> {
     if !ctx.variadic {
-        let typed = |(at, value): (usize, &Datum)| Ok((value.clone(), ctx.arg_type(at)?));
-        return args.iter().enumerate().skip(first).map(typed).collect::<PgResult<_>>().map(Some);
+        let mut values = Vec::with_capacity(args.len());
+        for (at, value) in args.iter().enumerate().skip(first) {
+            values.push((value.clone(), ctx.arg_type(at)?));
+        }
+        return Ok(Some(values));
     }
     match args.get(first) {
         Some(Datum::Array(array)) => {
@@ -74,7 +77,7 @@ pub(crate) fn spread(
 
 /// Values that are not NULL, joined.
 fn join(ctx: &CallContext<'_>, values: &[(Datum, Oid)], separator: &str) -> PgResult<Datum> {
-    let mut out = String::new();
+    let mut out = String::with_capacity(64);
     let mut first = true;
     for (value, type_oid) in values.iter().filter(|(value, _)| !value.is_null()) {
         if !first {

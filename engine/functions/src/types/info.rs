@@ -94,8 +94,15 @@ impl Deref for TypeRef {
 
 /// Looks a built-in type up by OID; `None` means that the catalog must be asked.
 pub fn builtin_type(oid: Oid) -> Option<&'static TypeInfo> {
-    let at = BUILTIN_TYPES.binary_search_by_key(&oid, |info| info.oid).ok()?;
-    Some(&BUILTIN_TYPES[at])
+    static PLACES: LazyLock<Vec<u16>> = LazyLock::new(|| {
+        let mut places = Vec::new();
+        for (at, info) in BUILTIN_TYPES.iter().enumerate() {
+            places.resize(info.oid as usize, u16::MAX);
+            places.push(at as u16);
+        }
+        places
+    });
+    BUILTIN_TYPES.get(usize::from(*PLACES.get(oid as usize)?))
 }
 
 /// Looks a built-in type up by its `pg_type.typname` (`int4`, `_int4`, `bpchar`), which all live
