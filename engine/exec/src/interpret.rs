@@ -16,9 +16,10 @@ pub use fast::apply as apply_fast;
 
 use crate::exec::Exec;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{CallContext, Datum, ScalarFn, io};
-use redoubt_plan::Slot;
+use redoubt_functions::{CallContext, Datum, Env, ScalarFn, io};
 use redoubt_plan::program::{Program, SiteId, Step, Value};
+use redoubt_plan::subplan::SubPlanId;
+use redoubt_plan::{Plan, Slot};
 
 impl<'a> Exec<'a> {
     /// Runs a program. False if it is a filter and a conjunct was not true.
@@ -27,7 +28,7 @@ impl<'a> Exec<'a> {
     /// Those of the functions it calls.
     #[inline]
     pub(crate) fn run(&mut self, program: &'a Program) -> PgResult<bool> {
-        if program.steps.is_empty() { Ok(true) } else { self.run_steps(&program.steps) }
+        if program.steps.is_empty() { Ok(true) } else { self.run_steps(&program.steps, 0) }
     }
 
     /// Computes a value and returns a reference to it.
@@ -37,197 +38,217 @@ impl<'a> Exec<'a> {
         Ok(&self.frame[value.slot.index()])
     }
 
-    fn run_steps(&mut self, steps: &'a [Step]) -> PgResult<bool> {
-        let mut at = 0;
-        while let Some(step) = steps.get(at) {
-            at += 1;
-            match step {
-                Step::Copy { from, to } => {
-                    let value = self.frame[from.index()].clone();
-                    self.frame[to.index()] = value;
-                }
-                Step::Fast { op, left, right, out } => {
-                    let (left, right) = (&self.frame[left.index()], &self.frame[right.index()]);
-                    match fast::test(*op, left, right) {
-                        Some(holds) => set_bool(&mut self.frame[out.index()], holds),
-                        None => self.frame[out.index()] = fast::apply(*op, left, right)?,
-                    }
-                }
-                Step::Call { function, args, count, strict, out, site } => {
-                    let args = &self.frame[args.index()..args.index() + usize::from(*count)];
-                    let value = if *strict && args.iter().any(Datum::is_null) {
-                        Datum::Null
-                    } else {
-                        function(&self.call_context(*site), args)?
-                    };
-                    self.frame[out.index()] = value;
-                }
-                Step::Require(condition) => {
-                    if !is_true(&self.frame[condition.index()]) {
-                        return Ok(false);
-                    }
-                }
-                Step::Jump(to) => at = *to as usize,
-                Step::JumpUnless { condition, to } => {
-                    if !is_true(&self.frame[condition.index()]) {
-                        at = *to as usize;
-                    }
-                }
-                Step::JumpIfNotNull { value, to } => {
-                    if !self.frame[value.index()].is_null() {
-                        at = *to as usize;
-                    }
-                }
-                Step::And { arg, out, first, end } => {
-                    if self.connect(*arg, *out, *first, true) {
-                        at = *end as usize;
-                    }
-                }
-                Step::Or { arg, out, first, end } => {
-                    if self.connect(*arg, *out, *first, false) {
-                        at = *end as usize;
-                    }
-                }
-                other => self.run_uncommon(other)?,
-            }
-        }
-        Ok(true)
-    }
-
     /// The context of a call.
     #[inline]
     pub(crate) fn call_context(&self, site: SiteId) -> CallContext<'a> {
-        let site = &self.plan.call_sites[site.0 as usize];
-        CallContext {
-            env: self.ctx.env,
-            collation: site.collation,
-            arg_types: &site.arg_types,
-            result_type: site.result_type,
-            result_desc: site.result_desc.as_ref(),
-            variadic: site.variadic,
-            function: site.proc_oid,
-        }
+        call_context(self.plan, self.ctx.env, site)
     }
+}
 
-    /// Takes one argument into an AND or OR; true if the answer is known.
+impl<'a> Interpreter<'a> for Exec<'a> {
     #[inline]
-    fn connect(&mut self, arg: Slot, out: Slot, first: bool, and: bool) -> bool {
-        match self.frame[arg.index()] {
-            Datum::Bool(value) if value != and => {
-                set_bool(&mut self.frame[out.index()], value);
-                true
-            }
-            Datum::Bool(_) => {
-                if first {
-                    set_bool(&mut self.frame[out.index()], and);
+    fn plan_and_env(&self) -> (&'a Plan, &'a dyn Env) {
+        (self.plan, self.ctx.env)
+    }
+
+    #[inline]
+    fn frame_and_caches(&mut self) -> (&mut [Datum], &mut [Option<ArrayCache>]) {
+        (&mut self.frame, &mut self.arrays)
+    }
+
+    fn subquery(&mut self, id: SubPlanId) -> PgResult<Datum> {
+        self.subplan(id)
+    }
+}
+
+/// Whoever has what programs work on: an execution, or an evaluator of expressions alone.
+pub(crate) trait Interpreter<'a>: Sized {
+    fn plan_and_env(&self) -> (&'a Plan, &'a dyn Env);
+    fn frame_and_caches(&mut self) -> (&mut [Datum], &mut [Option<ArrayCache>]);
+    fn subquery(&mut self, id: SubPlanId) -> PgResult<Datum>;
+
+    /// Runs steps from the one at `at`. False if a conjunct of a filter was not true.
+    #[inline(never)]
+    fn run_steps(&mut self, steps: &[Step], mut at: usize) -> PgResult<bool> {
+        loop {
+            at = run_plain_steps(steps, at, self.frame_and_caches().0);
+            match steps.get(at) {
+                None => return Ok(true),
+                Some(Step::Require(_)) => return Ok(false),
+                Some(Step::Call { function, args, count, strict, out, site }) => {
+                    let ((plan, env), (frame, _)) = (self.plan_and_env(), self.frame_and_caches());
+                    let args = &frame[args.index()..args.index() + usize::from(*count)];
+                    if *strict && args.iter().any(Datum::is_null) {
+                        frame[out.index()].set(Datum::Null);
+                    } else {
+                        let value = function(&call_context(plan, env, *site), args)?;
+                        frame[out.index()].set(value);
+                    }
                 }
-                false
+                Some(other) => self.run_uncommon(other)?,
             }
-            _ => {
-                self.frame[out.index()] = Datum::Null;
-                false
-            }
+            at += 1;
         }
     }
 
-    fn run_uncommon(&mut self, step: &'a Step) -> PgResult<()> {
+    #[inline(never)]
+    fn run_uncommon(&mut self, step: &Step) -> PgResult<()> {
+        let ((plan, env), (frame, caches)) = (self.plan_and_env(), self.frame_and_caches());
         let (out, value) = match step {
-            Step::Not { arg, out } => (*out, not(&self.frame[arg.index()])),
-            Step::IsNull { arg, negated, out } => {
-                (*out, Datum::Bool(self.frame[arg.index()].is_null() != *negated))
+            Step::Fast { op, left, right, out } => {
+                (*out, fast::apply(*op, &frame[left.index()], &frame[right.index()])?)
             }
-            Step::RowIsNull { arg, negated, out } => {
-                (*out, Datum::Bool(row::is_null(&self.frame[arg.index()], *negated)))
+            Step::ArrayOp(op) => {
+                (op.out, array::compare(op, &call_context(plan, env, op.site), frame, caches)?)
             }
-            Step::BooleanTest { arg, value, negated, out } => {
-                let holds = match &self.frame[arg.index()] {
-                    Datum::Bool(known) => *value == Some(*known),
-                    _ => value.is_none(),
-                };
-                (*out, Datum::Bool(holds != *negated))
-            }
-            Step::Distinct { function, args, negated, out, site } => {
-                let equal = self.equal(*function, *args, *site)?;
-                (*out, Datum::Bool(equal == *negated))
-            }
-            Step::NullIf { function, args, out, site } => {
-                let (left, right) = (&self.frame[args.index()], &self.frame[args.index() + 1]);
-                let equal = !left.is_null() && !right.is_null() && self.equal(*function, *args, *site)?;
-                (*out, if equal { Datum::Null } else { self.frame[args.index()].clone() })
-            }
-            Step::MinMax { greatest, args, count, type_oid, out } => {
-                let args = &self.frame[args.index()..args.index() + usize::from(*count)];
-                (*out, min_max(args, *type_oid, *greatest))
-            }
-            Step::ViaText { arg, from, to, typmod, out } => {
-                let value = match &self.frame[arg.index()] {
-                    Datum::Null => Datum::Null,
-                    value => {
-                        let text = io::output_string(value, *from, self.ctx.env)?;
-                        io::input(*to, *typmod, &text, self.ctx.env)?
-                    }
-                };
-                (*out, value)
-            }
-            Step::CheckDomain { arg, domain, out } => {
-                let value = self.frame[arg.index()].clone();
-                self.ctx.env.check_domain(*domain, &value)?;
-                (*out, value)
-            }
-            Step::Field { arg, field, ty, out } => {
-                (*out, row::field(&self.frame[arg.index()], *field, *ty, self.ctx.env)?)
-            }
-            Step::MakeRow(make) => (make.out, row::make(make, &self.frame)),
-            Step::MakeArray { args, count, element_type, multidim, out } => {
-                let elements = &self.frame[args.index()..args.index() + *count as usize];
-                (*out, array::make(elements, *element_type, *multidim)?)
-            }
-            Step::Subscript(op) => (op.out, array::subscript(op, |slot| &self.frame[slot.index()])?),
-            Step::Store(op) => (op.out, store::store(op, &self.frame, self.ctx.env)?),
-            Step::ArrayOp(op) => (op.out, self.array_op(op)?),
-            Step::ArrayCast(cast) => (cast.out, self.array_cast(cast)?),
-            Step::SubPlan { id, out } => {
-                let value = self.subplan(*id)?;
-                (*out, value)
-            }
-            Step::Unsupported(what) => return Err(PgError::unsupported(what)),
-            other => unreachable!("{other:?} is a common step"),
+            Step::ArrayCast(cast) => (cast.out, array::cast(self, cast)?),
+            Step::SubPlan { id, out } => (*out, self.subquery(*id)?),
+            other => compute(other, frame, plan, env)?,
         };
-        self.frame[out.index()] = value;
+        self.frame_and_caches().0[out.index()].set(value);
         Ok(())
     }
+}
 
-    /// Whether two values are not distinct: both NULL, or equal by the function.
-    fn equal(&self, function: ScalarFn, args: Slot, site: SiteId) -> PgResult<bool> {
-        let pair = &self.frame[args.index()..args.index() + 2];
-        match (&pair[0], &pair[1]) {
-            (Datum::Null, Datum::Null) => Ok(true),
-            (Datum::Null, _) | (_, Datum::Null) => Ok(false),
-            _ => Ok(is_true(&function(&self.call_context(site), pair)?)),
+/// Runs the steps from `at` on that need only the frame and do not fail. Returns the place of the first other one, or of a
+/// conjunct that is not true.
+#[inline(always)]
+pub(crate) fn run_plain_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]) -> usize {
+    while let Some(step) = steps.get(at) {
+        let mut next = at + 1;
+        match *step {
+            Step::Copy { from, to } => copy(frame, from, to),
+            Step::Fast { op, left, right, out } => {
+                if fast::apply_in_frame(op, frame, [left, right, out]).is_none() {
+                    break;
+                }
+            }
+            Step::Require(condition) if is_true(&frame[condition.index()]) => {}
+            Step::JumpUnless { condition, .. } if is_true(&frame[condition.index()]) => {}
+            Step::JumpIfNotNull { value, .. } if frame[value.index()].is_null() => {}
+            Step::Jump(to) | Step::JumpUnless { to, .. } | Step::JumpIfNotNull { to, .. } => {
+                next = to as usize
+            }
+            Step::And { arg, out, first, end } | Step::Or { arg, out, first, end } => {
+                if connect(frame, arg, out, first, matches!(step, Step::And { .. })) {
+                    next = end as usize;
+                }
+            }
+            Step::Not { arg, out } => match frame[arg.index()] {
+                Datum::Bool(value) => frame[out.index()].set(Datum::Bool(!value)),
+                _ => frame[out.index()].set(Datum::Null),
+            },
+            Step::IsNull { arg, negated, out } => {
+                let holds = frame[arg.index()].is_null() != negated;
+                frame[out.index()].set(Datum::Bool(holds));
+            }
+            Step::Field { arg, field, ty, out } if row::copy_field(frame, arg, field, ty, out) => {}
+            _ => break,
         }
+        at = next;
     }
+    at
+}
+
+#[inline(always)]
+fn copy(frame: &mut [Datum], from: Slot, to: Slot) {
+    match frame.get_disjoint_mut([from.index(), to.index()]) {
+        Ok([from, to]) => to.set_copy(from),
+        Err(_) => assert!(from == to, "a step's slots are in the frame"),
+    }
+}
+
+#[inline]
+fn call_context<'a>(plan: &'a Plan, env: &'a dyn Env, site: SiteId) -> CallContext<'a> {
+    let site = &plan.call_sites[site.0 as usize];
+    CallContext {
+        env,
+        collation: site.collation,
+        arg_types: &site.arg_types,
+        result_type: site.result_type,
+        result_desc: site.result_desc.as_ref(),
+        variadic: site.variadic,
+        function: site.proc_oid,
+    }
+}
+
+/// Takes one argument into an AND or OR; true if the answer is known.
+#[inline(always)]
+fn connect(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: bool) -> bool {
+    let Datum::Bool(value) = frame[arg.index()] else {
+        frame[out.index()].set(Datum::Null);
+        return false;
+    };
+    if first || value != and {
+        frame[out.index()].set(Datum::Bool(value));
+    }
+    value != and
+}
+
+/// The value of an uncommon step that only reads the frame, and where it goes.
+#[inline(always)]
+fn compute(step: &Step, frame: &[Datum], plan: &Plan, env: &dyn Env) -> PgResult<(Slot, Datum)> {
+    // Whether two values are not distinct: both NULL, or equal by the function.
+    let are_equal = |function: ScalarFn, args: Slot, site| match &frame[args.index()..args.index() + 2] {
+        [Datum::Null, other] | [other, Datum::Null] => Ok(other.is_null()),
+        pair => function(&call_context(plan, env, site), pair).map(|equal| is_true(&equal)),
+    };
+    Ok(match step {
+        Step::RowIsNull { arg, negated, out } => {
+            (*out, Datum::Bool(row::is_null(&frame[arg.index()], *negated)))
+        }
+        Step::BooleanTest { arg, value, negated, out } => {
+            let holds = match &frame[arg.index()] {
+                Datum::Bool(known) => *value == Some(*known),
+                _ => value.is_none(),
+            };
+            (*out, Datum::Bool(holds != *negated))
+        }
+        Step::Distinct { function, args, negated, out, site } => {
+            let equal = are_equal(*function, *args, *site)?;
+            (*out, Datum::Bool(equal == *negated))
+        }
+        Step::NullIf { function, args, out, site } => {
+            let (left, right) = (&frame[args.index()], &frame[args.index() + 1]);
+            let equal = !left.is_null() && !right.is_null() && are_equal(*function, *args, *site)?;
+            (*out, if equal { Datum::Null } else { frame[args.index()].clone() })
+        }
+        Step::MinMax { greatest, args, count, type_oid, out } => {
+            let args = &frame[args.index()..args.index() + usize::from(*count)];
+            (*out, min_max(args, *type_oid, *greatest))
+        }
+        Step::ViaText { arg, from, to, typmod, out } => {
+            let value = match &frame[arg.index()] {
+                Datum::Null => Datum::Null,
+                value => {
+                    let text = io::output_text(value, *from, env)?;
+                    io::input(*to, *typmod, &text, env)?
+                }
+            };
+            (*out, value)
+        }
+        Step::CheckDomain { arg, domain, out } => {
+            let value = frame[arg.index()].clone();
+            env.check_domain(*domain, &value)?;
+            (*out, value)
+        }
+        Step::Field { arg, field, ty, out } => (*out, row::field(&frame[arg.index()], *field, *ty, env)?),
+        Step::MakeRow(make) => (make.out, row::make(make, frame)),
+        Step::MakeArray { args, count, element_type, multidim, out } => {
+            let elements = &frame[args.index()..args.index() + *count as usize];
+            (*out, array::make(elements, *element_type, *multidim)?)
+        }
+        Step::Subscript(op) => (op.out, array::subscript(op, |slot| &frame[slot.index()])?),
+        Step::Store(op) => (op.out, store::store(op, frame, env)?),
+        Step::Unsupported(what) => return Err(PgError::unsupported(what)),
+        other => unreachable!("{other:?} is a common step"),
+    })
 }
 
 /// Whether a condition holds: NULL does not.
 #[inline]
 pub(crate) fn is_true(value: &Datum) -> bool {
     matches!(value, Datum::Bool(true))
-}
-
-/// The slot mostly holds a boolean already, which spares dropping one datum and moving another.
-#[inline]
-fn set_bool(slot: &mut Datum, value: bool) {
-    match slot {
-        Datum::Bool(old) => *old = value,
-        other => *other = Datum::Bool(value),
-    }
-}
-
-fn not(value: &Datum) -> Datum {
-    match value {
-        Datum::Bool(value) => Datum::Bool(!value),
-        _ => Datum::Null,
-    }
 }
 
 fn min_max(args: &[Datum], type_oid: u32, greatest: bool) -> Datum {

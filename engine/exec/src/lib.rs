@@ -53,7 +53,7 @@ pub use position::Updatable;
 pub use pushdown::{PushdownMode, pushdown_detail, pushdown_of};
 pub use quicksort::sort as quicksort;
 pub use referential::{DeferredEvents, Event};
-pub use row_evaluator::RowEvaluator;
+pub use row_evaluator::{LinkedProgram, RowEvaluator};
 pub use spill::{Account, ExternalSort, Sortable, TempFile, TupleStore, Work, WorkSpace};
 pub use tally::{Changes, Scanned, TransactionScans};
 pub use triggers::{ChangedRows, Fired, RowPlaces, system_columns_at};

@@ -1,24 +1,26 @@
 //! Computing compiled expressions over rows that come from elsewhere than a plan's nodes.
 
 use crate::context::ExecContext;
-use crate::exec::{Exec, Runtime};
-use redoubt_error::PgResult;
-use redoubt_functions::Datum;
-use redoubt_plan::RowProgram;
+use crate::interpret::{ArrayCache, Interpreter, run_plain_steps};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Env};
+use redoubt_plan::program::{Program, SlotUse};
+use redoubt_plan::subplan::SubPlanId;
+use redoubt_plan::{Plan, RowProgram, Slot};
+use std::ops::Range;
+use std::sync::Arc;
 
 /// A [`RowProgram`] and what it works on.
 pub struct RowEvaluator {
     program: RowProgram,
-    runtime: Runtime,
+    frame: Vec<Datum>,
+    arrays: Vec<Option<ArrayCache>>,
 }
 
 impl RowEvaluator {
     /// Ready for the first row.
     pub fn new(program: RowProgram) -> Self {
-        let mut arrays = Vec::new();
-        arrays.resize_with(program.plan.array_caches as usize, || None);
-        let runtime = Runtime { frame: program.plan.frame.clone(), arrays, ..Runtime::default() };
-        RowEvaluator { program, runtime }
+        RowEvaluator { frame: program.plan.frame.clone(), arrays: array_caches(&program.plan), program }
     }
 
     /// Computes all expressions over a row; `values` has one value per attribute.
@@ -26,22 +28,129 @@ impl RowEvaluator {
     /// # Errors
     /// Those of the expressions.
     pub fn evaluate(&mut self, ctx: &ExecContext<'_>, values: &[Datum]) -> PgResult<()> {
-        assert_eq!(values.len(), self.program.columns, "a row has a value for each column");
-        let first = self.program.row.index();
-        self.runtime.frame[first..first + values.len()].clone_from_slice(values);
-        let mut exec = Exec::resume(&self.program.plan, ctx, std::mem::take(&mut self.runtime));
-        let result = exec.run(&self.program.program);
-        self.runtime = exec.suspend();
-        result.map(|_| ())
+        let RowEvaluator { program, frame, arrays } = self;
+        assert_eq!(values.len(), program.columns, "a row has a value for each column");
+        frame[program.row.index()..].iter_mut().zip(values).for_each(|(slot, value)| slot.set_copy(value));
+        Standalone { plan: &program.plan, env: ctx.env, frame, arrays }
+            .run_steps(&program.program.steps, 0)
+            .map(drop)
     }
 
     /// Lets go of the row that was computed over, and of what was computed from it.
     pub fn forget_row(&mut self) {
-        self.runtime.frame.clone_from_slice(&self.program.plan.frame);
+        self.frame.clone_from_slice(&self.program.plan.frame);
     }
 
     /// The value of an expression, by its place among those compiled.
     pub fn output(&self, at: usize) -> &Datum {
-        &self.runtime.frame[self.program.outputs[at].index()]
+        &self.frame[self.program.outputs[at].index()]
     }
+}
+
+/// A [`RowProgram`] of one expression, linked into a frame that it shares with others. It reads its first columns where
+/// they are in that frame, such as among a routine's variables, and has a region of it for all its other slots.
+pub struct LinkedProgram {
+    source: Arc<RowProgram>,
+    program: Program,
+    arrays: Vec<Option<ArrayCache>>,
+    region: Range<usize>,
+    /// The columns that are in the region.
+    own_columns: Range<usize>,
+    /// Cleared after each run: a second reference to a large value would make its owner copy it to change it.
+    temporaries: Vec<usize>,
+    output: usize,
+}
+
+impl LinkedProgram {
+    /// `columns` says where the first columns are. The region is that of `replaced` if that is large enough, else new.
+    pub fn new(
+        source: Arc<RowProgram>,
+        columns: &[usize],
+        frame: &mut Vec<Datum>,
+        replaced: Option<Self>,
+    ) -> Self {
+        let initial = &source.plan.frame;
+        let free = replaced.map_or(0..0, |replaced| replaced.region);
+        frame[free.clone()].fill(Datum::Null);
+        let region =
+            if free.len() >= initial.len() { free } else { frame.len()..frame.len() + initial.len() };
+        frame.resize(frame.len().max(region.end), Datum::Null);
+        frame[region.start..][..initial.len()].clone_from_slice(initial);
+
+        let (row, output) = (source.row.index(), region.start + source.outputs[0].index());
+        let own_columns = region.start + row + columns.len()..region.start + row + source.columns;
+        let (mut program, mut temporaries) = (source.program.clone(), Vec::from_iter(own_columns.clone()));
+        // Lists of arguments have slots of their own, so they stay consecutive.
+        program.visit_slots(&mut |slot, used| {
+            let column = slot.index().checked_sub(row).and_then(|at| columns.get(at));
+            assert!(column.is_none() || used == SlotUse::Read, "an expression does not write its columns");
+            *slot = Slot(column.copied().unwrap_or(region.start + slot.index()) as u32);
+            if used == SlotUse::Write && slot.index() != output {
+                temporaries.push(slot.index());
+            }
+        });
+        temporaries.sort_unstable();
+        temporaries.dedup();
+        let arrays = array_caches(&source.plan);
+        LinkedProgram { source, program, arrays, region, own_columns, temporaries, output }
+    }
+
+    /// What it was made of.
+    pub fn source(&self) -> &Arc<RowProgram> {
+        &self.source
+    }
+
+    /// Where the remaining columns have to be put before each run.
+    #[inline]
+    pub fn own_columns(&self) -> Range<usize> {
+        self.own_columns.clone()
+    }
+
+    /// Computes the expression, and says where in the frame its value is.
+    ///
+    /// # Errors
+    /// Those of the expression.
+    #[inline(always)]
+    pub fn run(&mut self, frame: &mut [Datum], env: &dyn Env) -> PgResult<usize> {
+        let at = run_plain_steps(&self.program.steps, 0, frame);
+        if at < self.program.steps.len() || !self.temporaries.is_empty() {
+            self.finish(at, frame, env)?;
+        }
+        Ok(self.output)
+    }
+
+    #[inline(never)]
+    fn finish(&mut self, at: usize, frame: &mut [Datum], env: &dyn Env) -> PgResult<()> {
+        let mut interpreter = Standalone { plan: &self.source.plan, env, frame, arrays: &mut self.arrays };
+        let steps = &self.program.steps;
+        let result = if at < steps.len() { interpreter.run_steps(steps, at).map(drop) } else { Ok(()) };
+        self.temporaries.iter().for_each(|slot| frame[*slot].set(Datum::Null));
+        result
+    }
+}
+
+/// Runs programs outside an execution.
+struct Standalone<'a> {
+    plan: &'a Plan,
+    env: &'a dyn Env,
+    frame: &'a mut [Datum],
+    arrays: &'a mut [Option<ArrayCache>],
+}
+
+impl<'a> Interpreter<'a> for Standalone<'a> {
+    fn plan_and_env(&self) -> (&'a Plan, &'a dyn Env) {
+        (self.plan, self.env)
+    }
+
+    fn frame_and_caches(&mut self) -> (&mut [Datum], &mut [Option<ArrayCache>]) {
+        (self.frame, self.arrays)
+    }
+
+    fn subquery(&mut self, _: SubPlanId) -> PgResult<Datum> {
+        Err(PgError::internal("an expression over a row has a subquery"))
+    }
+}
+
+fn array_caches(plan: &Plan) -> Vec<Option<ArrayCache>> {
+    (0..plan.array_caches).map(|_| None).collect()
 }

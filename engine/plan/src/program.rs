@@ -6,6 +6,10 @@
 //! operands are frame slots, so columns need no fetch step and constants cost nothing: their slots
 //! are filled in when the frame is made. A program never recurses, however deep its expression was.
 
+mod slots;
+
+pub use slots::SlotUse;
+
 use crate::slot::Slot;
 use crate::subplan::SubPlanId;
 use redoubt_functions::extension::TextSubscript;

@@ -5,10 +5,10 @@ mod cast;
 mod compile;
 mod conditions;
 mod cursors;
-mod direct;
 mod expression;
 mod extra_checks;
 mod holds;
+mod linked;
 mod machine;
 mod program;
 mod query;
@@ -27,6 +27,7 @@ use crate::routine::{CallShape, argument_types, called, deeper};
 use compile::{Source, compile};
 use machine::Machine;
 use redoubt_analyze::is_polymorphic;
+use redoubt_catalog::CatalogView;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, types};
@@ -51,10 +52,10 @@ pub fn call(
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).context(context));
     }
     let arguments = argument_types(&row, context, args);
-    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation };
+    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation, table: 0 };
     let call =
         Call { row: &row, shape, callers: callers(env, &row), expected: context.result_desc, atomic: true };
-    call.run(caller, args, |machine, returned| machine.result(returned))
+    call.run(caller, Some(&env.scope.env()), args, |machine, returned| machine.result(returned))
 }
 
 /// A call that gives any number of them.
@@ -67,10 +68,11 @@ pub fn call_set(
     let row = called(env, context)?;
     let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
     let arguments = argument_types(&row, context, args);
-    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation };
+    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation, table: 0 };
     let call =
         Call { row: &row, shape, callers: callers(env, &row), expected: context.result_desc, atomic: true };
-    let rows = call.run(caller, args, |machine, _| Ok(std::mem::take(&mut machine.results)))?;
+    let rows = call
+        .run(caller, Some(&env.scope.env()), args, |machine, _| Ok(std::mem::take(&mut machine.results)))?;
     Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
@@ -92,28 +94,33 @@ impl Call<'_> {
     fn run<T>(
         self,
         caller: Caller<'_>,
+        env: Option<&StatementEnv<'_>>,
         args: &[Datum],
         finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
     ) -> PgResult<T> {
         deeper(caller.tx, self.row, || {
-            let function = compiled(caller, self.row, self.shape)?;
-            let mut machine = Machine::new(caller, function, self.callers, self.atomic);
+            let function = compiled(caller, env, self.row, self.shape)?;
+            let mut machine = Machine::new(caller, &function, self.callers, self.atomic);
+            machine.callers_env = env;
             machine.expected = self.expected.cloned();
-            for (slot, value) in machine.function.inputs.clone().into_iter().zip(args) {
-                machine.values[slot] = value.clone();
+            for (slot, value) in function.inputs.iter().zip(args) {
+                machine.values[*slot].set_copy(value);
             }
-            run_body(&mut machine, finish)
+            run_body(machine, finish)
         })
     }
 }
 
 /// Runs a function whose arguments are in their places.
+#[inline]
 fn run_body<T>(
-    machine: &mut Machine<'_>,
+    mut machine: Machine<'_>,
     finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
 ) -> PgResult<T> {
-    let function = machine.function.clone();
-    machine.caller.tx.await_row_types(&function.row_types)?;
+    let function = machine.function;
+    if !function.row_types.is_empty() {
+        machine.caller.tx.await_row_types(&function.row_types)?;
+    }
     machine.caller.routines.stack.borrow_mut().push(Frame {
         function: function.clone(),
         line: 0,
@@ -121,23 +128,34 @@ fn run_body<T>(
         statement: None,
     });
     let result = machine.block(&function.body).and_then(|flow| {
-        (machine.line, machine.doing) = (0, "during function exit");
-        finish(machine, matches!(flow, Flow::Return))
+        machine.set_place((0, "during function exit"));
+        finish(&mut machine, matches!(flow, Flow::Return))
     });
     machine.caller.routines.stack.borrow_mut().pop();
-    result.map_err(|error| machine.placed(error))
+    let result = result.map_err(|error| machine.placed(error));
+    function.deactivate(machine.activation, machine.values);
+    result
 }
 
 /// The function as it is now, for calls of this shape.
-fn compiled(caller: Caller<'_>, row: &Arc<PgProc>, shape: CallShape) -> PgResult<Arc<Function>> {
-    let known = caller.routines.find_plpgsql(&shape, row);
-    if let Some(function) = known.as_ref().filter(|function| !function.looks_up) {
-        return Ok(function.clone());
-    }
+fn compiled(
+    caller: Caller<'_>,
+    env: Option<&StatementEnv<'_>>,
+    row: &Arc<PgProc>,
+    shape: CallShape,
+) -> PgResult<Arc<Function>> {
+    let is_good = |function: &Function, catalog: CatalogView<'_>| {
+        function.made_under.as_ref().is_some_and(|lookups| catalog.satisfies(lookups))
+    };
+    let current = || env.map(|env| env.catalog).filter(|catalog| catalog.version().is_some());
+    let known = match caller.routines.find_plpgsql(&shape, row) {
+        Some(known) if !known.looks_up || current().is_some_and(|catalog| is_good(&known, catalog)) => {
+            return Ok(known);
+        }
+        known => known,
+    };
     let scope = StatementScope::current(caller.tx)?;
-    if let Some(function) = known
-        && function.made_under.as_ref().is_some_and(|lookups| scope.catalog().satisfies(lookups))
-    {
+    if let Some(function) = known.filter(|function| is_good(function, scope.catalog())) {
         return Ok(function);
     }
     let source = Source {
@@ -208,9 +226,9 @@ pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResu
     drop(scope);
     let depth = &caller.tx.state.call_depth;
     depth.set(depth.get() + 1);
-    let mut machine = Machine::new(caller, function, None, atomic);
+    let machine = Machine::new(caller, &function, None, atomic);
     // A position in an error is from now on one in a statement that the client has not sent.
-    let result = run_body(&mut machine, |_, _| Ok(()));
+    let result = run_body(machine, |_, _| Ok(()));
     depth.set(depth.get() - 1);
     result
 }
@@ -226,7 +244,7 @@ pub(crate) fn run_procedure(
     // Transactions cannot end while settings or the user are borrowed.
     let atomic = atomic || row.prosecdef || row.proconfig.is_some();
     let call = Call { row, shape, callers: None, expected: None, atomic };
-    call.run(caller, args, |machine, returned| machine.result(returned))
+    call.run(caller, None, args, |machine, returned| machine.result(returned))
 }
 
 /// A type in the place of a polymorphic one, for checking.

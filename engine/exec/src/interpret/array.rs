@@ -1,9 +1,9 @@
 //! Arrays: construction, subscripts, `op ANY|ALL`, element casts.
 
+use super::Interpreter;
 use super::elements::{ArrayCache, compare_with_elements};
-use crate::exec::Exec;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{ArrayValue, Datum, Dimension, Jsonb, fixed_element};
+use redoubt_functions::{ArrayValue, CallContext, Datum, Dimension, Jsonb, fixed_element};
 use redoubt_plan::Slot;
 use redoubt_plan::program::{ArrayCast, ArrayOp, SubscriptOp};
 use std::sync::Arc;
@@ -79,6 +79,11 @@ pub fn subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum) -> 
             };
         }
     };
+    if let ([(None, Some(index))], false) = (&op.indexes[..], op.slice)
+        && let Datum::Int4(index) = value_of(*index)
+    {
+        return Ok(array.get(&[*index]).cloned().unwrap_or(Datum::Null));
+    }
     let subscript = |slot: Option<Slot>| -> PgResult<Option<Option<i32>>> {
         match slot.map(&value_of) {
             None => Ok(None),
@@ -126,34 +131,37 @@ pub(super) fn no_fixed_slices() -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, "slices of fixed-length arrays not implemented")
 }
 
-impl<'a> Exec<'a> {
-    /// `scalar op ANY|ALL (array)`.
-    pub(super) fn array_op(&mut self, op: &'a ArrayOp) -> PgResult<Datum> {
-        let context = self.call_context(op.site);
-        let (scalar, array) = (&self.frame[op.args.index()], &self.frame[op.array.index()]);
-        let set = op.hashed.and_then(|(type_oid, cache)| {
-            ArrayCache::meet(&mut self.arrays[cache as usize], type_oid, array)
-        });
-        compare_with_elements(op, &context, scalar, array, set)
-    }
+/// `scalar op ANY|ALL (array)`.
+pub(super) fn compare(
+    op: &ArrayOp,
+    context: &CallContext<'_>,
+    frame: &[Datum],
+    caches: &mut [Option<ArrayCache>],
+) -> PgResult<Datum> {
+    let (scalar, array) = (&frame[op.args.index()], &frame[op.array.index()]);
+    let set = op
+        .hashed
+        .and_then(|(type_oid, cache)| ArrayCache::meet(&mut caches[cache as usize], type_oid, array));
+    compare_with_elements(op, context, scalar, array, set)
+}
 
-    /// Casts every element.
-    pub(super) fn array_cast(&mut self, cast: &'a ArrayCast) -> PgResult<Datum> {
-        let array = match &self.frame[cast.arg.index()] {
-            Datum::Null => return Ok(Datum::Null),
-            Datum::Array(array) => array.clone(),
-            other => return Err(other.mismatch("array")),
-        };
-        let mut elems = Vec::with_capacity(array.elems.len());
-        for element in &array.elems {
-            self.frame[cast.element.index()] = element.clone();
-            elems.push(self.value(&cast.cast)?.clone());
-        }
-        Ok(Datum::Array(Arc::new(ArrayValue {
-            elem_type: cast.element_type,
-            // An empty `oidvector` has a dimension; an empty array has none.
-            dims: if elems.is_empty() { Default::default() } else { array.dims.clone() },
-            elems,
-        })))
+/// Casts every element.
+pub(super) fn cast<'a>(interpreter: &mut impl Interpreter<'a>, cast: &ArrayCast) -> PgResult<Datum> {
+    let array = match &interpreter.frame_and_caches().0[cast.arg.index()] {
+        Datum::Null => return Ok(Datum::Null),
+        Datum::Array(array) => array.clone(),
+        other => return Err(other.mismatch("array")),
+    };
+    let mut elems = Vec::with_capacity(array.elems.len());
+    for element in &array.elems {
+        interpreter.frame_and_caches().0[cast.element.index()] = element.clone();
+        interpreter.run_steps(&cast.cast.program.steps, 0)?;
+        elems.push(interpreter.frame_and_caches().0[cast.cast.slot.index()].clone());
     }
+    Ok(Datum::Array(Arc::new(ArrayValue {
+        elem_type: cast.element_type,
+        // An empty `oidvector` has a dimension; an empty array has none.
+        dims: if elems.is_empty() { Default::default() } else { array.dims.clone() },
+        elems,
+    })))
 }

@@ -95,7 +95,7 @@ pub fn compare_with_elements(
     };
     let mut pair = [scalar.clone(), Datum::Null];
     for at in places {
-        pair[1] = elements[at].clone();
+        pair[1].set_copy(&elements[at]);
         match if op.strict && pair[1].is_null() { Datum::Null } else { (op.function)(context, &pair)? } {
             Datum::Bool(answer) if answer == op.any => return Ok(Datum::Bool(answer)),
             Datum::Bool(_) => {}

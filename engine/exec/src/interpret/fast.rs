@@ -3,6 +3,7 @@
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, compare};
+use redoubt_plan::Slot;
 use redoubt_plan::program::{Comparison, FastOp};
 use std::cmp::Ordering;
 
@@ -73,32 +74,55 @@ fn holds(comparison: Comparison, order: Ordering) -> bool {
     passing >> (order as i8 + 1) & 1 != 0
 }
 
-/// The most frequent comparisons, without making a datum; `None` for everything else.
-#[inline]
-pub fn test(op: FastOp, left: &Datum, right: &Datum) -> Option<bool> {
+/// Applies an operator to two slots and writes the third. Nothing is done for NULL, for an error and for rare operands,
+/// which are left to [`apply`].
+#[inline(always)]
+pub(super) fn apply_in_frame(op: FastOp, frame: &mut [Datum], [left, right, out]: [Slot; 3]) -> Option<()> {
+    let (left, right) = (&frame[left.index()], &frame[right.index()]);
+    macro_rules! put {
+        ($variant:ident, $value:expr) => {{
+            let value = $value;
+            frame[out.index()].set(Datum::$variant(value));
+        }};
+    }
     match (op, left, right) {
-        (FastOp::Int(how), Datum::Int4(left), Datum::Int4(right))
-        | (FastOp::Date(how), Datum::Date(left), Datum::Date(right)) => Some(holds(how, left.cmp(right))),
-        (FastOp::Int(how), Datum::Int8(left), Datum::Int8(right)) => Some(holds(how, left.cmp(right))),
-        (FastOp::Int(how), Datum::Int8(left), Datum::Int4(right)) => {
-            Some(holds(how, left.cmp(&i64::from(*right))))
+        (FastOp::Int(how), ..) => put!(Bool, holds(how, word(left)?.cmp(&word(right)?))),
+        (FastOp::Date(how), Datum::Date(a), Datum::Date(b)) => put!(Bool, holds(how, a.cmp(b))),
+        (FastOp::Timestamp(how), Datum::Timestamp(a), Datum::Timestamp(b))
+        | (FastOp::Timestamp(how), Datum::TimestampTz(a), Datum::TimestampTz(b)) => {
+            put!(Bool, holds(how, a.cmp(b)))
         }
-        (FastOp::Int(how), Datum::Int4(left), Datum::Int8(right)) => {
-            Some(holds(how, i64::from(*left).cmp(right)))
+        (FastOp::Text(how @ (Comparison::Eq | Comparison::Ne)), Datum::Text(a), Datum::Text(b)) => {
+            put!(Bool, (a == b) == (how == Comparison::Eq));
         }
+        (FastOp::Text(how), Datum::Text(a), Datum::Text(b)) => put!(Bool, holds(how, a.cmp(b))),
+        (FastOp::Float(how), Datum::Float8(a), Datum::Float8(b)) => put!(Bool, holds(how, a.partial_cmp(b)?)),
+        (FastOp::Oid(how), Datum::Oid(a), Datum::Oid(b)) => put!(Bool, holds(how, a.cmp(b))),
+        (FastOp::Int4Add, Datum::Int4(a), Datum::Int4(b)) => put!(Int4, a.checked_add(*b)?),
+        (FastOp::Int4Sub, Datum::Int4(a), Datum::Int4(b)) => put!(Int4, a.checked_sub(*b)?),
+        (FastOp::Int4Mul, Datum::Int4(a), Datum::Int4(b)) => put!(Int4, a.checked_mul(*b)?),
+        (FastOp::Int8Add, ..) => put!(Int8, word(left)?.checked_add(word(right)?)?),
+        (FastOp::Int8Sub, ..) => put!(Int8, word(left)?.checked_sub(word(right)?)?),
+        (FastOp::Int8Mul, ..) => put!(Int8, word(left)?.checked_mul(word(right)?)?),
+        _ => return None,
+    }
+    Some(())
+}
+
+/// An integer of any width.
+#[inline(always)]
+fn word(value: &Datum) -> Option<i64> {
+    match *value {
+        Datum::Int4(value) => Some(value.into()),
+        Datum::Int8(value) => Some(value),
+        Datum::Int2(value) => Some(value.into()),
         _ => None,
     }
 }
 
-/// An integer of any width.
 #[inline]
 fn int(value: &Datum) -> PgResult<i64> {
-    match value {
-        Datum::Int4(value) => Ok(i64::from(*value)),
-        Datum::Int8(value) => Ok(*value),
-        Datum::Int2(value) => Ok(i64::from(*value)),
-        other => Err(other.mismatch("an integer")),
-    }
+    word(value).ok_or_else(|| value.mismatch("an integer"))
 }
 
 #[inline]
@@ -187,10 +211,10 @@ mod tests {
                     let slow = function(&context, &[left.clone(), right.clone()])
                         .map_err(|error| error.message().to_owned());
                     assert_eq!(format!("{fast:?}"), format!("{slow:?}"), "{symbol}({left:?}, {right:?})");
-                    assert!(
-                        test(op, left, right)
-                            .is_none_or(|holds| matches!(slow, Ok(Datum::Bool(b)) if b == holds))
-                    );
+                    let mut frame = [left.clone(), right.clone(), Datum::Null];
+                    if apply_in_frame(op, &mut frame, [0, 1, 2].map(Slot)).is_some() {
+                        assert_eq!(format!("Ok({:?})", frame[2]), format!("{slow:?}"), "{symbol} in a frame");
+                    }
                 }
                 assert!(apply(op, left, &Datum::Null).unwrap().is_null());
             }

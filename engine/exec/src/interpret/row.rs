@@ -2,6 +2,7 @@
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Env, Oid, RecordValue, types};
+use redoubt_plan::Slot;
 use redoubt_plan::program::MakeRow;
 use std::sync::Arc;
 
@@ -17,6 +18,18 @@ pub(super) fn is_null(value: &Datum, negated: bool) -> bool {
             .all(|(field, _)| field.is_null() != negated),
         other => other.is_null() != negated,
     }
+}
+
+/// Copies a field that is there and of the type that the plan takes it for; false, with nothing done, otherwise.
+#[inline(never)]
+pub(super) fn copy_field(frame: &mut [Datum], row: Slot, field: i16, ty: (Oid, i32), out: Slot) -> bool {
+    let Ok([Datum::Record(row), out]) = frame.get_disjoint_mut([row.index(), out.index()]) else {
+        return false;
+    };
+    let at = field as usize - 1;
+    let Some(value) = row.field_of_type(at, ty).filter(|_| !row.desc.attrs[at].dropped) else { return false };
+    out.set_copy(value);
+    true
 }
 
 /// A field by attribute number.

@@ -10,8 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::TextSubscript;
 use redoubt_functions::limits::reserve_elements;
 use redoubt_functions::{
-    ArrayValue, Attribute, Datum, MAX_ARRAY_SIZE, Oid, RecordValue, TupleDesc, assign_element, assign_slice,
-    types,
+    ArrayValue, Datum, MAX_ARRAY_SIZE, Oid, RecordValue, TupleDesc, assign_element, assign_slice, types,
 };
 use redoubt_version::is_built_in;
 use std::sync::Arc;
@@ -37,17 +36,18 @@ impl Machine<'_> {
             [Step::Subscript { slice: false, upper: Some(index), .. }] if is_array => {
                 &[Place::Element(vec![self.subscript(index)?])][..]
             }
+            [Step::Field(name)] => &[Place::Field(name.clone())][..],
             path => &self.places(path, target.slot)?[..],
         };
         // Taken out, so that a large array or row need not be copied.
         let old = std::mem::replace(&mut self.values[target.slot], Datum::Null);
-        let name = self.function.variables[target.slot].name.clone();
-        let (value, result) = match self.with_part(old, ty, places, value, &name) {
+        let name = &self.function.variables[target.slot].name;
+        let (value, result) = match self.with_part(old, ty, places, value, name) {
             Ok(new) => (new, Ok(())),
             Err((error, old)) => (old, Err(error)),
         };
         value.check_nesting()?;
-        self.values[target.slot] = value;
+        self.values[target.slot].set(value);
         result
     }
 
@@ -85,14 +85,14 @@ impl Machine<'_> {
             && !value.datum.is_null()
         {
             value.datum.check_nesting()?;
-            self.values[slot] = value.datum;
+            self.values[slot].set(value.datum);
             return Ok(());
         }
         self.set_converted(slot, value)
     }
 
     fn set_converted(&mut self, slot: Slot, value: Value) -> PgResult<()> {
-        let function = self.function.clone();
+        let function = self.function;
         let variable = &function.variables[slot];
         let new = match &variable.ty {
             VariableType::Tested => value.datum,
@@ -118,7 +118,7 @@ impl Machine<'_> {
             return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message));
         }
         new.check_nesting()?;
-        self.values[slot] = new;
+        self.values[slot].set(new);
         Ok(())
     }
 
@@ -313,12 +313,12 @@ impl Machine<'_> {
         let is_triggers =
             self.table_row.as_ref().is_some_and(|(_, desc)| Arc::ptr_eq(&desc.attrs, &row.desc.attrs));
         if row.type_oid != types::RECORD && !is_triggers {
-            let scope = self.kept_access()?;
             // A variable may outlive its type.
-            if let Ok(desc) = scope.catalog().composite_desc(row.type_oid)
+            let now = self.look_up(|catalog| Ok(catalog.composite_desc(row.type_oid)))?;
+            if let Ok(desc) = now
                 && !crate::routine::same_columns(&row.desc, &desc)
             {
-                *row = Arc::new(row.converted(&desc, &scope.env())?);
+                *row = Arc::new(row.converted(&desc, &self.kept_access()?.env())?);
             }
         }
         Ok(())
@@ -395,8 +395,7 @@ impl Machine<'_> {
         if is_built_in(ty.type_oid) {
             return Ok(ty);
         }
-        let scope = self.kept_access()?;
-        let (type_oid, typmod) = scope.catalog().base_type(ty.type_oid, ty.typmod)?;
+        let (type_oid, typmod) = self.look_up(|catalog| catalog.base_type(ty.type_oid, ty.typmod))?;
         Ok(ColumnType { type_oid, typmod, ..ty })
     }
 
@@ -453,7 +452,7 @@ impl Machine<'_> {
     }
 
     fn assign_whole_row(&mut self, slot: Slot, row: Option<&[Datum]>, columns: &Columns) -> PgResult<()> {
-        let function = self.function.clone();
+        let function = self.function;
         let wanted = match &function.variables[slot].ty {
             VariableType::Row(ty, desc) => Some((ty.type_oid, self.current_columns(ty.type_oid, desc)?)),
             VariableType::Value(ty) => self.row_under_domain(ty.type_oid)?,
@@ -466,17 +465,11 @@ impl Machine<'_> {
         {
             return self.set(slot, Value { datum: record.clone(), ty: *ty });
         }
-        let attribute = |(name, ty): &(Arc<str>, ColumnType)| Attribute {
-            typmod: ty.typmod,
-            collation: ty.collation,
-            ..Attribute::new(name.clone(), ty.type_oid)
-        };
-        let known = match &self.values[slot] {
-            // The rows of a loop share what describes them.
-            Datum::Record(record) if describes(&record.desc, columns) => Some(record.desc.clone()),
-            _ => None,
-        };
-        let desc = known.unwrap_or_else(|| TupleDesc::new(columns.iter().map(attribute).collect::<Vec<_>>()));
+        // The rows of a query share what describes them.
+        let descs = &mut self.activation.row_descs;
+        descs.resize(descs.len().max(slot + 1), None);
+        descs[slot].take_if(|desc| !describes(desc, columns));
+        let desc = descs[slot].get_or_insert_with(|| super::returns::described(columns)).clone();
         let fields = match row {
             Some(row) => Box::from(&row[..columns.len()]),
             None => vec![Datum::Null; columns.len()].into(),
@@ -488,6 +481,9 @@ impl Machine<'_> {
             return Ok(());
         };
         let datum = match row {
+            Some(_) if record.is_described_by(&desc) => {
+                Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: record.fields }))
+            }
             Some(_) => self.cast_row(&record, type_oid, &desc)?,
             None => super::returns::null_row(type_oid, &desc),
         };
@@ -506,12 +502,11 @@ impl Machine<'_> {
         if type_oid == types::RECORD {
             return Ok(compiled.clone());
         }
-        let scope = self.kept_access()?;
         // A variable may outlive its type.
-        match scope.catalog().type_info(type_oid)? {
-            Some(_) => scope.catalog().composite_desc(type_oid),
+        self.look_up(|catalog| match catalog.type_info(type_oid)? {
+            Some(_) => catalog.composite_desc(type_oid),
             None => Ok(compiled.clone()),
-        }
+        })
     }
 }
 

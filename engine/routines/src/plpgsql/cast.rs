@@ -1,13 +1,13 @@
 //! Casts of values whose types are known only now: results of queries on their way into variables
 //! (PostgreSQL's `exec_cast_value`).
 
+use super::linked::{CastKey, is_self_contained};
 use super::machine::Machine;
 use redoubt_analyze::query::ColumnType;
 use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_transform};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, RowEvaluator};
 use redoubt_functions::{Attribute, Datum, Env, Oid, RecordValue, TupleDesc, io, types};
-use redoubt_plan::plan_row;
+use redoubt_plan::{RowProgram, plan_row};
 use redoubt_statement::plan_cache::Circumstances;
 use redoubt_statement::scope::StatementScope;
 use rustc_hash::FxHashMap;
@@ -17,31 +17,37 @@ use std::sync::Arc;
 /// The type of a NULL that stands for a missing value.
 pub(super) const UNKNOWN: ColumnType = ColumnType { type_oid: types::UNKNOWN, typmod: -1, collation: 0 };
 
-/// The casts that a session has compiled, by the types and the modifier.
+/// The casts that a session has compiled, by the types and modifiers.
 #[derive(Default)]
-pub(crate) struct Casts(RefCell<FxHashMap<(Oid, Oid, i32), Cast>>);
+pub(crate) struct Casts(RefCell<FxHashMap<CastKey, Arc<Cast>>>);
 
 struct Cast {
     /// Nothing while others change the catalogs: it is good for once.
     made_under: Option<Circumstances>,
     /// Nothing where only the text form leads from one type to the other.
-    evaluator: Option<RowEvaluator>,
+    program: Option<Arc<RowProgram>>,
+    is_self_contained: bool,
 }
 
 impl Machine<'_> {
     /// A value of a type as one of another, as an assignment makes it.
+    #[inline]
     pub fn cast(&mut self, value: Datum, from: ColumnType, to: (Oid, i32)) -> PgResult<Datum> {
         if from.type_oid == to.0 && (to.1 < 0 || to.1 == from.typmod) {
             return Ok(value);
         }
+        self.convert(value, from, to)
+    }
+
+    #[inline(never)]
+    fn convert(&mut self, value: Datum, from: ColumnType, to: (Oid, i32)) -> PgResult<Datum> {
         if value.is_null() && from.type_oid == types::UNKNOWN {
             // Only a domain can refuse it.
             let base = self.null_type(ColumnType { type_oid: to.0, typmod: to.1, collation: 0 })?;
             return self.cast(value, base, to);
         }
-        let scope = self.kept_access()?;
         if let Datum::Record(record) = &value
-            && let Some(desc) = composite(&scope, to.0)?
+            && let Some(desc) = composite(&*self.kept_access()?, to.0)?
         {
             return self.cast_row(record, to.0, &desc);
         }
@@ -52,29 +58,53 @@ impl Machine<'_> {
             let row = self.cast_row(record, base, &desc)?;
             return self.cast(row, ColumnType { type_oid: base, typmod: -1, collation: 0 }, to);
         }
-        let key = (from.type_oid, to.0, to.1);
-        // It is taken out while it computes: casting may call functions that cast.
-        let known = self.caller.routines.casts.0.borrow_mut().remove(&key);
-        let is_good = |made: &Circumstances| made.hold(&scope);
-        let mut cast = match known.filter(|cast| cast.made_under.as_ref().is_some_and(is_good)) {
+        let number = self.activation.number_of_cast(((from.type_oid, from.typmod), to));
+        if !self.is_ready(number)? {
+            return self.check_and_cast(number, value, from, to);
+        }
+        self.own_columns(number)[0].set(value);
+        let output = self.run_ready(number)?;
+        Ok(self.take_output(output).datum)
+    }
+
+    #[inline(never)]
+    fn check_and_cast(
+        &mut self,
+        number: usize,
+        value: Datum,
+        from: ColumnType,
+        to: (Oid, i32),
+    ) -> PgResult<Datum> {
+        let (casts, key) = (&self.caller.routines.casts.0, ((from.type_oid, from.typmod), to));
+        let known = casts.borrow().get(&key).cloned();
+        let may_be_marked = known.as_ref().is_none_or(|cast| cast.is_self_contained);
+        let scope = if may_be_marked { self.fresh_access()? } else { self.kept_access()? };
+        let cast = match known.filter(|cast| cast.made_under.as_ref().is_some_and(|made| made.hold(&scope))) {
             Some(cast) => cast,
-            None => self.compile_cast(&scope, from, to)?,
-        };
-        let env = scope.env();
-        let result = match &mut cast.evaluator {
-            Some(evaluator) => {
-                let storage = self.storage(&scope);
-                let context = ExecContext { env: &env, storage: &storage };
-                evaluator
-                    .evaluate(&context, std::slice::from_ref(&value))
-                    .map(|()| evaluator.output(0).clone())
+            None => {
+                let cast = Arc::new(self.compile_cast(&scope, from, to)?);
+                casts.borrow_mut().insert(key, cast.clone());
+                cast
             }
-            None if value.is_null() => io::null_input(to.0, &env),
-            None => io::output_string(&value, from.type_oid, &env)
-                .and_then(|text| io::input(to.0, to.1, &text, &env)),
         };
-        self.caller.routines.casts.0.borrow_mut().insert(key, cast);
-        result
+        let Some(program) = &cast.program else {
+            let env = scope.env();
+            return match value {
+                Datum::Null => io::null_input(to.0, &env),
+                _ => io::input(to.0, to.1, &io::output_text(&value, from.type_oid, &env)?, &env),
+            };
+        };
+        self.link(
+            number,
+            program,
+            ColumnType { type_oid: to.0, typmod: to.1, collation: 0 },
+            std::iter::empty(),
+        );
+        if may_be_marked && cast.is_self_contained && cast.made_under.is_some() {
+            self.mark(number, &scope, std::iter::empty());
+        }
+        self.own_columns(number)[0].set(value);
+        Ok(self.run_linked(number, &scope)?.datum)
     }
 
     /// The composite type that a domain is over, and its columns. Nothing for other types.
@@ -97,13 +127,15 @@ impl Machine<'_> {
         let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
         let expr = analyze_transform(None, 1, to, &table, context)?;
         let settings = self.caller.tx.planner_settings();
-        let evaluator = match expr {
-            None => None,
-            Some(expr) => Some(self.caller.tx.with_planner(scope, &settings, |planner| {
-                plan_row(&[expr], &desc, planner).map(RowEvaluator::new)
-            })?),
-        };
-        Ok(Cast { made_under: Circumstances::recorded(scope, recording), evaluator })
+        let is_self_contained = expr.as_ref().is_some_and(is_self_contained);
+        let program =
+            match expr {
+                None => None,
+                Some(expr) => Some(self.caller.tx.with_planner(scope, &settings, |planner| {
+                    plan_row(&[expr], &desc, planner).map(Arc::new)
+                })?),
+            };
+        Ok(Cast { made_under: Circumstances::recorded(scope, recording), program, is_self_contained })
     }
 
     /// A row as one of other columns, by their places (`exec_move_row`): what is missing is NULL, what is too much
@@ -143,10 +175,16 @@ impl Machine<'_> {
 
     /// Whether a condition holds; NULL does not.
     pub fn condition(&mut self, expression: &super::expression::Expression) -> PgResult<bool> {
-        let value = self.value(expression)?;
-        if let (Datum::Bool(holds), types::BOOL) = (&value.datum, value.ty.type_oid) {
-            return Ok(*holds);
-        }
+        let value = if self.is_ready(expression.number)? {
+            let (output, ty) =
+                self.run_ready(expression.number).map_err(|error| expression.blame_position(error))?;
+            if ty.type_oid == types::BOOL {
+                return Ok(matches!(self.values[output], Datum::Bool(true)));
+            }
+            self.take_output((output, ty))
+        } else {
+            self.check_and_compute(expression)?
+        };
         Ok(matches!(self.cast(value.datum, value.ty, (types::BOOL, -1))?, Datum::Bool(true)))
     }
 }

@@ -61,6 +61,7 @@ struct Compiler<'a> {
     parameters: Vec<Slot>,
     outputs: Vec<Slot>,
     conflict: NameConflict,
+    next_program: Cell<usize>,
     next_id: usize,
     /// Where the compiler is.
     line: &'a Cell<u32>,
@@ -129,6 +130,7 @@ fn compile_body(
         parameters: Vec::new(),
         outputs: Vec::new(),
         conflict,
+        next_program: Cell::new(0),
         next_id: 0,
         line,
         looks_up: false,
@@ -150,6 +152,8 @@ fn compile_body(
         VariableType::Record | VariableType::Tested => None,
     });
     let row_types = scope.row_types_in(declared.collect())?;
+    let words = rows.map(|_| words(source.text)).unwrap_or_default();
+    let is_named = |at: &usize| words.iter().any(|word| word == TRIGGER_VARIABLES[*at].0);
     Ok(Function {
         signature: source.signature.clone(),
         row: source.row.cloned(),
@@ -162,7 +166,10 @@ fn compile_body(
         body: block,
         print_strict_params,
         rows,
-        reads_system_columns: rows.is_some() && super::expression::names_system_column(&words(source.text)),
+        reads_system_columns: super::expression::names_system_column(&words),
+        named_trigger_variables: (0..TRIGGER_VARIABLES.len()).filter(is_named).collect(),
+        programs: compiler.next_program.get(),
+        idle: Default::default(),
         looks_up: compiler.looks_up || scope.catalog().type_info_must(source.result)?.typtype == 'c',
         row_types,
         made_under: recording.finish(),
@@ -297,7 +304,8 @@ impl Compiler<'_> {
                 }
             }
         }
-        Expression::read(&fragment.text, form, inputs, self.conflict)
+        let number = self.next_program.replace(self.next_program.get() + 2);
+        Expression::read(&fragment.text, form, inputs, self.conflict, number)
             .map_err(|error| error.moved_by(fragment.pos))
     }
 

@@ -46,7 +46,7 @@ impl Machine<'_> {
 
     /// OPEN of a cursor that was declared with its query.
     pub fn open_declared(&mut self, slot: Slot, arguments: &[Expression]) -> PgResult<()> {
-        let function = self.function.clone();
+        let function = self.function;
         let declared = function.variables[slot].cursor.map(|at| &function.cursors[at]);
         let declared = declared.ok_or_else(|| PgError::internal("an unbound cursor has no query"))?;
         for (parameter, argument) in declared.parameters.iter().zip(arguments) {
@@ -63,6 +63,7 @@ impl Machine<'_> {
             Some(utility) => self.utility_for_cursor(utility, query.params(self))?,
             None => CursorQuery::Planned(query.plan(self).map_err(|error| query.blame(error))?.0),
         };
+        self.forget_scope();
         let values = query.values(self);
         let host = self.caller.host;
         let variable = &self.function.variables[slot];

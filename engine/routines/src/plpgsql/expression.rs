@@ -3,30 +3,26 @@
 //! executor (`exec_eval_simple_expr`).
 
 mod origin;
+mod simple;
 
-use super::direct::{Direct, NoValue};
 use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
 pub(super) use crate::caller::Columns;
 use crate::routine::same_columns;
 pub(crate) use origin::{Form, Origin};
 use parking_lot::Mutex;
-use redoubt_analyze::properties;
-use redoubt_analyze::query::{ColumnType, CommandType, Expr, Query};
+use redoubt_analyze::query::{ColumnType, Query};
 use redoubt_analyze::{
     AnalyzeContext, NameConflict, Params, RecordFields, VariableName, VariableNames, analyze_statement, visit,
 };
-use redoubt_catalog::Dependencies;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, RowEvaluator};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
-use redoubt_plan::plan_row;
 use redoubt_sql::tree::{self as ast, DmlStatement, StatementKind, UtilityStatement};
-use redoubt_statement::plan_cache::{CachedPlan, Circumstances, unless_data_exception};
-use redoubt_statement::privileges::{check_execute, guarded_functions};
-use redoubt_statement::row_types::RowTypes;
+use redoubt_statement::plan_cache::{CachedPlan, unless_data_exception};
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
+use simple::Simple;
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// A variable that the text may mean.
@@ -40,6 +36,8 @@ pub(super) struct Input {
 /// A piece of SQL.
 pub(super) struct Expression {
     pub origin: Origin,
+    /// That of its program in an activation. The next is that of the element which it appends to an array.
+    pub number: usize,
     statement: StatementKind,
     inputs: Vec<Input>,
     /// The names in the text.
@@ -59,7 +57,7 @@ struct Ready {
 
 /// What a variable was when a plan was made.
 #[derive(Clone, Debug)]
-enum Shape {
+pub(super) enum Shape {
     Fixed,
     Tested(Oid),
     Unassigned,
@@ -73,24 +71,31 @@ enum Kept {
     Query(Arc<CachedPlan>, Columns),
 }
 
-/// An expression over variables alone.
-struct Simple {
-    /// `None` if others were changing the catalogs: then it serves once.
-    made_under: Option<Circumstances>,
-    row_types: RowTypes,
-    expr: Expr,
-    /// The variables, as columns of the row that it is computed over.
-    row: TupleDesc,
-    ty: ColumnType,
-    /// Whether it may look at anything but its variables.
-    is_immutable: bool,
-    /// Functions that not everybody may call.
-    guarded: Vec<Oid>,
-    direct: Option<Direct>,
-    /// More than one is needed where a function calls itself.
-    evaluators: Mutex<Vec<(Box<RowEvaluator>, Dependencies)>>,
-    /// Of `array_append(variable, element)`: the variable, and the element by itself.
-    appends: Option<(Slot, Box<Simple>)>,
+impl Shape {
+    pub fn of(machine: &Machine<'_>, slot: Slot) -> Shape {
+        match &machine.function.variables[slot].ty {
+            VariableType::Value(_) | VariableType::Row(..) => Shape::Fixed,
+            VariableType::Tested => Shape::Tested(machine.tested_type(slot).type_oid),
+            VariableType::Record => match machine.columns_of(slot) {
+                Some((type_oid, desc)) => Shape::Record(type_oid, desc.clone()),
+                None => Shape::Unassigned,
+            },
+        }
+    }
+
+    /// Whether a variable still has it.
+    #[inline]
+    pub fn fits(&self, machine: &Machine<'_>, slot: Slot) -> bool {
+        match self {
+            Shape::Fixed => true,
+            Shape::Tested(oid) => machine.tested_type(slot).type_oid == *oid,
+            Shape::Unassigned => machine.columns_of(slot).is_none(),
+            Shape::Record(type_oid, desc) => machine.columns_of(slot).is_some_and(|(now, columns)| {
+                *type_oid == now && (Arc::ptr_eq(&desc.attrs, &columns.attrs) || same_columns(desc, columns))
+            }),
+            Shape::Table(..) => false,
+        }
+    }
 }
 
 /// A value with its type.
@@ -104,7 +109,13 @@ impl Expression {
     ///
     /// # Errors
     /// Those of syntax, with positions in the text.
-    pub fn read(text: &str, form: Form, inputs: Vec<Input>, conflict: NameConflict) -> PgResult<Expression> {
+    pub fn read(
+        text: &str,
+        form: Form,
+        inputs: Vec<Input>,
+        conflict: NameConflict,
+        number: usize,
+    ) -> PgResult<Expression> {
         let statement = match form {
             Form::Value | Form::Perform => redoubt_sql::plpgsql::parse_value(text, 0)?.kind,
             Form::Assignment(from) => redoubt_sql::plpgsql::parse_value(text, from)?.kind,
@@ -120,6 +131,7 @@ impl Expression {
         let (words, ready) = (redoubt_sql::plpgsql::words(text), Mutex::default());
         Ok(Expression {
             origin: Origin { text: text.into(), form },
+            number,
             statement,
             inputs,
             names_system_column: names_system_column(&words),
@@ -155,15 +167,14 @@ impl Expression {
         self.origin.blame(error)
     }
 
+    /// An error of its program names it only for the sake of a position.
+    #[cold]
+    pub fn blame_position(&self, error: PgError) -> PgError {
+        if error.fields().position.is_some() { self.blame(error) } else { error }
+    }
+
     fn shapes(&self, machine: &Machine<'_>) -> Vec<Shape> {
-        let shape = |input: &Input| match &machine.function.variables[input.slot].ty {
-            VariableType::Value(_) | VariableType::Row(..) => Shape::Fixed,
-            VariableType::Tested => Shape::Tested(machine.tested_type(input.slot).type_oid),
-            VariableType::Record => match machine.columns_of(input.slot) {
-                Some((type_oid, desc)) => Shape::Record(type_oid, desc.clone()),
-                None => Shape::Unassigned,
-            },
-        };
+        let shape = |input: &Input| Shape::of(machine, input.slot);
         let tables = self.tables(machine).map(|(name, ty, _)| Shape::Table(name.clone(), ty.type_oid));
         self.inputs.iter().map(shape).chain(tables).collect()
     }
@@ -192,18 +203,7 @@ impl Expression {
             _ => false,
         });
         let same_tables = same_tables && tables.next().is_none();
-        same_tables
-            && self.inputs.iter().zip(shapes).all(|(input, shape)| {
-                match (shape, machine.columns_of(input.slot)) {
-                    (Shape::Fixed, _) => true,
-                    (Shape::Tested(oid), _) => machine.tested_type(input.slot).type_oid == *oid,
-                    (Shape::Unassigned, columns) => columns.is_none(),
-                    (Shape::Record(type_oid, desc), Some((now, columns))) => {
-                        *type_oid == now && same_columns(desc, columns)
-                    }
-                    (Shape::Record(..) | Shape::Table(..), _) => false,
-                }
-            })
+        same_tables && self.inputs.iter().zip(shapes).all(|(input, shape)| shape.fits(machine, input.slot))
     }
 
     /// The variables as parameters: their names and types.
@@ -277,159 +277,7 @@ impl Expression {
         dml.ok_or_else(|| PgError::internal("a utility statement was to be planned"))
     }
 
-    /// The value, if it can be computed without an executor; nothing otherwise.
-    pub fn simple_value(&self, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
-        // A direct expression calls no routine, so it cannot come back for the lock.
-        if let (Some(Ready { plan: Kept::Simple(simple), shapes }), Some(scope)) =
-            (&*self.ready.lock(), &machine.scope)
-            && simple.direct.is_some()
-            && self.fits(machine, shapes)
-            && simple.is_good(scope)
-            && let Some(value) = simple.direct_value(machine, scope)?
-        {
-            return Ok(Some(value));
-        }
-        self.simple(machine)?.map(|simple| self.compute(&simple, machine)).transpose()
-    }
-
-    /// The value, if it is of this integer type, not NULL, and can be computed directly.
-    #[inline]
-    pub fn direct_integer(&self, type_oid: Oid, machine: &Machine<'_>) -> PgResult<Option<i64>> {
-        if let (Some(Ready { plan: Kept::Simple(simple), shapes }), Some(scope)) =
-            (&*self.ready.lock(), &machine.scope)
-            && let Some(direct) = &simple.direct
-            && simple.ty.type_oid == type_oid
-            && self.fits(machine, shapes)
-            && simple.is_good(scope)
-        {
-            return match direct.integer(&machine.values, &scope.env()) {
-                Ok(value) => Ok(Some(value)),
-                Err(NoValue::Failed(error)) => Err(error),
-                Err(NoValue::LeftToEvaluator) => Ok(None),
-            };
-        }
-        Ok(None)
-    }
-
-    /// If the expression appends an element to the array in this variable: the element.
-    pub fn appended_to(&self, slot: Slot, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
-        let Some(simple) = self.simple(machine)? else { return Ok(None) };
-        let element = simple.appends.as_ref().filter(|(array, _)| *array == slot);
-        element.map(|(_, element)| self.compute(element, machine)).transpose()
-    }
-
-    fn simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<Simple>>> {
-        let known = match &*self.ready.lock() {
-            Some(Ready { plan: Kept::Query(..), shapes }) if self.fits(machine, shapes) => return Ok(None),
-            Some(Ready { plan: Kept::Simple(simple), shapes }) if self.fits(machine, shapes) => {
-                Some(simple.clone())
-            }
-            _ => None,
-        };
-        let scope = machine.kept_access()?;
-        let simple = match known.filter(|simple| simple.is_good(&scope)) {
-            Some(simple) => Some(simple),
-            None => self.analyze_simple(machine, &scope).map_err(|error| self.blame(error))?,
-        };
-        let Some(simple) = simple else { return Ok(None) };
-        if scope.await_row_types(&simple.row_types)? {
-            machine.forget_scope();
-            return self.simple(machine);
-        }
-        if simple.made_under.is_none() {
-            // In a newer scope the next analysis can be kept.
-            machine.forget_scope();
-        }
-        Ok(Some(simple))
-    }
-
-    fn compute(&self, simple: &Simple, machine: &mut Machine<'_>) -> PgResult<Value> {
-        let scope = if simple.is_immutable { machine.kept_access()? } else { machine.new_access()? };
-        if let Some(value) = simple.direct_value(machine, &scope)? {
-            return Ok(value);
-        }
-        for function in &simple.guarded {
-            check_execute(&scope.catalog(), machine.caller.tx.facts.user_oid(), *function)?;
-        }
-        let pooled = simple.evaluators.lock().pop();
-        let (mut evaluator, made_from) = match pooled {
-            Some((evaluator, made_from)) if scope.catalog().satisfies(&made_from) => {
-                (evaluator, Some(made_from))
-            }
-            _ => {
-                let recording = scope.catalog().record();
-                (Box::new(simple.evaluator(machine, &scope)?), recording.finish())
-            }
-        };
-        let env = scope.env();
-        let storage = machine.storage(&scope);
-        let context = ExecContext { env: &env, storage: &storage };
-        let computed = evaluator.evaluate(&context, &self.values(machine));
-        let datum = evaluator.output(0).clone();
-        // Whoever assigns to a large variable next should not have to copy it.
-        evaluator.forget_row();
-        simple.evaluators.lock().extend(made_from.map(|made_from| (evaluator, made_from)));
-        if !simple.is_immutable {
-            machine.forget_scope();
-        }
-        computed.map_err(|error| match error.fields().position {
-            Some(_) => self.blame(error),
-            None => error,
-        })?;
-        Ok(Value { datum, ty: simple.ty })
-    }
-
-    /// Analyzes the expression, and keeps it if it is nothing but that.
-    fn analyze_simple(
-        &self,
-        machine: &Machine<'_>,
-        scope: &StatementScope<'_>,
-    ) -> PgResult<Option<Arc<Simple>>> {
-        let (env, recording) = (scope.env(), scope.catalog().record());
-        let params = self.params(machine);
-        let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
-        let (mut query, _) = analyze_statement(&self.dml()?, context)?;
-        if !is_simple(&query) {
-            return Ok(None);
-        }
-        let row_types = scope.row_types_of(&mut query)?;
-        let made_under = Circumstances::recorded(scope, recording);
-        let guarded = guarded_functions(&scope.catalog(), &query)?;
-        let mut expr = query.target_list.swap_remove(0).expr;
-        let is_immutable = properties::is_immutable(&expr);
-        visit::params_to_columns(&mut expr);
-        let attribute = |input: &Input| {
-            let ty = machine.type_of(input.slot);
-            let attribute = Attribute::new(input.name.clone(), ty.type_oid);
-            Attribute { collation: ty.collation, ..attribute }
-        };
-        let tables = self.tables(machine).map(|(name, ty, _)| Attribute::new(name.clone(), ty.type_oid));
-        let system_rows = self.system_rows(machine).iter().map(|_| Attribute::new("", types::RECORD));
-        let row = TupleDesc::new(
-            self.inputs.iter().map(attribute).chain(tables).chain(system_rows).collect::<Vec<_>>(),
-        );
-        let simple_of = |expr: &Expr, appends| Simple {
-            made_under: made_under.clone(),
-            row_types: row_types.clone(),
-            expr: expr.clone(),
-            row: row.clone(),
-            ty: expr.ty(),
-            is_immutable,
-            guarded: guarded.clone(),
-            direct: Direct::of(expr, &self.inputs, &env, 0).filter(|_| guarded.is_empty()),
-            evaluators: Mutex::default(),
-            appends,
-        };
-        let appends = appended(&expr).and_then(|(input, element)| {
-            Some((self.inputs.get(input)?.slot, Box::new(simple_of(element, None))))
-        });
-        let simple = Arc::new(simple_of(&expr, appends));
-        let plan = Kept::Simple(simple.clone());
-        *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
-        Ok(Some(simple))
-    }
-
-    /// The plan of a query, its tables locked.
+    /// The plan of a query, its tables locked. If it was kept, the machine is left with the scope to run it in.
     pub fn plan(&self, machine: &mut Machine<'_>) -> PgResult<(Planned, Columns)> {
         let caller = machine.caller;
         let callers = machine.callers.clone();
@@ -447,8 +295,9 @@ impl Expression {
             {
                 return Ok(custom);
             }
-            if let Some(planned) = caller.tx.reuse_under(&generic, look)? {
-                return Ok((planned, columns));
+            if let Some(scope) = caller.tx.revalidate(&generic, look()?, look)? {
+                machine.scope = Some(Rc::new(scope));
+                return Ok((generic.planned.clone(), columns));
             }
         }
         let mut columns: Columns = Arc::new([]);
@@ -500,51 +349,6 @@ impl Expression {
     }
 }
 
-impl Simple {
-    #[inline]
-    fn is_good(&self, scope: &StatementScope<'_>) -> bool {
-        self.made_under.as_ref().is_some_and(|made_under| made_under.hold(scope))
-    }
-
-    #[inline]
-    fn direct_value(&self, machine: &Machine<'_>, scope: &StatementScope<'_>) -> PgResult<Option<Value>> {
-        match self.direct.as_ref().map(|direct| direct.value(&machine.values, &scope.env())) {
-            Some(Ok(datum)) => Ok(Some(Value { datum: datum.into_owned(), ty: self.ty })),
-            Some(Err(NoValue::Failed(error))) => Err(error),
-            Some(Err(NoValue::LeftToEvaluator)) | None => Ok(None),
-        }
-    }
-
-    fn evaluator(&self, machine: &Machine<'_>, scope: &StatementScope<'_>) -> PgResult<RowEvaluator> {
-        let settings = machine.caller.tx.planner_settings();
-        machine.caller.tx.with_planner(scope, &settings, |planner| {
-            plan_row(std::slice::from_ref(&self.expr), &self.row, planner).map(RowEvaluator::new)
-        })
-    }
-}
-
-/// Whether a query does nothing but compute one value (`exec_is_simple_query`).
-fn is_simple(query: &Query) -> bool {
-    let [entry] = query.target_list.as_slice() else { return false };
-    let plain = query.command == CommandType::Select
-        && query.rtable.is_empty()
-        && query.jointree.items.is_empty()
-        && query.jointree.quals.is_none()
-        && query.group_by.is_empty()
-        && query.grouping_sets.is_none()
-        && query.having.is_none()
-        && !query.has_aggs
-        && query.windows.is_empty()
-        && !query.has_target_srfs
-        && query.distinct.is_none()
-        && query.sort.is_empty()
-        && query.limit_offset.is_none()
-        && query.limit_count.is_none()
-        && query.ctes.is_empty()
-        && query.set_operation.is_none();
-    plain && !visit::any(&entry.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
-}
-
 pub(super) fn columns_of(query: &Query) -> Columns {
     let outputs = query.outputs();
     let shown = outputs.iter().filter(|entry| !entry.junk);
@@ -559,15 +363,6 @@ fn fields_of(desc: &TupleDesc) -> Vec<(Arc<str>, ColumnType)> {
         (name, ColumnType { type_oid, typmod: attribute.typmod, collation: attribute.collation })
     };
     desc.attrs.iter().map(field).collect()
-}
-
-/// Of `array_append(variable, element)` and `variable || element`: the variable's place among the inputs, and the element.
-fn appended(expr: &Expr) -> Option<(usize, &Expr)> {
-    /// `pg_proc.oid` of `array_append`.
-    const ARRAY_APPEND: Oid = 378;
-    let Expr::Call(call) = expr else { return None };
-    let [Expr::Var(array), element] = &call.args[..] else { return None };
-    (call.proc_oid == ARRAY_APPEND).then(|| (array.attno as usize - 1, element))
 }
 
 pub(super) fn names_system_column(words: &[String]) -> bool {

@@ -6,7 +6,10 @@ use redoubt_statement::transaction::Transaction;
 
 /// How what a check finds is reported, if the check is on.
 pub(super) fn severity_of(tx: Transaction<'_>, check: &str) -> Option<Severity> {
-    let lists = |setting| tx.settings.text(setting).split(',').any(|word| [check, "all"].contains(&word));
+    let lists = |setting| {
+        let checks = tx.settings.text(setting);
+        &*checks != "none" && checks.split(',').any(|word| [check, "all"].contains(&word))
+    };
     if lists(Parameter::PlpgsqlExtraErrors) {
         Some(Severity::Error)
     } else {

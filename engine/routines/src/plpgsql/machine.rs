@@ -2,20 +2,24 @@
 
 use super::expression::Form;
 use super::expression::{Columns, Expression, Origin, Value};
+use super::linked::{Activation, UNVERIFIED};
 use super::program::{Function, Slot, VariableType};
 use crate::caller::Caller;
 use redoubt_analyze::query::{ColumnType, CommandType};
+use redoubt_catalog::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{Datum, Oid, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_statement::audit::AuditedPlan;
+use redoubt_statement::env::StatementEnv;
 use redoubt_statement::in_use::InnerQuery;
 use redoubt_statement::nested::NestedMeter;
 use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -31,8 +35,20 @@ pub(crate) struct Frame {
 /// One call of a function.
 pub(super) struct Machine<'s> {
     pub caller: Caller<'s>,
-    pub function: Arc<Function>,
+    pub function: &'s Arc<Function>,
+    /// The variables, and behind them the slots of the activation's programs.
     pub values: Vec<Datum>,
+    pub activation: Box<Activation>,
+    /// The environment of the statement that waits for the call.
+    pub callers_env: Option<&'s StatementEnv<'s>>,
+    /// The activation's generation, while its stamp is known to hold.
+    pub verified: Cell<u64>,
+    /// What that was found in, unless it was `scope`.
+    pub verified_env: Option<&'s StatementEnv<'s>>,
+    /// Only self-contained programs have run since `scope` was made.
+    pub is_scope_fresh: Cell<bool>,
+    /// Its [`Frame`] has the statement at hand.
+    is_place_published: Cell<bool>,
     /// The types of values that CASE statements test.
     tested: Vec<(Slot, ColumnType)>,
     /// Of a trigger for rows: the type and the columns of its table.
@@ -71,13 +87,25 @@ pub(super) struct Machine<'s> {
 }
 
 impl<'s> Machine<'s> {
-    pub fn new(caller: Caller<'s>, function: Arc<Function>, callers: Option<Snapshot>, atomic: bool) -> Self {
-        let mut values = vec![Datum::Null; function.variables.len()];
-        values[function.found] = Datum::Bool(false);
+    #[inline]
+    pub fn new(
+        caller: Caller<'s>,
+        function: &'s Arc<Function>,
+        callers: Option<Snapshot>,
+        atomic: bool,
+    ) -> Self {
+        let (activation, mut values) = function.activate();
+        values[function.found].set(Datum::Bool(false));
         Machine {
             caller,
             values,
             function,
+            activation,
+            callers_env: None,
+            verified: Cell::new(UNVERIFIED),
+            verified_env: None,
+            is_scope_fresh: Cell::new(false),
+            is_place_published: Cell::new(true),
             tested: Vec::new(),
             table_row: None,
             tables: Vec::new(),
@@ -114,6 +142,7 @@ impl<'s> Machine<'s> {
 
     /// The type and the columns that a variable of type `record` has now: its row's. A trigger's NEW or OLD has the table's
     /// even when the event has no such row; it is NULL then.
+    #[inline]
     pub fn columns_of(&self, slot: Slot) -> Option<(Oid, &TupleDesc)> {
         match &self.values[slot] {
             Datum::Record(record) => Some((record.type_oid, &record.desc)),
@@ -140,13 +169,20 @@ impl<'s> Machine<'s> {
     /// A way to the catalogs and tables that is good enough for what looks at nothing but variables.
     pub fn kept_access(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
         if let Some(scope) = &self.scope {
+            self.before_users_code();
             return Ok(scope.clone());
         }
         self.new_access()
     }
 
+    /// The same with the search path and the catalogs of now.
+    pub fn fresh_access(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
+        if self.is_scope_fresh.get() { self.kept_access() } else { self.new_access() }
+    }
+
     /// The same as of now.
     pub fn new_access(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
+        self.forget_scope();
         if self.callers.is_none() {
             // It sees what the statements before it have done, its caller's so far among them.
             self.caller.tx.txn().advance_command()?;
@@ -158,7 +194,40 @@ impl<'s> Machine<'s> {
 
     /// Something has happened that the next expression must see.
     pub fn forget_scope(&mut self) {
+        self.before_users_code();
         self.scope = None;
+    }
+
+    /// What follows may ask where this call is, and change settings or the catalogs. Whoever takes a scope says so.
+    #[inline]
+    fn before_users_code(&self) {
+        self.verified.set(UNVERIFIED);
+        self.is_scope_fresh.set(false);
+        if !self.is_place_published.replace(true)
+            && let Some(frame) = self.caller.routines.stack.borrow_mut().last_mut()
+        {
+            (frame.line, frame.doing, frame.statement) = (self.line, self.doing, None);
+        }
+    }
+
+    /// Moves on to a line, and what is done there.
+    #[inline(always)]
+    pub fn set_place(&mut self, place: (u32, &'static str)) {
+        (self.line, self.doing) = place;
+        self.is_place_published.set(false);
+    }
+
+    /// The caller's environment, if it sees the catalogs as they are now.
+    pub fn current_callers_env(&self) -> Option<&'s StatementEnv<'s>> {
+        self.callers_env.filter(|env| env.catalog.version().is_some())
+    }
+
+    /// Looks something up by its OID.
+    pub fn look_up<T>(&mut self, find: impl FnOnce(CatalogView<'_>) -> PgResult<T>) -> PgResult<T> {
+        match self.current_callers_env() {
+            Some(env) => find(env.catalog),
+            None => find(self.kept_access()?.catalog()),
+        }
     }
 
     pub fn storage<'a>(&self, scope: &'a StatementScope<'_>) -> Storage<'a> {
@@ -167,6 +236,16 @@ impl<'s> Machine<'s> {
 
     /// Computes an expression.
     pub fn value(&mut self, expression: &Expression) -> PgResult<Value> {
+        if !self.is_ready(expression.number)? {
+            return self.check_and_compute(expression);
+        }
+        let output = self.run_ready(expression.number).map_err(|error| expression.blame_position(error))?;
+        Ok(self.take_output(output))
+    }
+
+    /// The same for one that is not ready.
+    #[inline(never)]
+    pub fn check_and_compute(&mut self, expression: &Expression) -> PgResult<Value> {
         if let Some(value) = expression.simple_value(self)? {
             return Ok(value);
         }
@@ -214,12 +293,13 @@ impl<'s> Machine<'s> {
 
     /// Shows callees which SQL has called them.
     pub fn publish_statement(&self, statement: Option<&Origin>) {
+        self.before_users_code();
         if let Some(frame) = self.caller.routines.stack.borrow_mut().last_mut() {
             frame.statement = statement.cloned();
         }
     }
 
-    /// Begins to run a plan.
+    /// Begins to run a plan, which was made or checked after [`Machine::begin_statement`].
     pub fn run_plan(
         &mut self,
         Planned { plan, param_types, .. }: Planned,
@@ -238,7 +318,7 @@ impl<'s> Machine<'s> {
             };
             self.check_volatile(tag).map_err(|error| origin.blame(error))?;
         }
-        let scope = self.new_access()?;
+        let scope = self.kept_access()?;
         let meter = NestedMeter::new(self.caller.tx, Some(&plan));
         let mut values = std::borrow::Cow::Borrowed(values);
         if self.utilities_before != self.caller.routines.utilities_run.get() {
@@ -287,6 +367,7 @@ pub(super) struct Running<'s> {
 impl Running<'_> {
     /// Fetches the next row; false at the end.
     pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
+        machine.before_users_code();
         let env = self.scope.env();
         let storage = machine.storage(&self.scope);
         let context = ExecContext { env: &env, storage: &storage };

@@ -1,7 +1,9 @@
 //! A function, compiled: names have become numbers of variables, SQL has been read.
 
 use super::expression::Expression;
+use super::linked::Activation;
 use crate::routine::Shape;
+use parking_lot::Mutex;
 use redoubt_analyze::query::ColumnType;
 use redoubt_catalog::Dependencies;
 use redoubt_catalog::rows::PgProc;
@@ -34,6 +36,13 @@ pub(crate) struct Function {
     pub(super) rows: Option<(Slot, Slot)>,
     /// Whether a trigger function may ask for `new.ctid` or the like.
     pub(super) reads_system_columns: bool,
+    /// Which of `TRIGGER_VARIABLES` its text names. The others get no values.
+    pub(super) named_trigger_variables: Vec<usize>,
+    /// How many numbers its expressions have for their programs.
+    pub(super) programs: usize,
+    /// The activations that no call is using.
+    #[allow(clippy::vec_box, reason = "each call moves one out and in")]
+    pub(super) idle: Mutex<Vec<Box<Activation>>>,
     /// Whether it has types of tables' rows or columns.
     pub(super) looks_up: bool,
     /// Those of its variables.
@@ -137,6 +146,8 @@ pub(super) struct Destination {
 
 pub(super) struct Statement {
     pub line: u32,
+    /// [`Kind::name`].
+    pub name: &'static str,
     pub kind: Kind,
 }
 
@@ -267,10 +278,10 @@ pub(super) struct Raise {
     pub options: Vec<(RaiseOption, Expression)>,
 }
 
-impl Statement {
+impl Kind {
     /// What error messages call it (PostgreSQL's `plpgsql_stmt_typename`).
     pub fn name(&self) -> &'static str {
-        match &self.kind {
+        match self {
             Kind::Block(_) => "statement block",
             Kind::Assign(..) => "assignment",
             Kind::If { .. } => "IF",

@@ -22,7 +22,7 @@ impl Machine<'_> {
             return keep_value(&mut self.results, row);
         };
         let (is_variable, value) = (value.is_one_name(), self.value(value)?);
-        let function = self.function.clone();
+        let function = self.function;
         let result = match &function.shape {
             Shape::Void => Datum::Void,
             Shape::Scalar(oid) => match &value.datum {
@@ -66,7 +66,7 @@ impl Machine<'_> {
         let columns = rows.columns();
         let given = described(&columns);
         let message = "structure of query does not match function result type";
-        let function = self.function.clone();
+        let function = self.function;
         let wanted = match &function.shape {
             Shape::Row { type_oid, desc } => Some((*type_oid, desc.clone())),
             Shape::Scalar(oid) => Some((*oid, TupleDesc::new(vec![Attribute::new("value", *oid)]))),
@@ -106,7 +106,7 @@ impl Machine<'_> {
 
     /// The output parameters as the function's value.
     pub fn outputs(&mut self) -> PgResult<Datum> {
-        let function = self.function.clone();
+        let function = self.function;
         match &function.shape {
             // A function's only output parameter is its value, also if that is a row.
             Shape::Row { type_oid, desc } if *type_oid == types::RECORD => {
@@ -119,7 +119,7 @@ impl Machine<'_> {
 
     /// The value of a function that gives one.
     pub fn result(&mut self, has_returned: bool) -> PgResult<Datum> {
-        let function = self.function.clone();
+        let function = self.function;
         if !function.outputs.is_empty() {
             return self.outputs();
         }

@@ -23,20 +23,30 @@ pub(super) enum Flow {
 
 impl Machine<'_> {
     /// Runs statements one after the other.
+    #[inline(never)]
     pub fn run(&mut self, statements: &[Statement]) -> PgResult<Flow> {
+        let before = (self.line, self.doing);
+        let flow = self.run_and_stay(statements)?;
+        self.set_place(before);
+        Ok(flow)
+    }
+
+    /// The same, and leaves the place at the last of them.
+    #[inline(always)]
+    fn run_and_stay(&mut self, statements: &[Statement]) -> PgResult<Flow> {
+        let backend = &self.caller.tx.facts.backend;
         // The body of a loop may be empty.
         if statements.is_empty() {
-            self.caller.tx.facts.backend.check_for_interrupts()?;
+            backend.check_for_interrupts()?;
         }
         for statement in statements {
-            let is_done = self.assign_integer(&statement.kind).map_err(|error| {
-                (self.line, self.doing) = (statement.line, statement.name());
-                self.placed(error)
-            })?;
-            if is_done {
+            self.set_place((statement.line, statement.name));
+            backend.check_for_interrupts().map_err(|error| self.placed(error))?;
+            if let Kind::Assign(target, value) = &statement.kind {
+                self.assignment(target, value).map_err(|error| self.placed(error))?;
                 continue;
             }
-            match self.statement(statement)? {
+            match self.kind(&statement.kind).map_err(|error| self.placed(error))? {
                 Flow::Next => {}
                 other => return Ok(other),
             }
@@ -44,39 +54,42 @@ impl Machine<'_> {
         Ok(Flow::Next)
     }
 
-    /// Overwrites an integer variable where it lies; false, with nothing done, for any other statement. No routine is
-    /// called, so the place need not be published.
-    #[inline]
-    fn assign_integer(&mut self, kind: &Kind) -> PgResult<bool> {
-        let Kind::Assign(target, value) = kind else { return Ok(false) };
-        let VariableType::Value(ty) = &self.function.variables[target.slot].ty else { return Ok(false) };
-        let type_oid = ty.type_oid;
-        if !matches!(type_oid, types::INT4 | types::INT8) || !target.path.is_empty() {
-            return Ok(false);
+    #[inline(always)]
+    fn assignment(&mut self, target: &Target, value: &Expression) -> PgResult<()> {
+        if matches!(self.values[target.slot], Datum::Array(_)) && self.append_in_place(target, value)? {
+            return Ok(());
         }
-        self.caller.tx.facts.backend.check_for_interrupts()?;
-        let Some(new) = value.direct_integer(type_oid, self)? else { return Ok(false) };
-        match (type_oid, &mut self.values[target.slot]) {
-            (types::INT4, Datum::Int4(old)) => *old = new as i32,
-            (types::INT4, old) => *old = Datum::Int4(new as i32),
-            (_, Datum::Int8(old)) => *old = new,
-            (_, old) => *old = Datum::Int8(new),
+        if !self.is_ready(value.number)? {
+            let computed = self.check_and_compute(value)?;
+            return self.assign_computed(target, computed, value);
         }
-        Ok(true)
+        let (output, ty) = self.run_ready(value.number).map_err(|error| value.blame_position(error))?;
+        // Most values need no cast and no check. Anonymous rows may nest too deeply.
+        if let VariableType::Value(wanted) = &self.function.variables[target.slot].ty
+            && (wanted.type_oid, wanted.typmod) == (ty.type_oid, -1)
+            && ty.type_oid != types::RECORD_ARRAY
+            && target.path.is_empty()
+            && let Ok([variable, new]) = self.values.get_disjoint_mut([target.slot, output])
+            && !new.is_null()
+        {
+            variable.set(std::mem::replace(new, Datum::Null));
+            return Ok(());
+        }
+        let computed = self.take_output((output, ty));
+        self.assign_computed(target, computed, value)
     }
 
-    fn statement(&mut self, statement: &Statement) -> PgResult<Flow> {
-        let before = (self.line, self.doing);
-        (self.line, self.doing) = (statement.line, statement.name());
-        self.publish_place();
-        self.caller.tx.facts.backend.check_for_interrupts()?;
-        let flow = self.kind(&statement.kind).map_err(|error| self.placed(error))?;
-        (self.line, self.doing) = before;
-        self.publish_place();
-        Ok(flow)
+    #[inline(never)]
+    fn assign_computed(&mut self, target: &Target, value: Value, of: &Expression) -> PgResult<()> {
+        self.assign(target, value).map_err(|error| {
+            // A part of a value is found by what stands in front of it.
+            let is_about_part = !target.path.is_empty() && error.class() == ErrorClass::SyntaxOrAccessRule;
+            if is_about_part { of.blame(error) } else { error }
+        })
     }
 
     /// The error with the place in this function where it comes from.
+    #[cold]
     pub fn placed(&mut self, error: PgError) -> PgError {
         if std::mem::replace(&mut self.blamed, true) {
             return error;
@@ -87,12 +100,6 @@ impl Machine<'_> {
     /// Where the function is, for the context of messages.
     pub fn place(&self) -> String {
         Self::place_in(&self.function.signature, self.line, self.doing)
-    }
-
-    fn publish_place(&self) {
-        if let Some(frame) = self.caller.routines.stack.borrow_mut().last_mut() {
-            (frame.line, frame.doing, frame.statement) = (self.line, self.doing, None);
-        }
     }
 
     /// A context that ends in this function, continued through those that have called it.
@@ -122,31 +129,20 @@ impl Machine<'_> {
         }
     }
 
+    #[inline(never)]
     fn kind(&mut self, kind: &Kind) -> PgResult<Flow> {
         match kind {
             Kind::Block(block) => return self.block(block),
-            Kind::Assign(target, value) if self.append_in_place(target, value)? => {}
-            Kind::Assign(target, value) => {
-                let origin = &value.origin;
-                let value = self.value(value)?;
-                let assigned = self.assign(target, value);
-                // A part of a value is found by what stands in front of it.
-                let of_part = !target.path.is_empty();
-                assigned.map_err(|error| {
-                    if of_part && error.class() == ErrorClass::SyntaxOrAccessRule {
-                        origin.blame(error)
-                    } else {
-                        error
-                    }
-                })?;
-            }
+            Kind::Assign(..) => unreachable!("the caller has met assignments"),
             Kind::If { branches, otherwise } => {
                 for (condition, body) in branches {
                     if self.condition(condition)? {
                         return self.run(body);
                     }
                 }
-                return self.run(otherwise);
+                if !otherwise.is_empty() {
+                    return self.run(otherwise);
+                }
             }
             Kind::Case { subject, branches, otherwise } => {
                 return self.case(subject.as_ref(), branches, otherwise.as_deref());
@@ -213,14 +209,14 @@ impl Machine<'_> {
 
     pub fn set_found(&mut self, found: bool) {
         let slot = self.function.found;
-        self.values[slot] = Datum::Bool(found);
+        self.values[slot].set(Datum::Bool(found));
     }
 
     /// A block: its variables get their first values, its handlers look at what goes wrong.
     pub fn block(&mut self, block: &Block) -> PgResult<Flow> {
         for (slot, line, default) in &block.initial {
             let before = (self.line, self.doing);
-            (self.line, self.doing) = (*line, "during statement block local variable initialization");
+            self.set_place((*line, "during statement block local variable initialization"));
             let ty = self.type_of(*slot);
             let value = match default {
                 Some(default) => self.value(default)?,
@@ -234,7 +230,7 @@ impl Machine<'_> {
                 None => Value { datum: Datum::Null, ty: self.null_type(ty)? },
             };
             self.set(*slot, value)?;
-            (self.line, self.doing) = before;
+            self.set_place(before);
         }
         let flow = match &block.handlers {
             None => self.run(&block.body)?,
@@ -272,7 +268,7 @@ impl Machine<'_> {
             return Err(error);
         };
         self.blamed = false;
-        (self.line, self.doing) = before;
+        self.set_place(before);
         self.values[handlers.sqlstate] = Datum::text(error.code().as_str());
         self.values[handlers.sqlerrm] = Datum::text(error.message());
         self.handled.push(error);
@@ -305,12 +301,7 @@ impl Machine<'_> {
 
     /// Runs a loop's body once; says what ends the loop, if something does.
     pub fn round(&mut self, body: &Loop) -> PgResult<Option<Flow>> {
-        Ok(match self.run(&body.body)? {
-            Flow::Next => None,
-            Flow::Continue(id) if id == body.id => None,
-            Flow::Exit(id) if id == body.id => Some(Flow::Next),
-            other => Some(other),
-        })
+        Ok(body.ending(self.run(&body.body)?))
     }
 
     fn endless(&mut self, condition: Option<&Expression>, body: &Loop) -> PgResult<Flow> {
@@ -326,6 +317,7 @@ impl Machine<'_> {
         }
     }
 
+    #[inline(never)]
     fn for_integers(
         &mut self,
         target: Slot,
@@ -350,8 +342,9 @@ impl Machine<'_> {
         let (mut found, mut flow) = (false, Flow::Next);
         while if reverse { at >= to } else { at <= to } {
             found = true;
-            self.values[target] = Datum::Int4(at);
-            if let Some(ended) = self.round(body)? {
+            self.values[target].set(Datum::Int4(at));
+            // Nothing can fail between two rounds, so the place need not come back.
+            if let Some(ended) = body.ending(self.run_and_stay(&body.body)?) {
                 flow = ended;
                 break;
             }
@@ -366,14 +359,13 @@ impl Machine<'_> {
     fn foreach(&mut self, target: &[Target], slice: i32, array: &Expression, body: &Loop) -> PgResult<Flow> {
         let value = self.value(array)?;
         let mismatch = |message: String| PgError::new(code::DATATYPE_MISMATCH, message);
-        let scope = self.kept_access()?;
-        let catalog = scope.catalog();
         if value.datum.is_null() {
             let message = "FOREACH expression must not be null";
             return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message));
         }
         let Datum::Array(array) = &value.datum else {
-            let shown = catalog.format_type(value.ty.type_oid, None, &scope.path)?;
+            let scope = self.kept_access()?;
+            let shown = scope.catalog().format_type(value.ty.type_oid, None, &scope.path)?;
             return Err(mismatch(format!("FOREACH expression must yield an array, not type {shown}")));
         };
         let dimensions = array.dims.len() as i32;
@@ -385,7 +377,8 @@ impl Machine<'_> {
             && only.path.is_empty()
         {
             let into = self.type_of(only.slot).type_oid;
-            let is_array = into != types::RECORD && catalog.type_info_must(into)?.is_array();
+            let is_array =
+                into != types::RECORD && self.look_up(|catalog| catalog.type_info_must(into))?.is_array();
             if slice > 0 && !is_array {
                 return Err(mismatch("FOREACH ... SLICE loop variable must be of an array type".into()));
             }
@@ -393,7 +386,6 @@ impl Machine<'_> {
                 return Err(mismatch("FOREACH loop variable must not be of an array type".into()));
             }
         }
-        drop(scope);
         let element = ColumnType { type_oid: array.elem_type, typmod: value.ty.typmod, collation: 0 };
         let inner = &array.dims[(dimensions - slice) as usize..];
         let size: usize = inner.iter().map(|dimension| dimension.len as usize).product();
@@ -493,6 +485,19 @@ impl Machine<'_> {
         let cursors = self.caller.routines.loop_cursors.borrow().clone();
         cursors.iter().try_for_each(|name| self.caller.host.hold_cursor(name))?;
         self.caller.tx.host.end_in_procedure(commit, chain)
+    }
+}
+
+impl Loop {
+    /// Where to go on behind the loop, if this ends it.
+    #[inline(always)]
+    fn ending(&self, flow: Flow) -> Option<Flow> {
+        match flow {
+            Flow::Next => None,
+            Flow::Continue(id) if id == self.id => None,
+            Flow::Exit(id) if id == self.id => Some(Flow::Next),
+            other => Some(other),
+        }
     }
 }
 

@@ -28,12 +28,18 @@ pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Dat
         let message = format!("trigger functions in language {name}, as {} is,", row.proname);
         return Err(PgError::unsupported(message));
     }
-    drop(scope);
+    let env = scope.env();
     deeper(caller.tx, &row, || {
-        let shape =
-            CallShape { function: row.oid, arguments: Vec::new(), result: types::TRIGGER, collation: 0 };
-        let function = compiled(caller, &row, shape)?;
-        let mut machine = Machine::new(caller, function, None, true);
+        let shape = CallShape {
+            function: row.oid,
+            arguments: Vec::new(),
+            result: types::TRIGGER,
+            collation: 0,
+            table: occasion.table.oid,
+        };
+        let function = compiled(caller, Some(&env), &row, shape)?;
+        let mut machine = Machine::new(caller, &function, None, true);
+        machine.callers_env = Some(&env);
         machine.tables.clone_from(&occasion.tables);
         machine.set_occasion(occasion)?;
         if machine.function.reads_system_columns {
@@ -41,7 +47,7 @@ pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Dat
             let rows = [&occasion.old, &occasion.new];
             machine.system_rows = system_rows(&scope, occasion.table.oid, rows, occasion.places)?;
         }
-        run_body(&mut machine, |machine, returned| machine.trigger_result(returned, occasion))
+        run_body(machine, |machine, returned| machine.trigger_result(returned, occasion))
     })
 }
 
@@ -59,12 +65,19 @@ pub fn call_event_trigger(
     }
     drop(scope);
     deeper(caller.tx, &row, || {
-        let shape = CallShape { collation: 0, function, arguments: Vec::new(), result: types::EVENT_TRIGGER };
-        let mut machine = Machine::new(caller, compiled(caller, &row, shape)?, None, true);
+        let shape = CallShape {
+            collation: 0,
+            function,
+            arguments: Vec::new(),
+            result: types::EVENT_TRIGGER,
+            table: 0,
+        };
+        let function = compiled(caller, None, &row, shape)?;
+        let mut machine = Machine::new(caller, &function, None, true);
         if let Some(slots) = machine.function.rows {
             (machine.values[slots.0], machine.values[slots.1]) = (Datum::text(event), Datum::text(tag));
         }
-        run_body(&mut machine, |_, _| Ok(()))
+        run_body(machine, |_, _| Ok(()))
     })
 }
 
@@ -77,30 +90,26 @@ impl Machine<'_> {
         let (trigger, table) = (occasion.trigger, occasion.table);
         // For a statement the rows are NULL, and so are their fields.
         self.table_row = Some((table.class.reltype, table.desc.clone()));
-        self.values[new] = occasion.new.clone();
-        self.values[old] = occasion.old.clone();
-        let arguments: Vec<Datum> = trigger.arguments().into_iter().map(Datum::text).collect();
-        let name = Datum::Text(table.name.clone());
-        let values = [
-            Datum::Text(trigger.tgname.clone()),
-            Datum::text(trigger.timing().as_str()),
-            Datum::text(if trigger.is_row() { "ROW" } else { "STATEMENT" }),
-            Datum::text(occasion.event.as_str()),
-            Datum::Oid(table.oid),
-            name.clone(),
-            name,
-            Datum::Text(occasion.schema.clone()),
-            Datum::Int4(arguments.len() as i32),
-            // Arguments are counted from 0.
-            match arguments.is_empty() {
-                true => Datum::Null,
-                false => Datum::Array(Arc::new(ArrayValue::with_lower(types::TEXT, arguments, 0))),
-            },
-        ];
-        assert_eq!(values.len(), TRIGGER_VARIABLES.len(), "each variable has a value");
-        // They were declared one after the other, behind the two rows.
-        for (at, value) in values.into_iter().enumerate() {
-            self.values[old + 1 + at] = value;
+        self.values[new].set_copy(&occasion.new);
+        self.values[old].set_copy(&occasion.old);
+        for &at in &self.function.named_trigger_variables {
+            // They were declared one after the other, behind the two rows.
+            self.values[old + 1 + at].set(match TRIGGER_VARIABLES[at].0 {
+                "tg_name" => Datum::Text(trigger.tgname.clone()),
+                "tg_when" => Datum::text(trigger.timing().as_str()),
+                "tg_level" => Datum::text(if trigger.is_row() { "ROW" } else { "STATEMENT" }),
+                "tg_op" => Datum::text(occasion.event.as_str()),
+                "tg_relid" => Datum::Oid(table.oid),
+                "tg_relname" | "tg_table_name" => Datum::Text(table.name.clone()),
+                "tg_table_schema" => Datum::Text(occasion.schema.clone()),
+                "tg_nargs" => Datum::Int4(trigger.arguments().len() as i32),
+                // Arguments are counted from 0.
+                "tg_argv" => match Vec::from_iter(trigger.arguments().into_iter().map(Datum::text)) {
+                    none if none.is_empty() => Datum::Null,
+                    arguments => Datum::Array(Arc::new(ArrayValue::with_lower(types::TEXT, arguments, 0))),
+                },
+                other => unreachable!("{other} has no value"),
+            });
         }
         Ok(())
     }

@@ -19,6 +19,8 @@ pub(crate) struct CallShape {
     pub result: Oid,
     /// What parameters and variables take in the place of the default collation; 0 for none.
     pub collation: Oid,
+    /// The table of a trigger, whose columns its expressions are compiled for; else 0.
+    pub table: Oid,
 }
 
 /// A function in language SQL, and the row that it was made of.

@@ -136,6 +136,7 @@ pub fn find_call(
         arguments: found.arg_types,
         result: found.ty.type_oid,
         collation: found.input_collation,
+        table: 0,
     };
     Ok(FoundCall { row, shape, args })
 }

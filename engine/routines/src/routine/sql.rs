@@ -16,6 +16,7 @@ use redoubt_error::code;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ExecContext, Execution};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, types};
+use redoubt_plan::Plan;
 use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::tree::{StatementKind, UtilityStatement};
 use redoubt_statement::captured::Captured;
@@ -155,7 +156,7 @@ fn prepare(
     let row = called(env, context)?;
     let arguments = argument_types(&row, context, args);
     let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
-    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation };
+    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation, table: 0 };
     if let Some(known) = caller.routines.find(&shape, &row)
         && known.shape.is_current(&env.catalog)?
         && known.has_escapes == has_escapes(env.tx, Some(&row))
@@ -252,22 +253,22 @@ impl SqlFunction {
         Ok(scope)
     }
 
-    /// The plan of a statement.
-    fn plan(
+    /// The plan of a statement, and the scope to run it in.
+    fn plan<'s>(
         &self,
-        calling: &StatementScope<'_>,
+        calling: &StatementScope<'s>,
         callers: Option<&Snapshot>,
         (dml, statement): (&DmlStatement, &BodyStatement),
         is_last: bool,
-    ) -> PgResult<(Planned, Output)> {
+    ) -> PgResult<(Arc<Plan>, Output, StatementScope<'s>)> {
         // As in PostgreSQL, USAGE on schemas is checked at a statement's first call only.
         let (tx, is_checked) = (calling.tx, calling.has_called_as_another_role(self.row.oid));
         let (look, kept) = (|| self.scope(tx, callers), &statement.ready[usize::from(is_checked)]);
         let ready = kept.lock().clone();
         if let Some((cached, output)) = ready
-            && let Some(planned) = tx.reuse_under(&cached, look)?
+            && let Some(scope) = tx.revalidate(&cached, look()?, look)?
         {
-            return Ok((planned, output));
+            return Ok((cached.planned.plan.clone(), output, scope));
         }
         let mut output: Output = (Arc::new([]), Shape::Void);
         let plan = |scope: &StatementScope<'_>| {
@@ -286,7 +287,7 @@ impl SqlFunction {
         };
         let (planned, cached) = tx.plan_to_keep_under(look, || tx.plan_locked(look, plan))?;
         *kept.lock() = cached.map(|cached| (Arc::new(cached), output.clone()));
-        Ok((planned, output))
+        Ok((planned.plan, output, look()?))
     }
 }
 
@@ -475,8 +476,8 @@ fn run_statement(
         }
         false => Some(&env.scope.snapshot),
     };
-    let (planned, (columns, shape)) = function.plan(env.scope, callers, statement, is_last)?;
-    let plan = &planned.plan;
+    let (plan, (columns, shape), scope) = function.plan(env.scope, callers, statement, is_last)?;
+    let plan = &plan;
     if callers.is_some() && !plan.read_only {
         let tag = match plan.command {
             CommandType::Select => "SELECT FOR UPDATE",
@@ -488,7 +489,6 @@ fn run_statement(
         let message = format!("{tag} is not allowed in a non-volatile function");
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    let scope = function.scope(tx, callers)?;
     let body_env = scope.env();
     let storage = scope.storage();
     let context = ExecContext { env: &body_env, storage: &storage };
@@ -559,6 +559,7 @@ pub fn body_to_inline(
         arguments: call.arg_types.clone(),
         result: call.ty.type_oid,
         collation: call.input_collation,
+        table: 0,
     };
     let analyzed = SqlFunction::new(env, &row, &shape).and_then(|function| {
         let [BodyStatement { action: Action::Query(dml), .. }] = &function.statements[..] else {

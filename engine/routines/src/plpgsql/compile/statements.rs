@@ -100,7 +100,7 @@ impl Compiler<'_> {
             K::Rollback { chain } => Kind::EndTransaction { commit: false, chain: *chain },
             K::Null => Kind::Null,
         };
-        Ok(Statement { line: statement.line, kind })
+        Ok(Statement { line: statement.line, name: kind.name(), kind })
     }
 
     fn step(&self, step: &ast::Step) -> PgResult<Step> {

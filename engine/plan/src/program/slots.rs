@@ -1,0 +1,84 @@
+//! The slots that a program's steps name.
+
+use super::{Program, Step, StoredPart};
+use crate::slot::Slot;
+
+/// What a step does with a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SlotUse {
+    /// It reads it, and for a list of arguments those behind it.
+    Read,
+    /// It writes a boolean, an integer or NULL.
+    WritePlain,
+    /// It writes a value that may own memory.
+    Write,
+}
+
+impl Program {
+    /// Visits every mention of a slot. Those within subqueries are not the program's.
+    pub fn visit_slots(&mut self, visit: &mut dyn FnMut(&mut Slot, SlotUse)) {
+        self.steps.iter_mut().for_each(|step| step.visit_slots(visit));
+    }
+}
+
+impl Step {
+    fn visit_slots(&mut self, visit: &mut dyn FnMut(&mut Slot, SlotUse)) {
+        use SlotUse::{Read, Write, WritePlain};
+        let (read, out, written) = match self {
+            Step::Unsupported(_) | Step::Jump(_) => return,
+            Step::JumpUnless { condition: arg, .. }
+            | Step::JumpIfNotNull { value: arg, .. }
+            | Step::Require(arg) => {
+                return visit(arg, Read);
+            }
+            Step::SubPlan { out, .. } => return visit(out, Write),
+            Step::Fast { left, right, out, .. } => {
+                visit(left, Read);
+                (right, out, WritePlain)
+            }
+            Step::And { arg, out, .. }
+            | Step::Or { arg, out, .. }
+            | Step::Not { arg, out }
+            | Step::IsNull { arg, out, .. }
+            | Step::RowIsNull { arg, out, .. }
+            | Step::BooleanTest { arg, out, .. }
+            | Step::Distinct { args: arg, out, .. } => (arg, out, WritePlain),
+            Step::Copy { from: arg, to: out }
+            | Step::Call { args: arg, out, .. }
+            | Step::NullIf { args: arg, out, .. }
+            | Step::MinMax { args: arg, out, .. }
+            | Step::MakeArray { args: arg, out, .. }
+            | Step::Field { arg, out, .. }
+            | Step::ViaText { arg, out, .. }
+            | Step::CheckDomain { arg, out, .. } => (arg, out, Write),
+            Step::MakeRow(make) => (&mut make.args, &mut make.out, Write),
+            Step::ArrayOp(op) => {
+                visit(&mut op.args, Read);
+                (&mut op.array, &mut op.out, WritePlain)
+            }
+            Step::Subscript(op) => {
+                subscripts(&mut op.indexes).for_each(|slot| visit(slot, Read));
+                (&mut op.container, &mut op.out, Write)
+            }
+            Step::Store(op) => {
+                if let StoredPart::Subscript { indexes, .. } = &mut op.part {
+                    subscripts(indexes).for_each(|slot| visit(slot, Read));
+                }
+                visit(&mut op.old, Read);
+                (&mut op.new, &mut op.out, Write)
+            }
+            Step::ArrayCast(cast) => {
+                visit(&mut cast.element, Write);
+                cast.cast.program.visit_slots(visit);
+                visit(&mut cast.cast.slot, Read);
+                (&mut cast.arg, &mut cast.out, Write)
+            }
+        };
+        visit(read, Read);
+        visit(out, written);
+    }
+}
+
+fn subscripts(indexes: &mut [(Option<Slot>, Option<Slot>)]) -> impl Iterator<Item = &mut Slot> {
+    indexes.iter_mut().flat_map(|(lower, upper)| [lower, upper]).flatten()
+}

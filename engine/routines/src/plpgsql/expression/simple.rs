@@ -1,0 +1,220 @@
+//! Expressions over variables alone, which are computed without an executor.
+
+use super::{Expression, Input, Kept, Ready, Value};
+use crate::plpgsql::linked::is_self_contained;
+use crate::plpgsql::machine::Machine;
+use crate::plpgsql::program::Slot;
+use parking_lot::Mutex;
+use redoubt_analyze::query::{ColumnType, CommandType, Expr, Query};
+use redoubt_analyze::{AnalyzeContext, analyze_statement, properties, visit};
+use redoubt_catalog::Dependencies;
+use redoubt_error::PgResult;
+use redoubt_functions::{Attribute, Oid, TupleDesc, types};
+use redoubt_plan::{RowProgram, plan_row};
+use redoubt_statement::plan_cache::Circumstances;
+use redoubt_statement::privileges::{check_execute, guarded_functions};
+use redoubt_statement::row_types::RowTypes;
+use redoubt_statement::scope::StatementScope;
+use std::sync::Arc;
+
+/// An expression over variables alone.
+pub(super) struct Simple {
+    /// `None` if others were changing the catalogs: then it serves once.
+    made_under: Option<Circumstances>,
+    row_types: RowTypes,
+    expr: Expr,
+    /// The variables, as columns of the row that it is computed over.
+    row: TupleDesc,
+    ty: ColumnType,
+    /// Whether it may look at anything but its variables.
+    is_immutable: bool,
+    /// Functions that not everybody may call.
+    guarded: Vec<Oid>,
+    /// It needs no snapshot, privilege or lock, and can be kept.
+    is_self_contained: bool,
+    program: Mutex<Option<(Arc<RowProgram>, Dependencies)>>,
+    /// Of `array_append(variable, element)`: the variable, and the element by itself.
+    appends: Option<(Slot, Box<Simple>)>,
+}
+
+impl Expression {
+    /// The value, if it can be computed without an executor; nothing otherwise.
+    pub fn simple_value(&self, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
+        self.simple(machine)?.map(|simple| self.compute(&simple, self.number, machine)).transpose()
+    }
+
+    /// If the expression appends an element to the array in the variable that it is assigned to: the element.
+    pub fn appended_to(&self, slot: Slot, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
+        let number = self.number + 1;
+        if machine.is_ready(number)? {
+            let output = machine.run_ready(number).map_err(|error| self.blame_position(error))?;
+            return Ok(Some(machine.take_output(output)));
+        }
+        if let Some(Ready { plan: Kept::Simple(simple), .. }) = &*self.ready.lock()
+            && simple.element_for(slot).is_none()
+        {
+            return Ok(None);
+        }
+        let Some(simple) = self.simple(machine)? else { return Ok(None) };
+        simple.element_for(slot).map(|element| self.compute(element, number, machine)).transpose()
+    }
+
+    /// Leaves the machine with a scope that is new enough to compute it in, or with none.
+    fn simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<Simple>>> {
+        let mut known = match &*self.ready.lock() {
+            Some(Ready { plan: Kept::Query(..), shapes }) if self.fits(machine, shapes) => return Ok(None),
+            Some(Ready { plan: Kept::Simple(simple), shapes }) if self.fits(machine, shapes) => {
+                Some(simple.clone())
+            }
+            _ => None,
+        };
+        if let Some(simple) = &known {
+            let scope = match (simple.is_self_contained, simple.is_immutable) {
+                (true, _) => machine.fresh_access()?,
+                (false, true) => machine.kept_access()?,
+                (false, false) => machine.new_access()?,
+            };
+            if !simple.made_under.as_ref().is_some_and(|made_under| made_under.hold(&scope)) {
+                known = None;
+            }
+        }
+        if known.is_none() {
+            let scope = machine.new_access()?;
+            known = self.analyze_simple(machine, &scope).map_err(|error| self.blame(error))?;
+        }
+        let Some(simple) = known else { return Ok(None) };
+        if !simple.row_types.is_empty() && machine.kept_access()?.await_row_types(&simple.row_types)? {
+            machine.forget_scope();
+            return self.simple(machine);
+        }
+        if simple.made_under.is_none() {
+            // In a newer scope the next analysis can be kept.
+            machine.forget_scope();
+        }
+        Ok(Some(simple))
+    }
+
+    fn compute(&self, simple: &Simple, number: usize, machine: &mut Machine<'_>) -> PgResult<Value> {
+        let scope = machine.kept_access()?;
+        for function in &simple.guarded {
+            check_execute(&scope.catalog(), machine.caller.tx.facts.user_oid(), *function)?;
+        }
+        let program = simple.program(&scope)?;
+        let variables = self.inputs.iter().map(|input| input.slot);
+        machine.link(number, &program, simple.ty, variables.clone());
+        if program.columns > self.inputs.len() {
+            let values = self.values(machine);
+            machine.own_columns(number).clone_from_slice(&values[self.inputs.len()..]);
+        } else if simple.is_self_contained && !program.plan.checks_domains {
+            machine.mark(number, &scope, variables);
+        }
+        let computed = machine.run_linked(number, &scope);
+        if !simple.is_immutable && !simple.is_self_contained {
+            machine.forget_scope();
+        }
+        computed.map_err(|error| self.blame_position(error))
+    }
+
+    /// Analyzes the expression, and keeps it if it is nothing but that.
+    fn analyze_simple(
+        &self,
+        machine: &Machine<'_>,
+        scope: &StatementScope<'_>,
+    ) -> PgResult<Option<Arc<Simple>>> {
+        let (env, recording) = (scope.env(), scope.catalog().record());
+        let params = self.params(machine);
+        let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+        let (mut query, _) = analyze_statement(&self.dml()?, context)?;
+        if !is_simple(&query) {
+            return Ok(None);
+        }
+        let row_types = scope.row_types_of(&mut query)?;
+        let made_under = Circumstances::recorded(scope, recording);
+        let guarded = guarded_functions(&scope.catalog(), &query)?;
+        let mut expr = query.target_list.swap_remove(0).expr;
+        let is_immutable = properties::is_immutable(&expr);
+        let is_self_contained =
+            made_under.is_some() && guarded.is_empty() && row_types.is_empty() && is_self_contained(&expr);
+        visit::params_to_columns(&mut expr);
+        let attribute = |input: &Input| {
+            let ty = machine.type_of(input.slot);
+            let attribute = Attribute::new(input.name.clone(), ty.type_oid);
+            Attribute { collation: ty.collation, ..attribute }
+        };
+        let tables = self.tables(machine).map(|(name, ty, _)| Attribute::new(name.clone(), ty.type_oid));
+        let system_rows = self.system_rows(machine).iter().map(|_| Attribute::new("", types::RECORD));
+        let row = TupleDesc::new(
+            self.inputs.iter().map(attribute).chain(tables).chain(system_rows).collect::<Vec<_>>(),
+        );
+        let simple_of = |expr: &Expr, appends| Simple {
+            made_under: made_under.clone(),
+            row_types: row_types.clone(),
+            expr: expr.clone(),
+            row: row.clone(),
+            ty: expr.ty(),
+            is_immutable,
+            guarded: guarded.clone(),
+            is_self_contained,
+            program: Mutex::default(),
+            appends,
+        };
+        let appends = appended(&expr).and_then(|(input, element)| {
+            Some((self.inputs.get(input)?.slot, Box::new(simple_of(element, None))))
+        });
+        let simple = Arc::new(simple_of(&expr, appends));
+        let plan = Kept::Simple(simple.clone());
+        *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
+        Ok(Some(simple))
+    }
+}
+
+impl Simple {
+    fn element_for(&self, slot: Slot) -> Option<&Simple> {
+        self.appends.as_ref().filter(|(array, _)| *array == slot).map(|(_, element)| &**element)
+    }
+
+    fn program(&self, scope: &StatementScope<'_>) -> PgResult<Arc<RowProgram>> {
+        if let Some((program, made_from)) = &*self.program.lock()
+            && scope.catalog().satisfies(made_from)
+        {
+            return Ok(program.clone());
+        }
+        let recording = scope.catalog().record();
+        let program = Arc::new(scope.tx.with_planner(scope, &scope.tx.planner_settings(), |planner| {
+            plan_row(std::slice::from_ref(&self.expr), &self.row, planner)
+        })?);
+        *self.program.lock() = recording.finish().map(|made_from| (program.clone(), made_from));
+        Ok(program)
+    }
+}
+
+/// Whether a query does nothing but compute one value (`exec_is_simple_query`).
+fn is_simple(query: &Query) -> bool {
+    let [entry] = query.target_list.as_slice() else { return false };
+    let plain = query.command == CommandType::Select
+        && query.rtable.is_empty()
+        && query.jointree.items.is_empty()
+        && query.jointree.quals.is_none()
+        && query.group_by.is_empty()
+        && query.grouping_sets.is_none()
+        && query.having.is_none()
+        && !query.has_aggs
+        && query.windows.is_empty()
+        && !query.has_target_srfs
+        && query.distinct.is_none()
+        && query.sort.is_empty()
+        && query.limit_offset.is_none()
+        && query.limit_count.is_none()
+        && query.ctes.is_empty()
+        && query.set_operation.is_none();
+    plain && !visit::any(&entry.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+}
+
+/// Of `array_append(variable, element)` and `variable || element`: the variable's place among the inputs, and the element.
+fn appended(expr: &Expr) -> Option<(usize, &Expr)> {
+    /// `pg_proc.oid` of `array_append`.
+    const ARRAY_APPEND: Oid = 378;
+    let Expr::Call(call) = expr else { return None };
+    let [Expr::Var(array), element] = &call.args[..] else { return None };
+    (call.proc_oid == ARRAY_APPEND).then(|| (array.attno as usize - 1, element))
+}
