@@ -6,22 +6,28 @@
 //! the next statement, and for the admission of a transaction.
 
 use crate::encode::{Drain, Output, Receive};
-use crate::frame::{function_call, next_copy_data, next_frame, next_message};
+use crate::frame::{Message, function_call, next_copy_data, next_frame, read_message, violation};
 use crate::handover::{Luggage, Ticket};
 use crate::socket::Socket;
 use crate::startup::connection_lost;
+use crate::wakeup::Wakeup;
 use crate::workers::{admission, wait_for};
 use bytes::{BufMut, BytesMut};
-use pgwire::messages::{DecodeContext, PgWireFrontendMessage, ProtocolVersion};
+use pgwire::messages::PgWireFrontendMessage;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_session::{Client, CopyData, Hold, Instance, Lifeline, Session, Wait};
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
-use tokio::sync::Notify;
 
 /// Buffers that one large message or result has grown are given back above this size.
 const KEEP_BYTES: usize = 64 * 1024;
+
+/// A read has at least this much room, so that it does not cut a short request in two.
+const READ_ROOM_BYTES: usize = 1024;
 
 /// Before a Sync or Flush, answers leave only in full pieces of this size, as from PostgreSQL's send buffer.
 const SEND_BUFFER_BYTES: usize = 8192;
@@ -67,11 +73,33 @@ impl<S: AsyncWrite> Outgoing<S> {
         if self.hold.is_urgent() {
             self.instance.hasten(hold);
         }
-        self.instance.wait_durable(hold, &self.lifeline).await?;
+        if !self.instance.may_answer_up_to(hold) {
+            self.instance.wait_durable(hold, &self.lifeline).await?;
+        }
         self.send(buffer).await
     }
 
     async fn send(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
+        let at_once = poll_fn(|context| {
+            let mut half = Pin::new(&mut self.half);
+            let Poll::Ready(taken) = half.as_mut().poll_write(context, buffer)? else {
+                return Poll::Ready(Ok((0, false)));
+            };
+            Poll::Ready(Ok((taken, taken == buffer.len() && half.poll_flush(context)?.is_ready())))
+        });
+        let (taken, is_sent) = at_once.await.map_err(connection_lost)?;
+        if !is_sent {
+            Box::pin(self.send_rest(&buffer[taken..])).await?;
+        }
+        buffer.clear();
+        if buffer.capacity() > KEEP_BYTES {
+            *buffer = BytesMut::with_capacity(8192);
+        }
+        Ok(())
+    }
+
+    /// Waits for the client to take what the socket had no room for.
+    async fn send_rest(&mut self, buffer: &[u8]) -> PgResult<()> {
         let Outgoing { half, lifeline, .. } = self;
         let written = async {
             half.write_all(buffer).await?;
@@ -86,14 +114,9 @@ impl<S: AsyncWrite> Outgoing<S> {
         };
         tokio::select! {
             biased;
-            written = written => written.map_err(connection_lost)?,
-            () = terminated => return Err(connection_lost(std::io::ErrorKind::Interrupted.into())),
+            written = written => written.map_err(connection_lost),
+            () = terminated => Err(connection_lost(std::io::ErrorKind::Interrupted.into())),
         }
-        buffer.clear();
-        if buffer.capacity() > KEEP_BYTES {
-            *buffer = BytesMut::with_capacity(8192);
-        }
-        Ok(())
     }
 }
 
@@ -118,7 +141,7 @@ fn is_provisional(mut answers: &[u8]) -> bool {
 struct Incoming<S> {
     half: ReadHalf<S>,
     bytes: BytesMut,
-    woken: Arc<Notify>,
+    woken: Arc<Wakeup>,
 }
 
 impl<S: AsyncRead + Send> Receive for Incoming<S> {
@@ -133,7 +156,7 @@ impl<S: AsyncRead + Send> Receive for Incoming<S> {
                     tokio::select! {
                         biased;
                         read = half.read_buf(bytes) => Some(read),
-                        () = woken.notified() => None,
+                        () = woken.wait() => None,
                         () = tokio::time::sleep(patience.unwrap_or(READ_LOOK_AROUND)) => None,
                     }
                 })
@@ -152,7 +175,6 @@ pub struct Connection<S> {
     output: Output<Outgoing<S>, Incoming<S>>,
     session: Session,
     instance: Arc<Instance>,
-    decode: DecodeContext,
     /// After an error in the extended protocol everything up to Sync is skipped.
     skip_to_sync: bool,
     /// The last message was a step of the extended protocol that succeeded: its answer waits for Sync or Flush.
@@ -160,17 +182,17 @@ pub struct Connection<S> {
     ticket: Ticket,
 }
 
-/// What a client asks for.
-enum Request {
-    Message(PgWireFrontendMessage),
-    FunctionCall(BytesMut),
-}
-
 /// Whether what the session has built on must be durable first. To end a transaction it need not be: one flush then
 /// serves both.
-fn begins_statement(request: &Request) -> bool {
-    use PgWireFrontendMessage as M;
-    !matches!(request, Request::Message(M::Sync(_) | M::Flush(_) | M::Close(_) | M::Terminate(_)))
+fn begins_statement(kind: u8) -> bool {
+    !matches!(kind, b'S' | b'H' | b'C' | b'X')
+}
+
+/// What ends a wait for the client.
+enum Event {
+    Read(std::io::Result<usize>),
+    Interrupt,
+    Timeout,
 }
 
 /// What to do after a message.
@@ -196,12 +218,9 @@ where
         ticket: Ticket,
     ) -> Self {
         let (reader, half) = tokio::io::split(stream);
-        let mut decode = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
-        decode.awaiting_frontend_ssl = false;
-        decode.awaiting_frontend_startup = false;
-        let woken = Arc::new(Notify::new());
+        let woken = Arc::new(Wakeup::default());
         let notify = woken.clone();
-        session.on_interrupt(move || notify.notify_one());
+        session.on_interrupt(move || notify.raise());
         let outgoing = Outgoing {
             half,
             hold: session.hold(),
@@ -214,7 +233,6 @@ where
             output: Output::new(outgoing, incoming),
             session,
             instance,
-            decode,
             skip_to_sync: false,
             is_mid_pipeline: false,
             ticket,
@@ -230,7 +248,7 @@ where
                 Ok(Next::Move) => break Box::pin(self.leave(movable)).await,
                 Err(error) => {
                     self.session.report_fatal(&error);
-                    self.farewell(&error).await;
+                    Box::pin(self.farewell(&error)).await;
                     break;
                 }
             }
@@ -267,24 +285,25 @@ where
     /// Carries out every whole message that has arrived, writes what is due, and reads.
     async fn round(&mut self) -> PgResult<Next> {
         while !self.has_to_move()
-            && let Some(message) = self.next_message()?
+            && let Some(frame) = next_frame(&mut self.output.input().bytes)?
         {
-            if begins_statement(&message)
+            let kind = frame[0];
+            if begins_statement(kind)
                 && let Some(lsn) = self.session.dependency()
+                && !self.instance.may_answer_up_to(lsn)
             {
                 let lifeline = self.session.lifeline();
                 self.instance.wait_durable(lsn, &lifeline).await?;
             }
             if self.session.needs_admission()
-                && begins_statement(&message)
+                && begins_statement(kind)
                 && !self.skip_to_sync
-                && let Err(error) = self.wait_for_admission().await
+                && let Err(error) = Box::pin(self.wait_for_admission()).await
             {
-                use PgWireFrontendMessage::Query;
-                self.refuse(error, matches!(message, Request::Message(Query(_)) | Request::FunctionCall(_)))?;
+                self.refuse(error, matches!(kind, b'Q' | b'F'))?;
                 continue;
             }
-            match self.session.lifeline().attend(|| self.handle_run(message))? {
+            match self.session.lifeline().attend(|| self.handle_run(frame))? {
                 Next::Continue | Next::Move => {}
                 Next::Answer => self.flush().await?,
                 Next::Close => {
@@ -297,32 +316,16 @@ where
         if input.is_empty() && input.capacity() > KEEP_BYTES {
             *input = BytesMut::with_capacity(8192);
         }
-        self.write(if self.is_mid_pipeline && !self.skip_to_sync { SEND_BUFFER_BYTES } else { 1 }).await?;
+        input.reserve(if input.is_empty() { READ_ROOM_BYTES } else { 0 });
+        if self.output.has_pending() {
+            self.write(if self.is_mid_pipeline && !self.skip_to_sync { SEND_BUFFER_BYTES } else { 1 })
+                .await?;
+        }
         if self.has_to_move() {
             return Ok(Next::Move);
         }
         self.read().await?;
         Ok(Next::Continue)
-    }
-
-    /// The next whole message. One whose text is not in the client's encoding fails as its statement would.
-    fn next_message(&mut self) -> PgResult<Option<Request>> {
-        loop {
-            let bytes = &mut self.output.input().bytes;
-            if bytes.first() == Some(&b'F') {
-                return Ok(next_frame(bytes)?.map(Request::FunctionCall));
-            }
-            let is_query = bytes.first() == Some(&b'Q');
-            match next_message(bytes, &self.decode, self.session.client_encoding()) {
-                Err(error) if error.fields().severity < Severity::Fatal => {
-                    if self.skip_to_sync {
-                        continue;
-                    }
-                    self.refuse(error, is_query)?;
-                }
-                other => return Ok(other?.map(Request::Message)),
-            }
-        }
     }
 
     /// Fails a message without carrying it out.
@@ -348,13 +351,13 @@ where
         loop {
             tokio::select! {
                 () = &mut admitted => return self.session.check_for_interrupts(),
-                () = woken.notified() => self.session.check_for_interrupts()?,
+                () = woken.wait() => self.session.check_for_interrupts()?,
             }
         }
     }
 
-    async fn flush(&mut self) -> PgResult<()> {
-        self.write(1).await
+    fn flush(&mut self) -> impl Future<Output = PgResult<()>> {
+        self.write(1)
     }
 
     async fn write(&mut self, unit_bytes: usize) -> PgResult<()> {
@@ -367,28 +370,32 @@ where
     /// Waits for bytes, an interrupt, or an idle timeout.
     async fn read(&mut self) -> PgResult<()> {
         let idle = self.session.idle_timeout_ms().map(Duration::from_millis);
-        let timeout = async { tokio::time::sleep(idle.unwrap_or_default()).await };
-        tokio::pin!(timeout);
+        let mut timeout = idle.map(|idle| Box::pin(tokio::time::sleep(idle)));
+        // Interrupts come before bytes only once, so that neither can keep the other waiting.
+        let mut is_first = true;
         loop {
             let Incoming { half, bytes, woken } = self.output.input();
-            tokio::select! {
-                read = half.read_buf(bytes) => {
-                    return match read.map_err(connection_lost)? {
-                        0 => Err(connection_lost(std::io::ErrorKind::UnexpectedEof.into())),
-                        _ => Ok(()),
-                    };
+            let event = poll_fn(|context| {
+                if std::mem::take(&mut is_first) && woken.take() {
+                    Poll::Ready(Event::Interrupt)
+                } else if let Poll::Ready(read) = pin!(half.read_buf(bytes)).poll(context) {
+                    Poll::Ready(Event::Read(read))
+                } else if timeout.as_mut().is_some_and(|timeout| timeout.as_mut().poll(context).is_ready()) {
+                    Poll::Ready(Event::Timeout)
+                } else {
+                    woken.poll(context).map(|()| Event::Interrupt)
                 }
-                () = woken.notified() => {
-                    if self.has_to_move() {
-                        return Ok(());
-                    }
-                    self.session.check_while_idle()?;
-                    // Behind half a message there is a client that is about to say more.
-                    if self.output.input().bytes.is_empty() && self.session.deliver_notifications(&mut self.output) {
-                        self.flush().await?;
-                    }
-                }
-                () = &mut timeout, if idle.is_some() => return Err(self.session.idle_timeout_error()),
+            });
+            match event.await {
+                Event::Read(Ok(0)) => return Err(connection_lost(std::io::ErrorKind::UnexpectedEof.into())),
+                Event::Read(read) => return read.map(drop).map_err(connection_lost),
+                Event::Timeout => return Err(self.session.idle_timeout_error()),
+                Event::Interrupt if self.has_to_move() => return Ok(()),
+                Event::Interrupt => self.session.check_while_idle()?,
+            }
+            // Behind half a message there is a client that is about to say more.
+            if self.output.input().bytes.is_empty() && self.session.deliver_notifications(&mut self.output) {
+                Box::pin(self.flush()).await?;
             }
         }
     }
@@ -426,11 +433,12 @@ where
         self.is_mid_pipeline = false;
         self.output.set_encoding(self.session.client_encoding());
         self.session.deliver_notifications(&mut self.output);
-        for (name, value) in self.session.take_reports() {
-            self.output.parameter_status(name, &value);
+        if self.session.settings().has_reports() {
+            for (name, value) in self.session.take_reports() {
+                self.output.parameter_status(name, &value);
+            }
         }
-        let status = self.session.transaction_status();
-        self.output.message(b'Z', |body| body.put_u8(status));
+        self.output.ready_for_query(self.session.transaction_status());
     }
 
     /// Tells the client why the connection ends, if it can still be told.
@@ -457,49 +465,75 @@ where
         }
     }
 
-    /// Handles a request and, if it only leads up to an Execute, what has arrived behind it.
-    fn handle_run(&mut self, mut request: Request) -> PgResult<Next> {
-        use PgWireFrontendMessage as M;
+    /// Handles a message and those of the same statement that have arrived behind it, up to their Sync.
+    fn handle_run(&mut self, mut frame: BytesMut) -> PgResult<Next> {
         loop {
-            let leads_up = matches!(request, Request::Message(M::Parse(_) | M::Bind(_) | M::Describe(_)));
-            let next = self.handle(request)?;
-            let must_wait = self.session.dependency().is_some_and(|lsn| lsn > self.instance.durable_end());
-            if !leads_up || must_wait || self.has_to_move() {
+            let next = self.handle(&frame)?;
+            let goes_on = match (frame[0], self.output.input().bytes.first()) {
+                (b'P' | b'B' | b'D' | b'E', Some(b'S')) => true,
+                (b'P' | b'B' | b'D', Some(_)) => {
+                    self.session.dependency().is_none_or(|lsn| lsn <= self.instance.durable_end())
+                }
+                _ => false,
+            };
+            if !goes_on || self.has_to_move() {
                 return Ok(next);
             }
-            let Some(following) = self.next_message()? else { return Ok(next) };
-            request = following;
+            let Some(following) = next_frame(&mut self.output.input().bytes)? else { return Ok(next) };
+            frame = following;
         }
     }
 
-    fn handle(&mut self, request: Request) -> PgResult<Next> {
-        use PgWireFrontendMessage as M;
-        let message = match request {
-            Request::Message(message) => message,
-            Request::FunctionCall(_) if self.skip_to_sync => return Ok(Next::Continue),
-            Request::FunctionCall(frame) => return self.call_function(&frame),
+    fn handle(&mut self, frame: &[u8]) -> PgResult<Next> {
+        let message = match read_message(frame, self.session.client_encoding()) {
+            Ok(message) => message,
+            Err(error) if error.fields().severity >= Severity::Fatal => return Err(error),
+            Err(_) if self.skip_to_sync => return Ok(Next::Continue),
+            // A text that is not in the client's encoding fails as its statement would.
+            Err(error) => return self.refuse(error, frame[0] == b'Q').map(|()| Next::Continue),
         };
-        if let M::Terminate(_) = message {
-            return Ok(Next::Close);
-        }
-        let is_awaited = matches!(message, M::Query(_) | M::Sync(_) | M::Flush(_));
-        match message {
-            M::Query(query) if !self.skip_to_sync => {
-                self.session.simple_query(&query.query, &mut self.output)?;
-                self.ready_for_query();
-            }
-            M::Sync(_) => {
+        let (session, output) = (&mut self.session, &mut self.output);
+        let result = match message {
+            Message::Other(other) => return self.handle_other(&other),
+            Message::Sync => {
                 self.skip_to_sync = false;
-                self.session.sync(&mut self.output)?;
+                session.sync(output)?;
                 self.ready_for_query();
+                return Ok(Next::Answer);
             }
-            M::Flush(_) => {}
+            Message::Query(_) if self.skip_to_sync => return Ok(Next::Answer),
+            _ if self.skip_to_sync => return Ok(Next::Continue),
+            Message::Query(text) => {
+                session.simple_query(&text, output)?;
+                self.ready_for_query();
+                return Ok(Next::Answer);
+            }
+            Message::FunctionCall => return self.call_function(frame),
+            Message::Parse { name, text, types } => session.parse(&name, &text, &types, output),
+            Message::Bind { portal, statement, formats, mut values, results } => {
+                session.bind(&portal, &statement, &formats.read(), &mut values, &results.read(), output)
+            }
+            Message::Describe { is_statement: true, name } => session.describe_statement(&name, output),
+            Message::Describe { is_statement: false, name } => session.describe_portal(&name, output),
+            Message::Execute { portal, max_rows } => {
+                session.execute(&portal, u64::try_from(max_rows).unwrap_or(0), output)
+            }
+            Message::Close { is_statement, name } => session.close(is_statement, &name, output),
+        };
+        self.is_mid_pipeline = true;
+        self.settle(result).map(|()| Next::Continue)
+    }
+
+    fn handle_other(&self, message: &PgWireFrontendMessage) -> PgResult<Next> {
+        use PgWireFrontendMessage as M;
+        match message {
+            M::Terminate(_) => Ok(Next::Close),
+            M::Flush(_) => Ok(Next::Answer),
             // Outside a COPY these mean nothing; PostgreSQL ignores them too.
-            M::CopyData(_) | M::CopyDone(_) | M::CopyFail(_) => {}
-            other if self.skip_to_sync => drop(other),
-            other => self.handle_extended(other)?,
+            M::CopyData(_) | M::CopyDone(_) | M::CopyFail(_) => Ok(Next::Continue),
+            _ if self.skip_to_sync => Ok(Next::Continue),
+            other => Err(violation(&format!("unexpected message: {other:?}"))),
         }
-        Ok(if is_awaited { Next::Answer } else { Next::Continue })
     }
 
     fn call_function(&mut self, frame: &[u8]) -> PgResult<Next> {
@@ -511,42 +545,6 @@ where
         }
         self.ready_for_query();
         Ok(Next::Answer)
-    }
-
-    fn handle_extended(&mut self, message: PgWireFrontendMessage) -> PgResult<()> {
-        use PgWireFrontendMessage as M;
-        self.is_mid_pipeline = true;
-        let (session, output) = (&mut self.session, &mut self.output);
-        let result = match message {
-            M::Parse(parse) => {
-                session.parse(parse.name.as_deref().unwrap_or(""), &parse.query, &parse.type_oids, output)
-            }
-            M::Bind(bind) => session.bind(
-                bind.portal_name.as_deref().unwrap_or(""),
-                bind.statement_name.as_deref().unwrap_or(""),
-                &bind.parameter_format_codes,
-                &bind.parameters,
-                &bind.result_column_format_codes,
-                output,
-            ),
-            M::Describe(describe) => {
-                let name = describe.name.as_deref().unwrap_or("");
-                if describe.target_type == b'S' {
-                    session.describe_statement(name, output)
-                } else {
-                    session.describe_portal(name, output)
-                }
-            }
-            M::Execute(execute) => {
-                let name = execute.name.as_deref().unwrap_or("");
-                session.execute(name, u64::try_from(execute.max_rows).unwrap_or(0), output)
-            }
-            M::Close(close) => {
-                session.close(close.target_type == b'S', close.name.as_deref().unwrap_or(""), output)
-            }
-            other => Err(crate::frame::violation(&format!("unexpected message: {other:?}"))),
-        };
-        self.settle(result)
     }
 
     /// An extended-protocol error has been reported by the session; skip to Sync. Fatal errors

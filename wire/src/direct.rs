@@ -98,10 +98,10 @@ impl DirectSession {
     ) -> PgResult<Completed> {
         self.session.dependency().map_or(Ok(()), |lsn| self.wait_durable(lsn))?;
         let (types, values): (Vec<Oid>, Vec<_>) =
-            parameters.iter().map(|(oid, value)| (*oid, value.as_ref())).unzip();
+            parameters.iter().map(|(oid, value)| (*oid, value.as_ref().map(String::as_bytes))).unzip();
         self.call(rows, |session, answers| {
             session.parse("", sql, &types, answers)?;
-            session.bind("", "", &[], &values, &[], answers)?;
+            session.bind("", "", &[], &mut values.into_iter(), &[], answers)?;
             session.describe_portal("", answers)?;
             session.execute("", 0, answers)
         })

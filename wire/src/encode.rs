@@ -62,8 +62,14 @@ impl<D: Drain, R: Receive> Output<D, R> {
         Output { pending: Arc::new(Mutex::new(pending)), row: Vec::new(), receive, encoding: Encoding::UTF8 }
     }
 
+    /// Whether there is anything to write.
+    pub fn has_pending(&self) -> bool {
+        !self.pending.lock().buffer.is_empty()
+    }
+
     /// Takes a multiple of `unit_bytes` to be written, and the way out. None if there is less. [`Output::written`]
     /// gives them back.
+    #[inline]
     pub fn take(&self, unit_bytes: usize) -> Option<(BytesMut, D)> {
         let mut pending = self.pending.lock();
         let length = pending.buffer.len();
@@ -78,9 +84,12 @@ impl<D: Drain, R: Receive> Output<D, R> {
     }
 
     /// Gives back the way out and the buffer, which is empty unless writing failed.
+    #[inline]
     pub fn written(&self, mut buffer: BytesMut, drain: D) {
         let mut pending = self.pending.lock();
-        buffer.extend_from_slice(&pending.buffer);
+        if !pending.buffer.is_empty() {
+            buffer.extend_from_slice(&pending.buffer);
+        }
         pending.buffer = buffer;
         pending.drain = Some(drain);
     }
@@ -109,6 +118,11 @@ impl<D: Drain, R: Receive> Output<D, R> {
         message(&mut self.pending.lock().buffer, kind, body);
     }
 
+    /// Appends ReadyForQuery.
+    pub fn ready_for_query(&self, status: u8) {
+        self.pending.lock().buffer.extend_from_slice(&[b'Z', 0, 0, 0, 5, status]);
+    }
+
     fn copy_response(&mut self, kind: u8, format: Format, columns: usize) {
         self.message(kind, |buffer| {
             buffer.put_u8(format as u8);
@@ -120,9 +134,8 @@ impl<D: Drain, R: Receive> Output<D, R> {
 
 /// Appends one backend message to `buffer`; the length is filled in afterwards.
 pub fn message(buffer: &mut BytesMut, kind: u8, body: impl FnOnce(&mut BytesMut)) {
-    buffer.put_u8(kind);
-    let start = buffer.len();
-    buffer.put_i32(0);
+    let start = buffer.len() + 1;
+    buffer.extend_from_slice(&[kind, 0, 0, 0, 0]);
     body(buffer);
     let length = i32::try_from(buffer.len() - start).expect("messages are bounded by the row size limit");
     buffer[start..start + 4].copy_from_slice(&length.to_be_bytes());
@@ -130,11 +143,15 @@ pub fn message(buffer: &mut BytesMut, kind: u8, body: impl FnOnce(&mut BytesMut)
 
 /// Appends a zero-terminated string; an embedded zero byte would end it early, so it is dropped.
 pub fn put_cstring(buffer: &mut BytesMut, text: &str) {
-    buffer.extend(text.bytes().filter(|byte| *byte != 0));
-    buffer.put_u8(0);
+    match text.as_bytes().contains(&0) {
+        true => buffer.extend(text.bytes().filter(|byte| *byte != 0)),
+        false => buffer.extend_from_slice(text.as_bytes()),
+    }
+    buffer.extend_from_slice(&[0]);
 }
 
 /// As [`put_cstring`], in the client's encoding. A name or a message cannot fail: what the encoding lacks becomes `?`.
+#[inline]
 fn put_text(buffer: &mut BytesMut, text: &str, encoding: Encoding) {
     if !encoding.is_converted() {
         return put_cstring(buffer, text);
@@ -195,15 +212,17 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
 
     fn row_description(&mut self, columns: &[OutputColumn]) {
         self.message(b'T', |buffer| {
-            buffer.put_i16(columns.len() as i16);
+            buffer.extend_from_slice(&(columns.len() as i16).to_be_bytes());
             for column in columns {
                 put_text(buffer, &column.name, self.encoding);
-                buffer.put_u32(column.table_oid);
-                buffer.put_i16(column.attribute);
-                buffer.put_u32(column.type_oid);
-                buffer.put_i16(column.type_length);
-                buffer.put_i32(column.typmod);
-                buffer.put_i16(column.format as i16);
+                let mut fields = [0; 18];
+                fields[..4].copy_from_slice(&column.table_oid.to_be_bytes());
+                fields[4..6].copy_from_slice(&column.attribute.to_be_bytes());
+                fields[6..10].copy_from_slice(&column.type_oid.to_be_bytes());
+                fields[10..12].copy_from_slice(&column.type_length.to_be_bytes());
+                fields[12..16].copy_from_slice(&column.typmod.to_be_bytes());
+                fields[17] = column.format as u8;
+                buffer.extend_from_slice(&fields);
             }
         });
     }
@@ -211,8 +230,8 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<()> {
         assert_eq!(columns.len(), values.len(), "a row has as many values as its description has columns");
         self.row.clear();
-        self.row.put_slice(&[b'D', 0, 0, 0, 0]);
-        self.row.put_i16(values.len() as i16);
+        let [high, low] = (values.len() as i16).to_be_bytes();
+        self.row.extend_from_slice(&[b'D', 0, 0, 0, 0, high, low]);
         for (column, value) in columns.iter().zip(values) {
             put_value(&mut self.row, column, value, env, self.encoding)?;
         }
@@ -221,7 +240,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
         })?;
         self.row[1..5].copy_from_slice(&length.to_be_bytes());
         let mut pending = self.pending.lock();
-        pending.buffer.put_slice(&self.row);
+        pending.buffer.extend_from_slice(&self.row);
         if self.row.capacity() > KEEP_ROW_BYTES {
             self.row = Vec::new();
         }
@@ -327,6 +346,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     }
 }
 
+#[inline]
 fn put_value(
     row: &mut Vec<u8>,
     column: &OutputColumn,
@@ -335,11 +355,11 @@ fn put_value(
     encoding: Encoding,
 ) -> PgResult<()> {
     if matches!(value, Datum::Null) {
-        row.put_i32(-1);
+        row.extend_from_slice(&(-1_i32).to_be_bytes());
         return Ok(());
     }
     let start = row.len();
-    row.put_i32(0);
+    row.extend_from_slice(&[0; 4]);
     match column.format {
         Format::Text => {
             io::output(value, column.type_oid, env, row)?;

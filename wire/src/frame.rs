@@ -1,15 +1,16 @@
 //! From bytes to frontend messages.
 //!
-//! pgwire decodes message bodies, but it trusts them: a short body panics, a body may read past
-//! its own end, and invalid UTF-8 is replaced without a word. So a frame is cut out first, its
-//! length checked against PostgreSQL's limits (src/include/libpq/libpq.h), its structure walked,
-//! and only then is pgwire given exactly the frame's bytes.
+//! A frame is cut out first, and its length checked against PostgreSQL's limits (src/include/libpq/libpq.h). The messages
+//! of every statement are then read in place. pgwire decodes the others, but it trusts them and panics on a short body, so
+//! their structure is walked before.
 
-use bytes::{Buf, BufMut, BytesMut};
-use pgwire::messages::{DecodeContext, PgWireFrontendMessage};
+use bytes::{Buf, BytesMut};
+use pgwire::messages::{DecodeContext, PgWireFrontendMessage, ProtocolVersion};
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_functions::Encoding;
+use redoubt_functions::{Encoding, Oid};
 use redoubt_session::{CopyData, FunctionCall};
+use std::borrow::Cow;
+use std::ffi::CStr;
 
 /// Length limit of messages that carry data or statements: PostgreSQL's 1 GB less one.
 const LARGE_MESSAGE_BYTES: usize = 0x3fff_ffff - 1;
@@ -19,20 +20,144 @@ const SMALL_MESSAGE_BYTES: usize = 10_000;
 /// field alone cannot make the server allocate.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 
-/// Takes the next whole message off the front of `buf`; `None` until it has all arrived.
+/// A message, which borrows from its frame.
+#[derive(Debug)]
+pub enum Message<'a> {
+    Query(Cow<'a, str>),
+    Parse {
+        name: Cow<'a, str>,
+        text: Cow<'a, str>,
+        types: Vec<Oid>,
+    },
+    Bind {
+        portal: Cow<'a, str>,
+        statement: Cow<'a, str>,
+        formats: Codes<'a>,
+        values: Values<'a>,
+        results: Codes<'a>,
+    },
+    Describe {
+        is_statement: bool,
+        name: Cow<'a, str>,
+    },
+    Execute {
+        portal: Cow<'a, str>,
+        max_rows: i32,
+    },
+    Close {
+        is_statement: bool,
+        name: Cow<'a, str>,
+    },
+    Sync,
+    /// For [`function_call`] to read.
+    FunctionCall,
+    Other(Box<PgWireFrontendMessage>),
+}
+
+/// Format codes as they were sent.
+#[derive(Clone, Copy, Debug)]
+pub struct Codes<'a>(&'a [u8]);
+
+impl Codes<'_> {
+    /// The numbers. One code for all needs no memory.
+    #[inline]
+    pub fn read(self) -> Cow<'static, [i16]> {
+        match self.0 {
+            [] | [0, 0] => Cow::Borrowed(&[]),
+            [0, 1] => Cow::Borrowed(&[1]),
+            each => each.as_chunks().0.iter().map(|code| i16::from_be_bytes(*code)).collect(),
+        }
+    }
+}
+
+/// The parameters of a Bind, whose lengths have been checked.
+#[derive(Debug)]
+pub struct Values<'a> {
+    cursor: Cursor<'a>,
+    left: u16,
+}
+
+impl<'a> Iterator for Values<'a> {
+    type Item = Option<&'a [u8]>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.left = self.left.checked_sub(1)?;
+        self.cursor.value().ok()
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.left.into(), Some(self.left.into()))
+    }
+}
+
+impl ExactSizeIterator for Values<'_> {}
+
+/// Reads a frame of [`next_frame`].
 ///
-/// After a fatal error the stream cannot be trusted any more (08P01). Others are about the encoding of a message's
-/// text; that message has been taken.
-pub fn next_message(
-    buf: &mut BytesMut,
-    context: &DecodeContext,
-    encoding: Encoding,
-) -> PgResult<Option<PgWireFrontendMessage>> {
-    let Some(mut frame) = next_frame(buf)? else { return Ok(None) };
-    check_shape(frame[0], &frame[5..])?;
-    convert_texts(&mut frame, encoding)?;
-    PgWireFrontendMessage::decode(&mut frame, context)
-        .map_err(|error| violation(&format!("invalid message: {error}")))
+/// After a fatal error the stream cannot be trusted any more (08P01). Others are about the encoding of a message's text.
+#[inline]
+pub fn read_message(frame: &[u8], encoding: Encoding) -> PgResult<Message<'_>> {
+    let mut cursor = Cursor { body: &frame[5..] };
+    Ok(match frame[0] {
+        b'Q' => {
+            let text = cursor.text()?;
+            cursor.end()?;
+            Message::Query(decode(text, encoding)?)
+        }
+        b'P' => {
+            let (name, text, types) = (cursor.text()?, cursor.text()?, cursor.list(4)?);
+            cursor.end()?;
+            let types = types.as_chunks().0.iter().map(|oid| Oid::from_be_bytes(*oid)).collect();
+            Message::Parse { name: decode(name, encoding)?, text: decode(text, encoding)?, types }
+        }
+        b'B' => {
+            let (portal, statement) = (cursor.text()?, cursor.text()?);
+            let (formats, values, results) =
+                (Codes(cursor.list(2)?), cursor.values()?, Codes(cursor.list(2)?));
+            cursor.end()?;
+            let (portal, statement) = (decode(portal, encoding)?, decode(statement, encoding)?);
+            Message::Bind { portal, statement, formats, values, results }
+        }
+        b'E' => {
+            let (portal, max_rows) = (cursor.text()?, cursor.i32()?);
+            cursor.end()?;
+            Message::Execute { portal: decode(portal, encoding)?, max_rows }
+        }
+        kind @ (b'D' | b'C') => {
+            let (is_statement, name) = (cursor.is_statement()?, cursor.text()?);
+            cursor.end()?;
+            let name = decode(name, encoding)?;
+            if kind == b'D' {
+                Message::Describe { is_statement, name }
+            } else {
+                Message::Close { is_statement, name }
+            }
+        }
+        b'S' => {
+            cursor.end()?;
+            Message::Sync
+        }
+        b'F' => Message::FunctionCall,
+        _ => Message::Other(read_other(frame)?),
+    })
+}
+
+#[cold]
+fn read_other(frame: &[u8]) -> PgResult<Box<PgWireFrontendMessage>> {
+    let mut cursor = Cursor { body: &frame[5..] };
+    match frame[0] {
+        b'f' => cursor.text().and_then(|_| cursor.end())?,
+        b'H' | b'X' | b'c' => cursor.end()?,
+        // CopyData and the password family are opaque here.
+        _ => {}
+    }
+    let mut context = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
+    context.awaiting_frontend_ssl = false;
+    context.awaiting_frontend_startup = false;
+    match PgWireFrontendMessage::decode(&mut BytesMut::from(frame), &context) {
+        Ok(message) => message.map(Box::new).ok_or_else(|| violation("invalid message format")),
+        Err(error) => Err(violation(&format!("invalid message: {error}"))),
+    }
 }
 
 /// Reads the frame of a FunctionCall, which pgwire does not know.
@@ -46,6 +171,7 @@ pub fn function_call(frame: &[u8]) -> PgResult<FunctionCall<'_>> {
 }
 
 /// Takes the bytes of the next message off the front of `buf`, if all have arrived.
+#[inline]
 pub fn next_frame(buf: &mut BytesMut) -> PgResult<Option<BytesMut>> {
     if buf.len() < 5 {
         return Ok(None);
@@ -127,10 +253,12 @@ pub fn next_copy_data(buf: &mut BytesMut, data: &mut Vec<u8>) -> PgResult<Option
 }
 
 /// A protocol violation that ends the connection.
+#[cold]
 pub fn violation(message: &str) -> PgError {
     PgError::report(Severity::Fatal, code::PROTOCOL_VIOLATION, message)
 }
 
+#[inline]
 fn length_limit(kind: u8) -> PgResult<usize> {
     match kind {
         b'Q' | b'P' | b'B' | b'd' | b'F' => Ok(LARGE_MESSAGE_BYTES),
@@ -139,148 +267,115 @@ fn length_limit(kind: u8) -> PgResult<usize> {
     }
 }
 
-/// Walks a body and refuses one whose fields do not fill it exactly.
-fn check_shape(kind: u8, body: &[u8]) -> PgResult<()> {
-    let mut cursor = Cursor { body };
-    match kind {
-        b'Q' | b'f' => cursor.text()?,
-        b'P' => {
-            cursor.text()?;
-            cursor.text()?;
-            let types = cursor.u16()?;
-            cursor.skip(4 * types as usize)?;
-        }
-        b'B' => cursor.bind()?,
-        b'E' => {
-            cursor.text()?;
-            cursor.skip(4)?;
-        }
-        b'D' | b'C' => {
-            let target = cursor.u8()?;
-            if target != b'S' && target != b'P' {
-                return Err(violation(&format!("invalid message subtype {target}")));
-            }
-            cursor.text()?;
-        }
-        b'H' | b'S' | b'X' | b'c' => {}
-
-        // CopyData and the password family are opaque here.
-        _ => return Ok(()),
-    }
-    if cursor.body.is_empty() { Ok(()) } else { Err(violation("invalid message format")) }
-}
-
 /// A reader over a message body that never reads past its end.
+#[derive(Clone, Copy, Debug)]
 struct Cursor<'a> {
     body: &'a [u8],
 }
 
 impl<'a> Cursor<'a> {
     /// A length and as many bytes; -1 is NULL.
+    #[inline]
     fn value(&mut self) -> PgResult<Option<&'a [u8]>> {
         let length = match self.i32()? {
             -1 => return Ok(None),
             length => usize::try_from(length).map_err(|_| violation("invalid message format"))?,
         };
-        let value = self.body.get(..length);
-        self.skip(length).map(|()| value)
+        self.take(length).map(Some)
     }
 
-    fn skip(&mut self, bytes: usize) -> PgResult<()> {
-        self.body = self.body.get(bytes..).ok_or_else(|| violation("insufficient data left in message"))?;
-        Ok(())
-    }
-
-    fn u8(&mut self) -> PgResult<u8> {
-        let value = *self.body.first().ok_or_else(|| violation("no data left in message"))?;
-        self.skip(1)?;
-        Ok(value)
-    }
-
-    fn u16(&mut self) -> PgResult<u16> {
-        let bytes = self.body.first_chunk::<2>().copied();
-        self.skip(2)?;
-        Ok(u16::from_be_bytes(bytes.unwrap_or_default()))
-    }
-
-    fn i32(&mut self) -> PgResult<i32> {
-        let bytes = self.body.first_chunk::<4>().copied();
-        self.skip(4)?;
-        Ok(i32::from_be_bytes(bytes.unwrap_or_default()))
-    }
-
-    fn text(&mut self) -> PgResult<()> {
-        let end = self
-            .body
-            .iter()
-            .position(|byte| *byte == 0)
-            .ok_or_else(|| violation("invalid string in message"))?;
-        self.skip(end + 1)
-    }
-
-    fn bind(&mut self) -> PgResult<()> {
-        self.text()?;
-        self.text()?;
-        let formats = self.u16()?;
-        self.skip(2 * formats as usize)?;
-        let parameters = self.u16()?;
-        for _ in 0..parameters {
+    /// A count and as many values.
+    #[inline]
+    fn values(&mut self) -> PgResult<Values<'a>> {
+        let values = Values { left: self.u16()?, cursor: *self };
+        for _ in 0..values.left {
             self.value()?;
         }
-        let results = self.u16()?;
-        self.skip(2 * results as usize)
+        Ok(values)
+    }
+
+    /// A count and as many items.
+    #[inline]
+    fn list(&mut self, item_bytes: usize) -> PgResult<&'a [u8]> {
+        let count = self.u16()?;
+        self.take(usize::from(count) * item_bytes)
+    }
+
+    #[inline]
+    fn take(&mut self, bytes: usize) -> PgResult<&'a [u8]> {
+        self.body.split_off(..bytes).ok_or_else(|| violation("insufficient data left in message"))
+    }
+
+    /// What a Describe or Close is about.
+    #[inline]
+    fn is_statement(&mut self) -> PgResult<bool> {
+        match self.body.split_off_first() {
+            Some(b'S') => Ok(true),
+            Some(b'P') => Ok(false),
+            Some(target) => Err(violation(&format!("invalid message subtype {target}"))),
+            None => Err(violation("no data left in message")),
+        }
+    }
+
+    #[inline]
+    fn u16(&mut self) -> PgResult<u16> {
+        self.take(2).map(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]))
+    }
+
+    #[inline]
+    fn i32(&mut self) -> PgResult<i32> {
+        self.take(4).map(|bytes| i32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
+    }
+
+    #[inline]
+    fn text(&mut self) -> PgResult<&'a [u8]> {
+        let text = match self.body {
+            [0, ..] => c"",
+            body => CStr::from_bytes_until_nul(body).map_err(|_| violation("invalid string in message"))?,
+        };
+        self.take(text.count_bytes() + 1).map(|_| text.to_bytes())
+    }
+
+    /// Refuses a body that its fields do not fill.
+    #[inline]
+    fn end(&self) -> PgResult<()> {
+        if self.body.is_empty() { Ok(()) } else { Err(violation("invalid message format")) }
     }
 }
 
-/// Checks the strings that a well-formed message begins with, and makes them UTF-8.
-fn convert_texts(frame: &mut BytesMut, encoding: Encoding) -> PgResult<()> {
-    let (start, count) = match frame[0] {
-        b'Q' | b'E' => (5, 1),
-        b'P' | b'B' => (5, 2),
-        b'D' | b'C' => (6, 1),
-        _ => return Ok(()),
-    };
-    let mut parts = frame[start..].splitn(count + 1, |byte| *byte == 0);
-    if !encoding.is_converted() {
-        return parts
-            .take(count)
-            .filter(|text| !text.is_ascii())
-            .try_for_each(|text| encoding.decode(text).map(drop));
+/// Checks a string, and makes it UTF-8.
+#[inline]
+fn decode(text: &[u8], encoding: Encoding) -> PgResult<Cow<'_, str>> {
+    if text.is_empty() {
+        return Ok(Cow::Borrowed(""));
     }
-    let mut converted = BytesMut::from(&frame[..start]);
-    for text in parts.by_ref().take(count) {
-        converted.put_slice(encoding.decode(text)?.as_bytes());
-        converted.put_u8(0);
+    match std::str::from_utf8(text) {
+        Ok(text) if !encoding.is_converted() => Ok(Cow::Borrowed(text)),
+        _ => convert(text, encoding),
     }
-    converted.put_slice(parts.next().unwrap_or_default());
-    let length = converted.len() - 1;
-    if length > LARGE_MESSAGE_BYTES {
+}
+
+fn convert(text: &[u8], encoding: Encoding) -> PgResult<Cow<'_, str>> {
+    let text = encoding.decode(text)?;
+    if text.len() > LARGE_MESSAGE_BYTES {
         return Err(PgError::new(
             code::PROGRAM_LIMIT_EXCEEDED,
             "message is too long after encoding conversion",
         ));
     }
-    converted[1..5].copy_from_slice(&(length as i32).to_be_bytes());
-    *frame = converted;
-    Ok(())
+    Ok(text)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pgwire::messages::ProtocolVersion;
-
-    fn context() -> DecodeContext {
-        let mut context = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
-        context.awaiting_frontend_ssl = false;
-        context.awaiting_frontend_startup = false;
-        context
-    }
 
     fn decode(bytes: &[u8]) -> String {
-        match next_message(&mut BytesMut::from(bytes), &context(), Encoding::UTF8) {
+        let read =
+            |frame: BytesMut| read_message(&frame, Encoding::UTF8).map(|message| format!("{message:?}"));
+        match next_frame(&mut BytesMut::from(bytes)).and_then(|frame| frame.map(read).transpose()) {
             Ok(None) => "incomplete".into(),
-            Ok(Some(message)) => format!("{message:?}").split(['(', ' ']).next().unwrap_or("").into(),
+            Ok(Some(message)) => message.split(['(', ' ']).next().unwrap_or("").into(),
             Err(error) => format!("{} {}", error.code(), error.message()),
         }
     }

@@ -26,6 +26,7 @@ mod socket;
 mod startup;
 mod tls;
 pub mod token;
+mod wakeup;
 mod workers;
 
 pub use bind::{SocketFile, bind_sockets};

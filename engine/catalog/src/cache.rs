@@ -312,6 +312,7 @@ impl DatabaseCache {
 
     /// The last change of these catalogs, if it is known and a snapshot at `snapshot` includes it:
     /// two snapshots with equal answers see the same catalogs. `None` while a change commits.
+    #[inline]
     pub fn version(&self, snapshot: Lsn) -> Option<Lsn> {
         // In this order: who sees no commit under way sees the last change of all that a snapshot
         // can include (rule 2).

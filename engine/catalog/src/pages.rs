@@ -49,6 +49,7 @@ impl<'a> PageStore<'a> {
     /// ([`Txn::latest_snapshot`]): a transaction that changes catalogs builds on what others have committed,
     /// and would see its own rows without theirs through an older one. For DDL it is taken after the
     /// statement's locks.
+    #[inline]
     pub fn new(
         engine: &'a Engine,
         catalog: &'a Catalog,
@@ -68,11 +69,13 @@ impl<'a> PageStore<'a> {
 
     /// The same, but whenever the transaction is granted a lock on a relation, it moves on to what others have committed
     /// by then (PostgreSQL's `AcceptInvalidationMessages`).
+    #[inline]
     pub fn following_locks(&self) -> Self {
         let following = Following { locks: Cell::new(self.txn.relation_locks()), later: RefCell::default() };
         PageStore { following: Some(following), ..self.at(self.snapshot()) }
     }
 
+    #[inline]
     fn at(&self, snapshot: Snapshot) -> Self {
         PageStore { first: snapshot, following: None, ..*self }
     }
@@ -120,6 +123,7 @@ impl<'a> PageStore<'a> {
     }
 
     /// What is seen.
+    #[inline]
     pub fn snapshot(&self) -> Snapshot {
         self.with_snapshot(Snapshot::clone)
     }

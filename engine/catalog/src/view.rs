@@ -152,6 +152,7 @@ impl SessionCatalog {
     }
 
     /// Whether the current transaction changed catalogs.
+    #[inline]
     pub fn has_changes(&self) -> bool {
         self.local.is_touched()
     }
@@ -216,6 +217,7 @@ struct LocalState {
 }
 
 impl LocalCatalog {
+    #[inline]
     fn is_touched(&self) -> bool {
         self.touched.load(Ordering::Acquire)
     }

@@ -45,6 +45,45 @@ pub(crate) struct Runtime {
     pub unread_sources: UnreadSources,
 }
 
+impl Runtime {
+    /// Forgets all that a run has left.
+    fn reset(&mut self, plan: &Plan) {
+        let Runtime {
+            frame,
+            arrays,
+            subplans,
+            ctes,
+            work_tables,
+            processed,
+            events,
+            touched,
+            meter,
+            crosscheck,
+            unread_sources,
+        } = self;
+        for (slot, first) in frame.iter_mut().zip(&plan.frame) {
+            if !(slot.is_null() && first.is_null()) {
+                slot.clone_from(first);
+            }
+        }
+        arrays.fill_with(|| None);
+        subplans.iter_mut().flatten().for_each(|subplan| subplan.reset(plan));
+        ctes.fill_with(|| None);
+        work_tables.fill_with(TupleStore::default);
+        (*processed, *meter, *crosscheck) = (0, None, None);
+        if events.end() > 0 {
+            *events = EventQueue::default();
+        }
+        touched.clear();
+        if !unread_sources.is_empty() {
+            unread_sources.clear();
+        }
+    }
+}
+
+/// Takes the rows of a result.
+pub type EachRow<'a> = &'a mut dyn FnMut(&[Datum]) -> PgResult<()>;
+
 /// An execution while it runs: plan, circumstances, frame.
 pub(crate) struct Exec<'a> {
     pub plan: &'a Plan,
@@ -76,6 +115,7 @@ pub(crate) struct Exec<'a> {
 }
 
 impl<'a> Exec<'a> {
+    #[inline]
     pub(crate) fn resume(plan: &'a Plan, ctx: &'a ExecContext<'a>, runtime: Runtime) -> Self {
         let Runtime {
             frame,
@@ -111,6 +151,7 @@ impl<'a> Exec<'a> {
         }
     }
 
+    #[inline]
     pub(crate) fn suspend(self) -> Runtime {
         let Exec {
             frame,
@@ -139,6 +180,20 @@ impl<'a> Exec<'a> {
             crosscheck,
             unread_sources,
         }
+    }
+
+    #[inline]
+    fn fetch_from(&mut self, root: &mut PlanState, limit: u64, each: EachRow<'_>) -> PgResult<u64> {
+        let first = self.plan.first_column.index();
+        let end = first + self.plan.columns.len();
+        for rows in 0..limit {
+            if !root.next(self)? {
+                self.finish_ctes()?;
+                return self.run_events().map(|()| rows);
+            }
+            each(if first == end { &[] } else { &self.frame[first..end] })?;
+        }
+        Ok(limit)
     }
 
     /// Reads a slot.
@@ -175,6 +230,9 @@ pub struct Execution {
     for_rules: Option<Box<[Datum]>>,
     /// The time that it has taken, while its clock runs.
     spent: Option<Duration>,
+    has_failed: bool,
+    /// For whoever keeps it between runs: under which of its circumstances it was made. 0 if nobody does.
+    pub generation: u64,
 }
 
 impl Execution {
@@ -186,12 +244,7 @@ impl Execution {
     }
     /// Prepares an execution. `params` are the values of `$1`, `$2`, ...
     pub fn new(plan: Arc<Plan>, params: &[Datum]) -> Execution {
-        let mut frame = plan.frame.clone();
-        for (slot, value) in plan.params.iter().zip(params) {
-            if let Some(slot) = slot {
-                frame[slot.index()] = value.clone();
-            }
-        }
+        let frame = plan.frame.clone();
         let mut arrays = Vec::new();
         arrays.resize_with(plan.array_caches as usize, || None);
         let mut subplans = Vec::new();
@@ -203,7 +256,7 @@ impl Execution {
         work_tables.resize_with(plan.ctes.len(), TupleStore::default);
         let runtime = Runtime { frame, arrays, subplans, ctes, work_tables, ..Runtime::default() };
         let for_rules = plan.rewritten.as_ref().map(|_| params.into());
-        Execution {
+        let mut execution = Execution {
             plan,
             runtime,
             root,
@@ -212,7 +265,33 @@ impl Execution {
             kept: None,
             for_rules,
             spent: None,
+            has_failed: false,
+            generation: 0,
+        };
+        execution.set_params(params);
+        execution
+    }
+
+    /// Gives the values of `$1`, `$2`, ... to an execution that has been [reset](Execution::reset).
+    #[inline]
+    pub fn set_params(&mut self, params: &[Datum]) {
+        for (slot, value) in self.plan.params.iter().zip(params) {
+            if let Some(slot) = slot {
+                self.runtime.frame[slot.index()].clone_from(value);
+            }
         }
+    }
+
+    /// Ends a run, wherever it stands, and prepares the next. Its nodes keep their open relations, so that run must be by the
+    /// same user, under the same catalogs, and with the plan's tables locked. False if it cannot run again.
+    pub fn reset(&mut self) -> bool {
+        if self.has_failed || self.is_measured() || self.plan.rewritten.is_some() {
+            return false;
+        }
+        self.root.reset(&self.plan);
+        self.runtime.reset(&self.plan);
+        (self.done, self.is_fetched_whole, self.kept, self.spent) = (false, false, None, None);
+        true
     }
 
     /// As [`Execution::new`], measuring rows and loops of every node and, with `timing`, times.
@@ -313,6 +392,22 @@ impl Execution {
         Ok(true)
     }
 
+    /// Hands up to `limit` rows to `each`, and says how many. If they are fewer, the plan has run to its end.
+    ///
+    /// # Errors
+    /// As [`Execution::next`], and those of `each`.
+    pub fn fetch(&mut self, ctx: &ExecContext<'_>, limit: u64, each: EachRow<'_>) -> PgResult<u64> {
+        if self.spent.is_none() && self.for_rules.is_none() && self.kept.is_none() {
+            return self.run_nodes(ctx, limit, each);
+        }
+        let mut rows = 0;
+        while rows < limit && self.next(ctx)? {
+            each(self.row())?;
+            rows += 1;
+        }
+        Ok(rows)
+    }
+
     /// Runs all plans of the statement, each to its end, and keeps the rows of this one.
     ///
     /// # Errors
@@ -360,25 +455,25 @@ impl Execution {
 
     #[inline]
     fn step(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
+        self.run_nodes(ctx, 1, &mut |_| Ok(())).map(|rows| rows == 1)
+    }
+
+    fn run_nodes(&mut self, ctx: &ExecContext<'_>, limit: u64, each: EachRow<'_>) -> PgResult<u64> {
         if self.done {
-            return Ok(false);
+            return Ok(0);
         }
         let _writing = ctx.writing(&self.plan);
         let mut exec = Exec::resume(&self.plan, ctx, std::mem::take(&mut self.runtime));
         (exec.shared_plan, exec.is_fetched_whole) = (Some(&self.plan), self.is_fetched_whole);
-        let found = self.root.next(&mut exec).and_then(|found| {
-            if !found {
-                exec.finish_ctes()?;
-                exec.run_events()?;
-            }
-            Ok(found)
-        });
-        self.runtime = exec.suspend();
-        self.done = !matches!(found, Ok(true));
-        found
+        let fetched = exec.fetch_from(&mut self.root, limit, each);
+        // What stood in its place is empty, and dropping it would only find that out.
+        std::mem::forget(std::mem::replace(&mut self.runtime, exec.suspend()));
+        (self.done, self.has_failed) = (!matches!(fetched, Ok(rows) if rows == limit), fetched.is_err());
+        fetched
     }
 
     /// The visible columns of the current row.
+    #[inline]
     pub fn row(&self) -> &[Datum] {
         let first = self.plan.first_column.index();
         &self.runtime.frame[first..first + self.plan.columns.len()]

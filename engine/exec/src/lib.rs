@@ -1,7 +1,7 @@
 //! The row executor: plans into rows.
 //!
-//! A synchronous, demand-pulled tree of nodes over one frame of slots. [`Execution`] runs one plan
-//! once; it can be set aside between rows and resumed, as cursors need. What it works with comes in
+//! A synchronous, demand-pulled tree of nodes over one frame of slots. [`Execution`] runs one plan,
+//! and again after a reset; it can be set aside between rows and resumed, as cursors need. What it works with comes in
 //! an [`ExecContext`] at every call.
 
 mod aggregates;
@@ -41,7 +41,7 @@ mod triggers;
 pub use bloom::is_bloom_key_of;
 pub use context::{ExecContext, OpenTable, Relations, Storage, WritingPlan};
 pub use exclusion::{Rival, RivalSearch, excludes, find_rival, value_type};
-pub use exec::{Execution, Selected};
+pub use exec::{EachRow, Execution, Selected};
 pub use foreign::{ForeignChange, ForeignRead};
 pub use index_key::{encode_key, encode_payload};
 pub use instrument::shown_usage;

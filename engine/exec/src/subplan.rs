@@ -9,9 +9,9 @@ use crate::spill::{Reservation, row_bytes};
 use hashbrown::HashTable;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum};
-use redoubt_plan::Slot;
 use redoubt_plan::program::Value;
 use redoubt_plan::subplan::{Dependents, HashedKey, SubPlan, SubPlanId, SubPlanKind};
+use redoubt_plan::{Plan, Slot};
 use std::sync::Arc;
 
 /// A subquery's state.
@@ -23,6 +23,15 @@ pub(crate) struct SubPlanState {
     hashed: Option<Hashed>,
     /// A repeatable one's last outer values, and its answer to them.
     last: Option<(Vec<Datum>, Datum)>,
+}
+
+impl SubPlanState {
+    /// Makes it as new, for another run.
+    pub(crate) fn reset(&mut self, plan: &Plan) {
+        let SubPlanState { root, used, value, hashed, last } = self;
+        root.reset(plan);
+        (*used, *value, *hashed, *last) = (false, None, None, None);
+    }
 }
 
 /// The rows of a hashed ANY.

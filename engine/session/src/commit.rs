@@ -10,6 +10,7 @@ use redoubt_page::Lsn;
 use redoubt_statement::block::State;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::Backend;
+use std::cell::OnceCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
@@ -23,16 +24,19 @@ pub struct Hold(Arc<Backend>);
 
 impl Hold {
     /// Covers the session's own commits and those of others that it has observed.
+    #[inline]
     pub fn position(&self) -> Lsn {
         self.0.acknowledged().max(self.0.observed())
     }
 
     /// Leaves out the commits that had no bearing on how many rows were changed.
+    #[inline]
     pub fn position_of_tags(&self) -> Lsn {
         self.0.acknowledged().max(self.0.revealed())
     }
 
     /// Whether the session may have rows locked, so that others wait as long as it does.
+    #[inline]
     pub fn is_urgent(&self) -> bool {
         self.0.top_xid().is_some()
     }
@@ -82,7 +86,7 @@ impl Session {
             return Ok(None);
         }
         let committed = self.end_transaction();
-        self.txn.take();
+        self.txn = OnceCell::new();
         if committed.is_err() {
             self.block.reset();
         }

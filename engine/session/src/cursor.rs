@@ -121,7 +121,7 @@ impl Session {
         }
         let scroll = check_declaration(declare, &planned.plan)?;
         let name = declare.name.as_str();
-        if self.cursors.borrow().contains_key(name) || self.portals.contains_key(name) {
+        if self.cursors.borrow().contains_key(name) || self.portals.get(name).is_some() {
             return Err(PgError::new(code::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
         }
         let format = if declare.binary { Format::Binary } else { Format::Text };

@@ -2,7 +2,10 @@
 
 use crate::cursor::cannot_be_run;
 use crate::held_rows::HeldRows;
-use crate::portal::{changes_nothing, check_counts, check_types_known, pick, read_format, with_formats};
+use crate::portal::{
+    changes_nothing, check_counts, check_types_known, have_formats, pick, read_format, with_formats,
+};
+use crate::portals::Portal;
 use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
@@ -15,9 +18,8 @@ use redoubt_statement::block::State;
 use redoubt_statement::captured::Captured;
 use redoubt_statement::client::{Client, Format, OutputColumn};
 use redoubt_statement::plan_cache::CachedPlan;
-use redoubt_statement::run::{Bound, Planned, fetch, tag};
+use redoubt_statement::run::{Planned, fetch, tag};
 use redoubt_statement::scope::StatementScope;
-use redoubt_txn::Snapshot;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -34,6 +36,8 @@ pub(crate) struct Prepared {
     /// What Describe tells: fixed when the statement is prepared.
     pub(crate) param_types: Arc<[Oid]>,
     pub(crate) columns: Arc<[OutputColumn]>,
+    /// The same in the formats that a Bind has asked for last.
+    pub(crate) formatted: parking_lot::Mutex<Option<Arc<[OutputColumn]>>>,
     /// When it was prepared, microseconds since 2000-01-01 UTC.
     pub(crate) prepared_us: i64,
     /// None for the unnamed statement, which is parsed anew for each run as a rule.
@@ -47,6 +51,16 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
+    fn columns_in(&self, formats: &[i16]) -> PgResult<Arc<[OutputColumn]>> {
+        if formats.is_empty() {
+            return Ok(self.columns.clone());
+        }
+        match &mut *self.formatted.lock() {
+            Some(last) if have_formats(last, formats) => Ok(last.clone()),
+            other => Ok(other.insert(with_formats(&self.columns, formats)?).clone()),
+        }
+    }
+
     /// Whether the client was told of these columns.
     pub(crate) fn has_columns(&self, columns: &[OutputColumn]) -> bool {
         columns.len() == self.columns.len()
@@ -56,32 +70,8 @@ impl Prepared {
     }
 }
 
-/// A bound statement, running or about to. A query that is bound to a name becomes a cursor instead.
-pub(crate) struct Portal {
-    prepared: Arc<Prepared>,
-    planned: Option<Planned>,
-    params: Vec<Datum>,
-    columns: Arc<[OutputColumn]>,
-    /// Formats that Bind asked for.
-    formats: Box<[i16]>,
-    /// Made by the first Execute, kept while rows are left.
-    running: Option<(Execution, Snapshot)>,
-    finished: bool,
-    held: Option<Box<HeldRows>>,
-    /// Its statement's name and its parameters, if they may be logged.
-    for_log: Option<(String, Option<String>)>,
-}
-
-impl Portal {
-    fn bound(&self) -> Bound<'_> {
-        Bound::numbered(&self.prepared.param_types, &self.params)
-    }
-
-    /// Its plan, if that has rows still to read.
-    pub(crate) fn suspended_plan(&self) -> Option<&Arc<redoubt_plan::Plan>> {
-        self.running.as_ref().map(|(execution, _)| execution.plan()).filter(|plan| changes_nothing(plan))
-    }
-}
+/// The values of a Bind's parameters, as the client has sent them.
+pub type BindValues<'a, 'v> = &'a mut dyn ExactSizeIterator<Item = Option<&'v [u8]>>;
 
 impl Session {
     /// Parse: prepares a statement under a name; the unnamed one is replaced.
@@ -181,6 +171,7 @@ impl Session {
             planned: parking_lot::Mutex::default(),
             param_types: Arc::from([]),
             columns: Arc::from([]),
+            formatted: parking_lot::Mutex::default(),
             prepared_us: self.facts.statement_timestamp_us,
             analysis: (!name.is_empty()).then(KeptAnalysis::default),
             from_sql,
@@ -228,9 +219,13 @@ impl Session {
     ///
     /// # Errors
     /// `0A000` when its columns are no longer those that the client was told.
-    pub(crate) fn planned_again(&self, scope: StatementScope<'_>, prepared: &Prepared) -> PgResult<Planned> {
+    pub(crate) fn planned_again<'s>(
+        &'s self,
+        scope: &mut StatementScope<'s>,
+        prepared: &Prepared,
+    ) -> PgResult<Planned> {
         if let Some(cached) = &*prepared.planned.lock()
-            && self.tx().revalidate(cached, scope, || StatementScope::current(self.tx()))?.is_some()
+            && self.tx().revalidate_in(cached, scope, || StatementScope::current(self.tx()))?
         {
             return Ok(cached.planned.clone());
         }
@@ -264,65 +259,69 @@ impl Session {
     ///
     /// # Errors
     /// As [`Session::parse`].
-    pub fn bind<B: AsRef<[u8]>>(
+    pub fn bind(
         &mut self,
         portal: &str,
         statement: &str,
         formats: &[i16],
-        values: &[Option<B>],
+        values: BindValues<'_, '_>,
         result_formats: &[i16],
         client: &mut dyn Client,
     ) -> PgResult<()> {
-        let known = self.prepared.borrow().get(statement).map(|prepared| prepared.text.clone());
-        let text = known.unwrap_or_default();
+        let known = self.prepared.get_mut().get(statement).cloned();
+        let text = known.as_ref().map_or("", |prepared| &prepared.text);
         // The transaction may begin here, and its time with it.
         self.begin_message();
-        self.report_running(&text);
-        let started = self.start_statement_timer();
-        let result =
-            started.and_then(|()| self.make_portal(portal, statement, formats, values, result_formats));
+        self.report_running(text);
+        let result = self.start_statement_timer().and_then(|()| {
+            let prepared = known.as_ref().ok_or_else(|| crate::prepared::missing(statement))?;
+            self.make_portal(prepared, portal, statement, formats, values, result_formats)
+        });
         if result.is_ok() {
             client.bind_complete();
         }
-        self.settle_extended(result, &text, client)
+        self.settle_extended(result, text, client)
     }
 
-    fn make_portal<B: AsRef<[u8]>>(
+    fn make_portal(
         &mut self,
+        prepared: &Arc<Prepared>,
         portal: &str,
         statement: &str,
         formats: &[i16],
-        values: &[Option<B>],
+        values: BindValues<'_, '_>,
         result_formats: &[i16],
     ) -> PgResult<()> {
-        let prepared = self.find_prepared(statement)?;
         if !portal.is_empty()
-            && (self.portals.contains_key(portal) || self.cursors.get_mut().contains_key(portal))
+            && (self.portals.get(portal).is_some() || self.cursors.get_mut().contains_key(portal))
         {
             return Err(PgError::new(code::DUPLICATE_CURSOR, format!("cursor \"{portal}\" already exists")));
         }
         check_counts(statement, formats.len(), values.len(), prepared.param_types.len())?;
-        let mut bound = Portal {
-            columns: with_formats(&prepared.columns, result_formats)?,
-            formats: result_formats.into(),
+        let mut bound = Box::new(Portal {
+            columns: prepared.columns_in(result_formats)?,
+            formats: if prepared.dml.is_some() { Box::default() } else { result_formats.into() },
             planned: None,
-            params: Vec::with_capacity(values.len()),
+            params: Vec::new(),
+            bound_under: None,
             running: None,
             finished: false,
             held: None,
             for_log: None,
             prepared: prepared.clone(),
-        };
-        if prepared.dml.is_some() || !values.is_empty() {
+        });
+        let has_params = !prepared.param_types.is_empty();
+        if prepared.dml.is_some() || has_params {
             self.block.check_not_failed()?;
             self.tx().ensure_transaction()?;
-            let scope = StatementScope::current(self.tx())?;
-            bound.params = self.read_params(&scope, &prepared.param_types, formats, values)?;
-            bound.planned = prepared
-                .dml
-                .as_ref()
-                .map(|_| self.plan_to_bind(scope, &prepared, &bound.params))
-                .transpose()?;
+            let mut scope = StatementScope::current(self.tx())?;
+            if has_params {
+                bound.params = self.read_params(&scope, &prepared.param_types, formats, values)?;
+            }
+            if prepared.dml.is_some() {
+                bound.planned = Some(self.plan_to_bind(&mut scope, prepared, &bound.params)?);
+                bound.bound_under = Some(scope.snapshot);
+            }
         }
         if self.may_log_statements() {
             let name = if statement.is_empty() { "<unnamed>" } else { statement };
@@ -333,28 +332,26 @@ impl Session {
         {
             return self.bind_cursor(portal, planned, bound.params, bound.columns, &prepared.text);
         }
-        self.portals.insert(portal.to_string(), bound);
+        self.portals.insert(portal, bound);
         Ok(())
     }
 
-    fn read_params<B: AsRef<[u8]>>(
+    fn read_params(
         &self,
         scope: &StatementScope<'_>,
         types: &[Oid],
         formats: &[i16],
-        values: &[Option<B>],
+        values: BindValues<'_, '_>,
     ) -> PgResult<Vec<Datum>> {
         let env = scope.env();
-        let mut params = Vec::with_capacity(values.len());
-        for (index, (value, type_oid)) in values.iter().zip(types).enumerate() {
+        let mut params = Vec::with_capacity(types.len());
+        for (index, (value, type_oid)) in values.zip(types).enumerate() {
             let format = read_format(pick(formats, index))?;
             params.push(match value {
                 None => io::null_input(*type_oid, &env)?,
                 Some(bytes) => match format {
-                    Format::Binary => io::recv(*type_oid, -1, bytes.as_ref(), &env)?,
-                    Format::Text => {
-                        io::input(*type_oid, -1, &self.client_encoding().decode(bytes.as_ref())?, &env)?
-                    }
+                    Format::Binary => io::recv(*type_oid, -1, bytes, &env)?,
+                    Format::Text => io::input(*type_oid, -1, &self.client_encoding().decode(bytes)?, &env)?,
                 },
             });
         }
@@ -386,7 +383,10 @@ impl Session {
     pub fn describe_portal(&mut self, name: &str, client: &mut dyn Client) -> PgResult<()> {
         let columns = match self.portals.get(name) {
             None => self.of_cursor(name, |cursor| Some(cursor.columns.clone())),
-            Some(portal) if portal.prepared.returns_rows() => Ok(Some(portal.columns.clone())),
+            Some(portal) if portal.planned.is_some() => {
+                describe_columns(portal.prepared.returns_rows().then_some(&*portal.columns), client);
+                return Ok(());
+            }
             Some(portal) => self.columns_of(&portal.prepared).and_then(|columns| {
                 columns.map(|columns| with_formats(&columns, &portal.formats)).transpose()
             }),
@@ -413,7 +413,7 @@ impl Session {
         let limit = if limit == 0 { u64::MAX } else { limit };
         let result = self.logged(&text, for_log.as_ref(), |session| {
             session.start_statement_timer()?;
-            match &mut portal {
+            match portal.as_deref_mut() {
                 Some(Portal { held: Some(held), .. }) => held.send(session, limit, client),
                 Some(portal) if portal.finished && !portal.prepared.returns_rows() => {
                     Err(cannot_be_run(name))
@@ -424,7 +424,7 @@ impl Session {
         });
         self.stop_statement_timer();
         if let Some(portal) = portal.filter(|_| result.is_ok() && self.txn.get().is_some()) {
-            self.portals.insert(name.to_string(), portal);
+            self.portals.insert(name, portal);
         }
         self.settle_extended(result, &text, client)
     }
@@ -434,34 +434,39 @@ impl Session {
             client.empty_query();
             return Ok(());
         };
+        let StatementKind::Utility(utility) = &statement.kind else {
+            return self.run_portal_plan(portal, limit, client);
+        };
         let began = self.begin_counting();
-        if let StatementKind::Utility(utility) = &statement.kind {
-            let text = portal.prepared.text.clone();
-            let is_limited = limit != u64::MAX && self.columns_of(&portal.prepared)?.is_some();
-            let mut captured = Captured::default();
-            self.portal_formats = Some(portal.formats.clone());
-            let receiver: &mut dyn Client = if is_limited { &mut captured } else { &mut *client };
-            self.block.take_needs_commit();
-            let frame = self.tx().begin_utility_audit(utility, self.audited_text(&text), portal.bound());
-            let tag = self.run_client_utility(utility, &text, portal.bound(), receiver);
-            self.tx().end_utility_audit(frame, &tag);
-            self.portal_formats = None;
-            let tag = tag?;
-            self.count_parsed(began, statement, &text, &tag);
-            if self.block.take_needs_commit() {
-                self.finish_implicit()?;
-            }
-            portal.finished = true;
-            if is_limited {
-                return portal.held.insert(Box::new(HeldRows::new(captured, tag))).send(self, limit, client);
-            }
-            self.complete(&tag, client);
-            return Ok(());
+        let text = &*portal.prepared.text;
+        let is_limited = limit != u64::MAX && self.columns_of(&portal.prepared)?.is_some();
+        let mut captured = Captured::default();
+        self.portal_formats = Some(portal.formats.clone());
+        let receiver: &mut dyn Client = if is_limited { &mut captured } else { &mut *client };
+        self.block.take_needs_commit();
+        let frame = self.tx().begin_utility_audit(utility, self.audited_text(text), portal.bound());
+        let tag = self.run_client_utility(utility, text, portal.bound(), receiver);
+        self.tx().end_utility_audit(frame, &tag);
+        self.portal_formats = None;
+        let tag = tag?;
+        self.count_parsed(began, statement, text, &tag);
+        if self.block.take_needs_commit() {
+            self.finish_implicit()?;
         }
+        portal.finished = true;
+        if is_limited {
+            return portal.held.insert(Box::new(HeldRows::new(captured, tag))).send(self, limit, client);
+        }
+        self.complete(&tag, client);
+        Ok(())
+    }
+
+    fn run_portal_plan(&mut self, portal: &mut Portal, limit: u64, client: &mut dyn Client) -> PgResult<()> {
+        let began = self.begin_counting();
         self.block.check_not_failed()?;
         self.block.begin_pipeline();
         self.tx().ensure_transaction()?;
-        let planned = portal.planned.clone().expect("a planned statement was planned at Bind");
+        let planned = portal.planned.as_ref().expect("a planned statement was planned at Bind");
         if portal.finished {
             self.complete(&tag(&planned.plan, 0, 0), client);
             return Ok(());
@@ -469,35 +474,43 @@ impl Session {
         self.report_plan(&planned.plan);
         self.count_plan(&planned.plan);
         let mut audit = AuditedPlan::default();
-        let (mut execution, snapshot) = match portal.running.take() {
-            Some(running) => running,
-            None => {
-                // The transaction may have become read-only since Bind.
-                self.tx().check_read_only(&planned.plan)?;
-                let mut execution = match limit == u64::MAX || changes_nothing(&planned.plan) {
-                    true => Execution::new(planned.plan.clone(), &portal.params),
-                    false => Execution::at_once(planned.plan.clone(), &portal.params, &self.tx().work()),
-                };
-                self.tx().begin_auto_explain(&mut execution);
-                let text = self.audited_text(&portal.prepared.text);
-                audit = self.tx().audit_plan(&planned.plan, Some(text), portal.bound())?;
-                (execution, self.tx().txn().statement_snapshot()?)
-            }
-        };
-        let scope = StatementScope::new(self.tx(), snapshot.clone())?;
+        if portal.running.is_none() {
+            // The transaction may have become read-only since Bind.
+            self.tx().check_read_only(&planned.plan)?;
+            let text = self.audited_text(&portal.prepared.text);
+            audit = self.tx().audit_plan(&planned.plan, Some(text), portal.bound())?;
+        }
+        let limit = if portal.prepared.returns_rows() { limit } else { u64::MAX };
+        let is_locked = portal.bound_under.is_some();
+        let (suspended, snapshot) = portal.running.take().unzip();
+        let scope = match (snapshot, portal.bound_under.take()) {
+            (Some(snapshot), _) => StatementScope::new(self.tx(), snapshot),
+            (None, Some(earlier)) => StatementScope::renewed(self.tx(), earlier),
+            (None, None) => StatementScope::current(self.tx()),
+        }?;
+        let mut execution = suspended.unwrap_or_else(|| {
+            let (plan, params) = (&planned.plan, &portal.params);
+            let mut execution = match limit == u64::MAX || changes_nothing(plan) {
+                true if is_locked => scope.execution_of(plan, params),
+                true => Box::new(Execution::new(plan.clone(), params)),
+                false => Box::new(Execution::at_once(plan.clone(), params, &self.tx().work())),
+            };
+            self.tx().begin_auto_explain(&mut execution);
+            execution
+        });
         let (rows, more) =
             fetch(self.tx(), &scope, &mut execution, Some(&portal.columns[..]), limit, client)?;
         audit.finish(rows.max(execution.processed()));
-        drop(scope);
         self.tx().txn().advance_command()?;
         if more {
-            portal.running = Some((execution, snapshot));
+            portal.running = Some((execution, scope.snapshot));
             self.count_fetch(began, &portal.prepared.text, rows, false);
             client.portal_suspended();
             return Ok(());
         }
         portal.finished = true;
         let tag = tag(&planned.plan, rows, execution.processed());
+        scope.keep_execution(execution);
         self.count_statement(began, &portal.prepared.text, &tag);
         self.complete(&tag, client);
         Ok(())
@@ -531,16 +544,15 @@ impl Session {
     }
 
     /// As [`Session::settle`], but an error comes back, so that the connection skips to Sync.
+    #[inline]
     fn settle_extended(&mut self, result: PgResult<()>, text: &str, client: &mut dyn Client) -> PgResult<()> {
-        let failed = result.as_ref().err().cloned();
-        if failed.is_some() {
-            self.stop_statement_timer();
-        }
-        self.settle(result, text, client)?;
-        match failed {
-            Some(error) => Err(error),
-            None => Ok(()),
-        }
+        result.map_err(|error| self.fail_extended(error, text, client))
+    }
+
+    #[cold]
+    fn fail_extended(&mut self, error: PgError, text: &str, client: &mut dyn Client) -> PgError {
+        self.stop_statement_timer();
+        self.settle(Err(error.clone()), text, client).err().unwrap_or(error)
     }
 
     pub(crate) fn find_prepared(&self, name: &str) -> PgResult<Arc<Prepared>> {

@@ -277,7 +277,7 @@ impl Instance {
     /// # Errors
     /// When this writer is fenced or failed; what was to be told is then in doubt.
     pub async fn wait_durable(&self, lsn: Lsn, session: &Lifeline) -> PgResult<()> {
-        if self.durability.vdl() >= lsn && self.durability.may_answer() {
+        if self.may_answer_up_to(lsn) {
             return Ok(());
         }
         let _shown = session.wait_sign().show(crate::Wait::QuorumCommit);
@@ -290,6 +290,12 @@ impl Instance {
     /// See [`Durability::hasten`].
     pub fn hasten(&self, lsn: Lsn) {
         self.durability.hasten(lsn);
+    }
+
+    /// Whether [`Instance::wait_durable`] would return at once.
+    #[inline]
+    pub fn may_answer_up_to(&self, lsn: Lsn) -> bool {
+        self.durability.vdl() >= lsn && self.durability.may_answer()
     }
 
     /// How many sessions wait for locks in queues that move.

@@ -35,6 +35,7 @@ mod moving;
 mod notices;
 mod notify;
 mod portal;
+mod portals;
 mod prepared;
 mod replication;
 mod replication_origins;

@@ -102,6 +102,7 @@ impl MovedStatement {
                 }
             });
         let prepared = Prepared {
+            formatted: parking_lot::Mutex::default(),
             text: self.text.into(),
             dml: statement.as_ref().and_then(|statement| statement.kind.as_dml()),
             statement,

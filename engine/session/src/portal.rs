@@ -200,8 +200,14 @@ pub(crate) fn read_format(format: i16) -> PgResult<Format> {
     }
 }
 
+/// Whether the columns have the formats that a Bind asks for.
+pub(crate) fn have_formats(columns: &[OutputColumn], formats: &[i16]) -> bool {
+    (formats.len() <= 1 || formats.len() == columns.len())
+        && columns.iter().enumerate().all(|(index, column)| column.format as i16 == pick(formats, index))
+}
+
 pub(crate) fn with_formats(columns: &Arc<[OutputColumn]>, formats: &[i16]) -> PgResult<Arc<[OutputColumn]>> {
-    if formats.is_empty() {
+    if formats.is_empty() || have_formats(columns, formats) {
         return Ok(columns.clone());
     }
     if formats.len() > 1 && formats.len() != columns.len() && !columns.is_empty() {

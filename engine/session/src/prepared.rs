@@ -123,12 +123,11 @@ impl Session {
         self.tx().ensure_transaction()?;
         let params = self.execute_params(name, &prepared, &execute.params)?;
         // Positions in another statement's text say nothing about this one.
-        let planned =
-            self.plan_to_bind(StatementScope::current(self.tx())?, &prepared, &params).map_err(|error| {
-                match error.fields().position {
-                    Some(_) => without_position(error),
-                    None => error,
-                }
+        let planned = self
+            .plan_to_bind(&mut StatementScope::current(self.tx())?, &prepared, &params)
+            .map_err(|error| match error.fields().position {
+                Some(_) => without_position(error),
+                None => error,
             })?;
         Ok((prepared, planned, params))
     }
@@ -212,9 +211,9 @@ impl Session {
     }
 
     /// The plan to run a prepared statement by with these values: its own, or one made for them.
-    pub(crate) fn plan_to_bind(
-        &self,
-        scope: StatementScope<'_>,
+    pub(crate) fn plan_to_bind<'s>(
+        &'s self,
+        scope: &mut StatementScope<'s>,
         prepared: &Prepared,
         values: &[Datum],
     ) -> PgResult<Planned> {
@@ -232,9 +231,9 @@ impl Session {
         })
     }
 
-    fn generic_or_custom_plan(
-        &self,
-        scope: StatementScope<'_>,
+    fn generic_or_custom_plan<'s>(
+        &'s self,
+        scope: &mut StatementScope<'s>,
         prepared: &Prepared,
         values: &[Datum],
     ) -> PgResult<Planned> {
@@ -249,7 +248,7 @@ impl Session {
         let needs_values = is_new
             || match &*prepared.planned.lock() {
                 Some(cached) if !values.is_empty() && self.tx().plans_for_values(pays(cached)) => {
-                    cached.is_good(&scope)
+                    cached.is_good(scope)
                 }
                 _ => false,
             };

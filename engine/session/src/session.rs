@@ -1,9 +1,10 @@
 //! One connection's state.
 
 use crate::CancelSecret;
-use crate::extended::{Portal, Prepared};
+use crate::extended::Prepared;
 use crate::instance::{Instance, Registration};
 use crate::login_settings::LoginRoles;
+use crate::portals::Portals;
 use crate::startup_options::apply_startup;
 use crate::timekeeper::Timer;
 use redoubt_catalog::SessionCatalog;
@@ -62,7 +63,7 @@ pub struct Session {
     pub(crate) block: Block,
     pub(crate) txn: OnceCell<Txn>,
     pub(crate) prepared: RefCell<FxHashMap<String, Arc<Prepared>>>,
-    pub(crate) portals: FxHashMap<String, Portal>,
+    pub(crate) portals: Portals,
     /// Those that DECLARE has made.
     pub(crate) cursors: RefCell<FxHashMap<String, crate::cursor::Cursor>>,
     /// While a portal of a utility statement runs: the formats that Bind asked for.
@@ -184,7 +185,7 @@ impl Session {
             block: Block::default(),
             txn: OnceCell::new(),
             prepared: RefCell::default(),
-            portals: FxHashMap::default(),
+            portals: Portals::default(),
             cursors: RefCell::default(),
             portal_formats: None,
             unnamed: RefCell::default(),
@@ -231,6 +232,7 @@ impl Session {
     }
 
     /// A handle for the threads that look after the connection.
+    #[inline]
     pub fn lifeline(&self) -> crate::Lifeline {
         self.registration.lifeline.clone()
     }
@@ -242,6 +244,7 @@ impl Session {
     }
 
     /// Its settings, to be read.
+    #[inline]
     pub fn settings(&self) -> std::cell::Ref<'_, redoubt_statement::settings::Settings> {
         self.settings.borrow()
     }
@@ -289,6 +292,7 @@ impl Session {
     }
 
     /// How long the client may stay silent now, in milliseconds.
+    #[inline]
     pub fn idle_timeout_ms(&self) -> Option<u64> {
         let parameter = match self.block.state() {
             State::Idle | State::Implicit => Parameter::IdleSessionTimeout,

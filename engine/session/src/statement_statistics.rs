@@ -9,6 +9,9 @@ use redoubt_statement::nested::{Spent, take_planning};
 use redoubt_statement::settings::{Parameter, Settings};
 use std::time::Instant;
 
+/// The time and the counters when a statement began, if it is counted.
+type Began = Option<Box<(Instant, Usage)>>;
+
 /// The counters of a server that starts with these settings.
 pub(crate) fn if_loaded(settings: &Settings) -> Option<StatementStatistics> {
     let is_loaded = settings.preloads("pg_stat_statements");
@@ -17,9 +20,9 @@ pub(crate) fn if_loaded(settings: &Settings) -> Option<StatementStatistics> {
 
 impl Session {
     /// The time and the counters, if the statement that begins now is to be counted.
-    pub(crate) fn begin_counting(&self) -> Option<(Instant, Usage)> {
+    pub(crate) fn begin_counting(&self) -> Began {
         self.planning.set(None);
-        self.tracks(|level| level != "none").then(|| (Instant::now(), Usage::so_far()))
+        self.tracks(|level| level != "none").then(|| Box::new((Instant::now(), Usage::so_far())))
     }
 
     /// The statement that is being counted runs by this plan.
@@ -30,13 +33,7 @@ impl Session {
     }
 
     /// Counts a statement that was parsed from `text`. EXECUTE counts as what it runs, PREPARE and DEALLOCATE not at all.
-    pub(crate) fn count_parsed(
-        &self,
-        began: Option<(Instant, Usage)>,
-        statement: &Statement,
-        text: &str,
-        tag: &str,
-    ) {
+    pub(crate) fn count_parsed(&self, began: Began, statement: &Statement, text: &str, tag: &str) {
         let utility = match &statement.kind {
             StatementKind::Utility(utility) if began.is_some() => Some(&**utility),
             _ => None,
@@ -85,7 +82,7 @@ impl Session {
     }
 
     /// Counts a statement that has ended with a command tag.
-    pub(crate) fn count_statement(&self, began: Option<(Instant, Usage)>, text: &str, tag: &str) {
+    pub(crate) fn count_statement(&self, began: Began, text: &str, tag: &str) {
         if began.is_some() {
             let rows = tag.rsplit(' ').next().and_then(|rows| rows.parse().ok());
             self.count_fetch(began, text, rows.unwrap_or(0), true);
@@ -93,14 +90,8 @@ impl Session {
     }
 
     /// Counts one Execute of a portal.
-    pub(crate) fn count_fetch(
-        &self,
-        began: Option<(Instant, Usage)>,
-        text: &str,
-        rows: u64,
-        is_complete: bool,
-    ) {
-        if let Some((began, before)) = began {
+    pub(crate) fn count_fetch(&self, began: Began, text: &str, rows: u64, is_complete: bool) {
+        if let Some((began, before)) = began.map(|began| *began) {
             let span = self.planning.take();
             let planned_since = span.as_ref().map(|span| span.end.saturating_duration_since(began));
             let spent = Spent {

@@ -27,6 +27,7 @@ impl Session {
         bound: Bound<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String> {
+        self.portals.forget_locks();
         if let UtilityStatement::Transaction(statement) = utility {
             return self.transaction_statement(statement);
         }

@@ -161,6 +161,7 @@ impl Block {
     }
 
     /// Fails for what may not run in a failed block.
+    #[inline]
     pub fn check_not_failed(&self) -> PgResult<()> {
         if self.state != State::Failed {
             return Ok(());

@@ -103,11 +103,13 @@ impl SessionFacts {
     }
 
     /// The OID of `current_user`.
+    #[inline]
     pub fn user_oid(&self) -> Oid {
         self.users.borrow().user_oid
     }
 
     /// Whether the current user is a superuser.
+    #[inline]
     pub fn superuser(&self) -> bool {
         self.users.borrow().superuser
     }

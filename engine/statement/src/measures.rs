@@ -73,8 +73,9 @@ impl Measures {
 
     /// A statement has been completed with this tag.
     pub fn completed(&self, tag: &str) {
-        let word = tag.split(' ').next().unwrap_or_default();
-        let known = KINDS.iter().position(|kind| *kind == word).unwrap_or(KINDS.len() - 1);
+        let is_kind =
+            |kind: &&str| matches!(tag.as_bytes().strip_prefix(kind.as_bytes()), Some([] | [b' ', ..]));
+        let known = KINDS.iter().position(is_kind).unwrap_or(KINDS.len() - 1);
         self.statements[known].increment(1);
     }
 }

@@ -1,16 +1,19 @@
 //! Plans that are used again. One is good while what it uses of the catalogs, the search path and the settings are as they
 //! were when it was made.
 
+mod executions;
 mod weighing;
 
+pub(crate) use executions::KeptExecutions;
 pub use weighing::FIRST_CUSTOM_PLANS;
 pub(crate) use weighing::MAX_PARTITIONS;
 
-use crate::run::Planned;
+use crate::run::{Planned, RelationLock};
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::text_cache::TextCache;
 use crate::transaction::Transaction;
+use executions::ExecutionSlot;
 use parking_lot::Mutex;
 use redoubt_catalog::{CatalogState, Dependencies, Recording};
 use redoubt_error::{ErrorClass, PgResult, code};
@@ -20,7 +23,7 @@ use redoubt_plan::FactsCache;
 use redoubt_txn::CommandId;
 use std::cell::RefCell;
 use std::sync::Arc;
-use weighing::CustomPlans;
+use weighing::{CustomPlans, Weight};
 
 /// What a plan was made under. Equal circumstances make equal plans.
 #[derive(Clone)]
@@ -66,7 +69,7 @@ impl Circumstances {
         scope.catalog().satisfies(&self.catalogs)
             && self.old_snapshot == snapshot_before(scope, &self.catalogs)
             && self.first_command <= scope.snapshot.command()
-            && self.path == scope.path
+            && self.path.iter().eq(&scope.path)
             && Arc::ptr_eq(&self.formats, scope.tx.settings.borrow().formats())
     }
 }
@@ -80,11 +83,18 @@ pub struct CachedPlan {
     made_under: Circumstances,
     /// The plan.
     pub planned: Planned,
-    /// The role that was found to have the privileges it needs, and in which state of the catalogs.
-    allowed: Mutex<Option<(Oid, CatalogState)>>,
+    checked: Mutex<Option<Checked>>,
+    execution: Arc<Mutex<ExecutionSlot>>,
+    weight: Weight,
     /// The start of the one transaction that it is good in.
     only_at_us: Option<i64>,
     custom: Mutex<CustomPlans>,
+}
+
+/// A plan was found fit to run, with these locks. That holds for the same role under the same state of the catalogs.
+struct Checked {
+    under: (Oid, CatalogState),
+    locks: Vec<RelationLock>,
 }
 
 impl CachedPlan {
@@ -92,8 +102,10 @@ impl CachedPlan {
         CachedPlan {
             made_under,
             only_at_us: planned.dated_us,
+            weight: Weight::of(&planned),
             planned,
-            allowed: Mutex::default(),
+            checked: Mutex::default(),
+            execution: Arc::default(),
             custom: Mutex::default(),
         }
     }
@@ -136,6 +148,32 @@ pub(crate) struct StatementCache {
     pub(crate) facts: FactsCache,
 }
 
+impl StatementScope<'_> {
+    /// Asks for a plan's privileges and takes its locks. The answer is that of [`Transaction::lock_tables`].
+    fn check_and_lock(&self, cached: &CachedPlan) -> PgResult<bool> {
+        let (tx, plan) = (&self.tx, &cached.planned.plan);
+        let under = self.catalog().state().map(|state| (tx.facts.user_oid(), state));
+        if let Some(checked) = cached.checked.lock().as_ref().filter(|checked| Some(checked.under) == under) {
+            tx.check_read_only(plan)?;
+            tx.state.executions.borrow_mut().admit(plan, &cached.execution);
+            let mut any_new = false;
+            for lock in &checked.locks {
+                any_new |= lock.acquire(tx.txn())?;
+            }
+            for plan in plan.others().iter().chain([plan]).filter(|plan| !plan.row_types.is_empty()) {
+                any_new |= self.await_row_types(&plan.row_types)?;
+            }
+            return Ok(any_new);
+        }
+        tx.check_privileges(self, &cached.planned)?;
+        tx.check_read_only(plan)?;
+        let mut locks = Vec::new();
+        let any_new = tx.lock_and_list_tables(self, plan, &mut locks)?;
+        *cached.checked.lock() = under.map(|under| Checked { under, locks });
+        Ok(any_new)
+    }
+}
+
 impl<'s> Transaction<'s> {
     /// The plan if it is still good, its tables locked.
     pub fn reuse(self, cached: &CachedPlan) -> PgResult<Option<Planned>> {
@@ -148,7 +186,7 @@ impl<'s> Transaction<'s> {
         cached: &CachedPlan,
         look: impl Fn() -> PgResult<StatementScope<'s>>,
     ) -> PgResult<Option<Planned>> {
-        Ok(self.revalidate(cached, look()?, look)?.map(|_| cached.planned.clone()))
+        Ok(self.revalidate_in(cached, &mut look()?, look)?.then(|| cached.planned.clone()))
     }
 
     /// Checks a plan under `scope` and locks its tables; gives the scope to run it in, if it is still good. That is
@@ -156,32 +194,33 @@ impl<'s> Transaction<'s> {
     pub fn revalidate(
         self,
         cached: &CachedPlan,
-        scope: StatementScope<'s>,
+        mut scope: StatementScope<'s>,
         look: impl Fn() -> PgResult<StatementScope<'s>>,
     ) -> PgResult<Option<StatementScope<'s>>> {
-        if !cached.is_good(&scope) {
-            return Ok(None);
+        Ok(self.revalidate_in(cached, &mut scope, look)?.then_some(scope))
+    }
+
+    /// The same in the place of `scope`; says whether the plan is good.
+    pub fn revalidate_in(
+        self,
+        cached: &CachedPlan,
+        scope: &mut StatementScope<'s>,
+        look: impl Fn() -> PgResult<StatementScope<'s>>,
+    ) -> PgResult<bool> {
+        if !cached.is_good(scope) {
+            return Ok(false);
         }
-        // The answer is the same for the same role under the same state of the catalogs.
-        let asking = scope.catalog().state().map(|state| (self.facts.user_oid(), state));
-        if asking.is_none() || *cached.allowed.lock() != asking {
-            self.check_privileges(&scope, &cached.planned)?;
-            *cached.allowed.lock() = asking;
+        if !scope.check_and_lock(cached)? {
+            return Ok(true);
         }
-        self.check_read_only(&cached.planned.plan)?;
-        if !self.lock_tables(&scope, &cached.planned.plan)? {
-            return Ok(Some(scope));
+        if !self.txn().is_latest(&scope.snapshot) {
+            *scope = look()?;
         }
-        let scope = if self.txn().is_latest(&scope.snapshot) {
-            scope
-        } else {
-            drop(scope);
-            look()?
-        };
-        Ok(cached.is_good(&scope).then_some(scope))
+        Ok(cached.is_good(scope))
     }
 
     /// Whether to make a custom plan: `plan_cache_mode` may overrule what seems to pay.
+    #[inline]
     pub fn plans_for_values(self, pays: bool) -> bool {
         match self.settings.borrow().text(Parameter::PlanCacheMode) {
             "auto" => pays,

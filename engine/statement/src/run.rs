@@ -11,13 +11,13 @@ use redoubt_analyze::query::{CommandType, Perms, Query};
 use redoubt_analyze::{AnalyzeContext, Params, RowSecurity, analyze_statement};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Execution, Selected, Storage};
+use redoubt_exec::{ExecContext, Execution, Selected};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::facts::{PlannerContext, PlannerSettings};
 use redoubt_plan::node::{NodeKind, Plan};
 use redoubt_plan::range::RangeKind;
 use redoubt_sql::tree::DmlStatement;
-use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
+use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait, Txn};
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 use std::time::Instant;
@@ -37,6 +37,36 @@ pub struct Planned {
     pub only_for: Option<Oid>,
     /// The start of the transaction that it was made in, if it has a constant such as `date 'today'`.
     pub dated_us: Option<i64>,
+}
+
+/// A lock on a relation, with all that the catalogs say about taking it.
+#[derive(Clone, Copy)]
+pub(crate) struct RelationLock {
+    tag: LockTag,
+    mode: LockMode,
+    is_temporary: bool,
+}
+
+impl RelationLock {
+    fn new(scope: &StatementScope<'_>, relid: Oid, mode: LockMode) -> PgResult<RelationLock> {
+        let relation = scope.catalog().relation_by_oid(relid)?;
+        let is_temporary = relation.as_ref().is_some_and(|relation| relation.persistence == 't');
+        let shared = relation.is_some_and(|relation| relation.class.relisshared);
+        let database = if shared { 0 } else { scope.facts().database };
+        Ok(RelationLock { tag: LockTag::Relation { database, relation: relid }, mode, is_temporary })
+    }
+
+    /// Takes it until the transaction ends; says whether it is new.
+    pub(crate) fn acquire(&self, txn: &Txn) -> PgResult<bool> {
+        if self.is_temporary {
+            txn.note_temporary_use();
+        }
+        match txn.lock(self.tag, self.mode, LockWait::Block)? {
+            LockOutcome::NotAvailable => Err(PgError::internal("a lock that is waited for was not granted")),
+            LockOutcome::Acquired => Ok(true),
+            LockOutcome::AlreadyHeld => Ok(false),
+        }
+    }
 }
 
 /// How often a plan may turn out stale before its locks are held.
@@ -258,10 +288,25 @@ impl<'s> Transaction<'s> {
 
     /// Locks every table of a plan as strongly as its use asks for; says whether some lock is new, or a row type may have changed.
     pub fn lock_tables(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
+        self.lock_and_list_tables(scope, plan, &mut Vec::new())
+    }
+
+    /// The same, and lists the locks in their order.
+    pub(crate) fn lock_and_list_tables(
+        self,
+        scope: &StatementScope<'_>,
+        plan: &Plan,
+        locks: &mut Vec<RelationLock>,
+    ) -> PgResult<bool> {
         let mut any_new = false;
         for other in plan.others() {
-            any_new |= self.lock_tables(scope, other)?;
+            any_new |= self.lock_and_list_tables(scope, other, locks)?;
         }
+        let mut lock = |relid, mode| {
+            let lock = RelationLock::new(scope, relid, mode)?;
+            locks.push(lock);
+            lock.acquire(self.txn())
+        };
         let mut views = plan.permissions.iter().filter(|used| used.relkind == 'v').peekable();
         for (at, range) in plan.ranges.iter().enumerate() {
             // A view comes before its tables, or this would deadlock with whoever drops it in order to alter them.
@@ -269,7 +314,7 @@ impl<'s> Transaction<'s> {
                 let writes =
                     view.perms.0 & (Perms::INSERT.0 | Perms::DELETE.0) != 0 || !view.modified.is_empty();
                 let mode = if writes { LockMode::RowExclusive } else { LockMode::AccessShare };
-                any_new |= self.lock_relation(scope, view.relid, mode)?;
+                any_new |= lock(view.relid, mode)?;
             }
             let RangeKind::Relation { relid, .. } = range.kind else { continue };
             // What is done to a table is done to those that inherit from it.
@@ -284,31 +329,21 @@ impl<'s> Transaction<'s> {
                 true => LockMode::RowExclusive,
                 false => LockMode::AccessShare,
             };
-            any_new |= self.lock_relation(scope, relid, mode)?;
+            any_new |= lock(relid, mode)?;
             if let Some(relation) = scope.catalog().relation_by_oid(relid)? {
                 self.check_not_others_temporary(scope, &relation)?;
                 check_populated(&relation)?;
             }
         }
         for table in &plan.tables_of_functions {
-            any_new |= self.lock_relation(scope, *table, LockMode::AccessShare)?;
+            any_new |= lock(*table, LockMode::AccessShare)?;
         }
         Ok(scope.await_row_types(&plan.row_types)? || any_new)
     }
 
     /// Locks one relation until the transaction ends; says whether the lock is new.
     pub fn lock_relation(self, scope: &StatementScope<'_>, relid: Oid, mode: LockMode) -> PgResult<bool> {
-        let relation = scope.catalog().relation_by_oid(relid)?;
-        if relation.as_ref().is_some_and(|relation| relation.persistence == 't') {
-            self.txn().note_temporary_use();
-        }
-        let shared = relation.is_some_and(|relation| relation.class.relisshared);
-        let database = if shared { 0 } else { self.facts.database };
-        match self.txn().lock(LockTag::Relation { database, relation: relid }, mode, LockWait::Block)? {
-            LockOutcome::NotAvailable => Err(PgError::internal("a lock that is waited for was not granted")),
-            LockOutcome::Acquired => Ok(true),
-            LockOutcome::AlreadyHeld => Ok(false),
-        }
+        RelationLock::new(scope, relid, mode)?.acquire(self.txn())
     }
 
     /// Whether a statement or command is writing to a table, and has called the function that asks.
@@ -352,10 +387,12 @@ impl<'s> Transaction<'s> {
         columns: &[OutputColumn],
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        let mut execution = Execution::new(planned.plan.clone(), params);
+        let mut execution = scope.execution_of(&planned.plan, params);
         self.begin_auto_explain(&mut execution);
         let rows = fetch(self, scope, &mut execution, Some(columns), u64::MAX, client)?;
-        Ok(tag(&planned.plan, rows.0, execution.processed()))
+        let tag = tag(&planned.plan, rows.0, execution.processed());
+        scope.keep_execution(execution);
+        Ok(tag)
     }
 }
 
@@ -391,38 +428,45 @@ fn fetch_rows(
 ) -> PgResult<(u64, bool)> {
     let env = scope.env();
     let datafusion = tx.datafusion_for(execution.plan());
-    let storage =
-        Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
+    let mut storage = scope.storage();
+    storage.offload = datafusion.as_ref().map(|datafusion| datafusion as _);
     let context = ExecContext { env: &env, storage: &storage };
-    let mut rows = 0;
     // A query may have rows without columns.
     let is_query = execution.plan().command == CommandType::Select;
     let columns = columns.filter(|columns| !columns.is_empty() || is_query);
     if limit == u64::MAX {
         execution.will_fetch_all();
     }
-    while rows < limit {
-        if !execution.next(&context)? {
-            scope.end_auto_explain(execution, None);
-            return Ok((rows, false));
-        }
-        rows += 1;
-        if let Some(columns) = columns {
-            client.data_row(columns, execution.row(), &env)?;
-        }
+    let rows = match columns {
+        Some(columns) => execution.fetch(&context, limit, &mut |row| client.data_row(columns, row, &env))?,
+        None => execution.fetch(&context, limit, &mut |_| Ok(()))?,
+    };
+    if rows < limit {
+        scope.end_auto_explain(execution, None);
     }
-    Ok((rows, true))
+    Ok((rows, rows == limit))
 }
 
 /// The command tag of a planned statement.
 pub fn tag(plan: &Plan, rows: u64, processed: u64) -> String {
-    match plan.command {
-        CommandType::Select => format!("SELECT {rows}"),
-        CommandType::Insert => format!("INSERT 0 {processed}"),
-        CommandType::Update => format!("UPDATE {processed}"),
-        CommandType::Delete => format!("DELETE {processed}"),
-        CommandType::Merge => format!("MERGE {processed}"),
+    let (words, count) = match plan.command {
+        CommandType::Select => ("SELECT ", rows),
+        CommandType::Insert => ("INSERT 0 ", processed),
+        CommandType::Update => ("UPDATE ", processed),
+        CommandType::Delete => ("DELETE ", processed),
+        CommandType::Merge => ("MERGE ", processed),
+    };
+    let mut tag = String::with_capacity(16);
+    tag.push_str(words);
+    push_digits(&mut tag, count);
+    tag
+}
+
+fn push_digits(text: &mut String, number: u64) {
+    if number >= 10 {
+        push_digits(text, number / 10);
     }
+    text.push(char::from(b'0' + (number % 10) as u8));
 }
 
 /// The parameters of a statement, with their values.

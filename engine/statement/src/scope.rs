@@ -73,7 +73,6 @@ pub(crate) struct KnownPath {
     temporary_schema: Option<Oid>,
 }
 
-#[derive(PartialEq)]
 struct PathInputs {
     catalogs: CatalogState,
     setting: Arc<[String]>,
@@ -82,26 +81,47 @@ struct PathInputs {
     schema_in_making: Option<Oid>,
 }
 
+impl PathInputs {
+    /// Whether they are those of now.
+    #[inline]
+    fn hold(&self, tx: &Transaction<'_>, catalogs: CatalogState) -> bool {
+        let users = tx.facts.users.borrow();
+        self.catalogs == catalogs
+            && is_same(&self.setting, tx.settings.borrow().search_path())
+            && (self.users.user_oid, self.users.superuser) == (users.user_oid, users.superuser)
+            && is_same(&self.users.current_user, &users.current_user)
+            && self.temporary_name == tx.state.temporary.schema_name()
+            && self.schema_in_making == tx.state.schema_in_making.get()
+    }
+}
+
+/// Equality that looks at the addresses first.
+#[inline]
+fn is_same<T: PartialEq + ?Sized>(one: &Arc<T>, other: &Arc<T>) -> bool {
+    Arc::ptr_eq(one, other) || one == other
+}
+
 impl<'a> StatementScope<'a> {
     /// As of a snapshot. The session must be in a transaction.
     pub fn new(tx: Transaction<'a>, snapshot: Snapshot) -> PgResult<StatementScope<'a>> {
         let txn = tx.txn();
         let is_enough = txn.isolation() == Isolation::ReadCommitted && txn.is_latest(&snapshot);
-        let catalog_snapshot = if is_enough { snapshot.clone() } else { txn.latest_snapshot()? };
+        let catalog_snapshot = if is_enough { None } else { Some(txn.latest_snapshot()?) };
         StatementScope::with(tx, snapshot, catalog_snapshot)
     }
 
+    /// Without a snapshot of their own, the catalogs are read by that of the rows.
     fn with(
         tx: Transaction<'a>,
         snapshot: Snapshot,
-        catalog_snapshot: Snapshot,
+        catalog_snapshot: Option<Snapshot>,
     ) -> PgResult<StatementScope<'a>> {
         let store = PageStore::new(
             &tx.facts.shared.engine,
             &tx.facts.shared.catalog,
             tx.catalog,
             tx.txn(),
-            &catalog_snapshot,
+            catalog_snapshot.as_ref().unwrap_or(&snapshot),
         );
         let mut scope = StatementScope {
             tx,
@@ -131,15 +151,24 @@ impl<'a> StatementScope<'a> {
         let snapshot = tx.before_snapshot().statement_snapshot()?;
         match tx.txn().isolation() {
             // The statement's snapshot is the latest there is.
-            Isolation::ReadCommitted => StatementScope::with(tx, snapshot.clone(), snapshot),
+            Isolation::ReadCommitted => StatementScope::with(tx, snapshot, None),
             Isolation::RepeatableRead | Isolation::Serializable => StatementScope::new(tx, snapshot),
         }
+    }
+
+    /// As [`StatementScope::current`], by an earlier snapshot of the transaction if a new one would see no more.
+    pub fn renewed(tx: Transaction<'a>, earlier: Snapshot) -> PgResult<StatementScope<'a>> {
+        if tx.txn().isolation() == Isolation::ReadCommitted && tx.txn().is_latest(&earlier) {
+            return StatementScope::with(tx, earlier, None);
+        }
+        drop(earlier);
+        StatementScope::current(tx)
     }
 
     /// As of now at any isolation level, without taking the transaction's own snapshot: that is to come after LOCK TABLE.
     pub fn latest(tx: Transaction<'a>) -> PgResult<StatementScope<'a>> {
         let snapshot = tx.txn().latest_snapshot()?;
-        StatementScope::with(tx, snapshot.clone(), snapshot)
+        StatementScope::with(tx, snapshot, None)
     }
 
     /// The rows of the catalogs, to read and to change.
@@ -153,6 +182,7 @@ impl<'a> StatementScope<'a> {
     }
 
     /// The catalogs as they were when the scope was made.
+    #[inline]
     pub(crate) fn first_catalog(&self) -> CatalogView<'_> {
         self.tx.catalog.view_of(&self.first_store, self.first_store.lsn())
     }
@@ -173,6 +203,7 @@ impl<'a> StatementScope<'a> {
     }
 
     /// What functions see.
+    #[inline]
     pub fn env(&self) -> StatementEnv<'_> {
         StatementEnv {
             tx: self.tx,
@@ -191,6 +222,7 @@ impl<'a> StatementScope<'a> {
     }
 
     /// Tables, for the row executor alone.
+    #[inline]
     pub fn storage(&self) -> Storage<'_> {
         Storage {
             engine: self.engine(),
@@ -222,7 +254,7 @@ impl<'a> StatementScope<'a> {
     /// A scope with the search path of this moment, if a function has set `search_path` or the role since this one was made.
     pub(crate) fn with_changed_path(&self) -> PgResult<Option<Box<StatementScope<'a>>>> {
         let (setting, role) = &self.path_for;
-        if setting == self.tx.settings.borrow().search_path() && *role == self.tx.facts.user_oid() {
+        if is_same(setting, self.tx.settings.borrow().search_path()) && *role == self.tx.facts.user_oid() {
             return Ok(None);
         }
         let mut scope = Box::new(StatementScope::new(self.tx, self.snapshot.clone())?);
@@ -248,8 +280,16 @@ impl<'a> StatementScope<'a> {
 
     /// Takes over the session's last search path, or works out a new one.
     fn set_path(&mut self) -> PgResult<()> {
-        let Some(catalogs) = self.catalog().state() else { return self.find_schemas() };
+        let Some(catalogs) = self.first_catalog().state() else { return self.find_schemas() };
         let state = self.tx.state;
+        if let Some(known) =
+            state.path.borrow().as_ref().filter(|known| known.made_of.hold(&self.tx, catalogs))
+        {
+            self.path = known.path.to_vec();
+            (self.creation, self.temporary_schema) = (known.creation, known.temporary_schema);
+            return Ok(());
+        }
+        self.find_schemas()?;
         let made_of = PathInputs {
             catalogs,
             setting: self.tx.settings.search_path(),
@@ -257,13 +297,6 @@ impl<'a> StatementScope<'a> {
             temporary_name: state.temporary.schema_name(),
             schema_in_making: state.schema_in_making.get(),
         };
-        if let Some(known) = state.path.borrow().as_ref().filter(|known| known.made_of == made_of) {
-            self.path.clone_from(&known.path);
-            (self.creation, self.temporary_schema) = (known.creation, known.temporary_schema);
-            return Ok(());
-        }
-        self.find_schemas()?;
-        let made_of = PathInputs { users: self.tx.facts.users.borrow().clone(), ..made_of };
         let StatementScope { creation, temporary_schema, .. } = *self;
         state.path.replace(Some(KnownPath { made_of, path: self.path.clone(), creation, temporary_schema }));
         Ok(())
@@ -271,6 +304,7 @@ impl<'a> StatementScope<'a> {
 
     /// Makes the search path of the schemas of `search_path` that exist, `pg_catalog` first unless it is named, and
     /// the temporary schema before it.
+    #[cold]
     fn find_schemas(&mut self) -> PgResult<()> {
         // The catalogs or the user have changed, perhaps by another session's ALTER ROLE.
         let superuser = self.catalog().is_superuser(self.tx.facts.user_oid())?;

@@ -201,6 +201,18 @@ impl Settings {
         self.note_report(parameter);
     }
 
+    /// Whether the last transaction has left the modes that the next begins with.
+    #[inline]
+    pub(crate) fn has_default_modes(&self) -> bool {
+        use Parameter as P;
+        let both = |mode: P| (&self.values[mode as usize].0, &self.reset[mode as usize].0);
+        let isolation = self.text(P::DefaultTransactionIsolation);
+        let read_only = self.bool(P::DefaultTransactionReadOnly) || self.bool(P::InHotStandby);
+        matches!(both(P::TransactionIsolation), (Value::Text(now), Value::Text(reset)) if now == isolation && reset == now)
+            && matches!(both(P::TransactionReadOnly), (Value::Bool(now), Value::Bool(reset)) if *now == read_only && reset == now)
+            && self.bool(P::TransactionDeferrable) == self.bool(P::DefaultTransactionDeferrable)
+    }
+
     /// States the locale of the session's database.
     pub fn set_locale(
         &mut self,

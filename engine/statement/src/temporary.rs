@@ -57,6 +57,7 @@ impl TemporaryNumbers {
 
 impl Temporary {
     /// The schema's name, if the session has used it.
+    #[inline]
     pub fn schema_name(&self) -> Option<Arc<str>> {
         self.schema.borrow().as_ref().map(|(_, name)| name.clone())
     }

@@ -6,7 +6,7 @@ use crate::domain_check::DomainChecks;
 use crate::facts::SessionFacts;
 use crate::host::Host;
 use crate::internal_plan::InternalPlans;
-use crate::plan_cache::StatementCache;
+use crate::plan_cache::{KeptExecutions, StatementCache};
 use crate::scope::KnownPath;
 use crate::settings::{Parameter, SessionSettings, Settings};
 use crate::temporary::Temporary;
@@ -47,6 +47,7 @@ pub struct Transaction<'a> {
 pub struct StatementState {
     /// Plans of statements that came as text.
     pub(crate) statements: RefCell<StatementCache>,
+    pub(crate) executions: RefCell<KeptExecutions>,
     /// Plans of foreign keys' actions.
     pub(crate) internal_plans: RefCell<InternalPlans>,
     pub(crate) domain_checks: RefCell<DomainChecks>,
@@ -101,6 +102,7 @@ impl StatementState {
     pub fn new(settings: &Settings, process_id: i32) -> StatementState {
         StatementState {
             statements: RefCell::default(),
+            executions: RefCell::default(),
             internal_plans: RefCell::default(),
             domain_checks: RefCell::default(),
             described: RefCell::default(),
@@ -151,9 +153,15 @@ impl<'s> Transaction<'s> {
     }
 
     /// The transaction, started now if none runs.
+    #[inline]
     pub fn ensure_transaction(self) -> PgResult<()> {
-        if self.txn.get().is_some() {
-            return Ok(());
+        if self.txn.get().is_some() { Ok(()) } else { self.start_default_transaction() }
+    }
+
+    fn start_default_transaction(self) -> PgResult<()> {
+        if self.settings.borrow().has_default_modes() {
+            let level = isolation_named(&self.settings.text(Parameter::TransactionIsolation));
+            return self.begin_at(level);
         }
         let default = self.settings.text(Parameter::DefaultTransactionIsolation).to_string();
         self.start_transaction(&default)
@@ -161,14 +169,17 @@ impl<'s> Transaction<'s> {
 
     /// Starts a transaction of an isolation level.
     pub fn start_transaction(self, isolation: &str) -> PgResult<()> {
-        let level = isolation_named(isolation);
-        self.facts.transaction_timestamp_us.set(self.facts.statement_timestamp_us);
         self.settings.set_fact(Parameter::TransactionIsolation, isolation);
         self.reset_access_mode();
         let deferrable = self.settings.bool(Parameter::DefaultTransactionDeferrable);
         if deferrable != self.settings.bool(Parameter::TransactionDeferrable) {
             self.settings.set_fact(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
         }
+        self.begin_at(isolation_named(isolation))
+    }
+
+    fn begin_at(self, level: Isolation) -> PgResult<()> {
+        self.facts.transaction_timestamp_us.set(self.facts.statement_timestamp_us);
         let txn = self.facts.shared.engine.txns().begin(&self.facts.backend, level);
         assert!(self.txn.set(txn).is_ok(), "a transaction ends before the next begins");
         self.host.update_transaction_timer()?;

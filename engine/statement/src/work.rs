@@ -31,6 +31,7 @@ pub(crate) fn space(settings: &Settings, process_id: i32) -> WorkSpace {
 
 impl Transaction<'_> {
     /// What a statement that starts now may hold.
+    #[inline]
     pub fn work(self) -> Work {
         let settings = self.settings.borrow();
         let sort_bytes = settings.int(Parameter::WorkMem) as usize * 1024;

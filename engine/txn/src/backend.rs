@@ -126,6 +126,7 @@ impl Backend {
     }
 
     /// Its interrupts; a clone of the `Arc` may go to whoever raises them.
+    #[inline]
     pub fn interrupts(&self) -> &Arc<Interrupts> {
         &self.interrupts
     }
@@ -176,8 +177,11 @@ impl Backend {
     }
 
     /// From now on any output promises its client that the log is durable up to `lsn`.
+    #[inline]
     pub fn acknowledge(&self, lsn: Lsn) {
-        self.acknowledged.fetch_max(lsn.get(), Ordering::Relaxed);
+        if lsn > self.acknowledged() {
+            self.acknowledged.fetch_max(lsn.get(), Ordering::Relaxed);
+        }
     }
 
     /// The position of its last change that no transaction takes back.
@@ -192,6 +196,7 @@ impl Backend {
     }
 
     /// The current transaction's number in this backend: `pg_locks.virtualxid` is `id/local`.
+    #[inline]
     pub fn local_xid(&self) -> u32 {
         self.local_xid.load(Ordering::Relaxed)
     }
@@ -201,6 +206,7 @@ impl Backend {
     }
 
     /// The current transaction's number, once it has one.
+    #[inline]
     pub fn top_xid(&self) -> Option<Xid> {
         let xid = Xid::new(self.top_xid.load(Ordering::Acquire));
         xid.is_valid().then_some(xid)

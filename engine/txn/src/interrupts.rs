@@ -68,8 +68,11 @@ impl Interrupts {
     }
 
     /// Withdraws an interrupt, for timers that are switched off and cancels that came too late.
+    #[inline]
     pub fn clear(&self, interrupt: Interrupt) {
-        self.pending.fetch_and(!(interrupt as u32), Ordering::SeqCst);
+        if self.pending.load(Ordering::SeqCst) & interrupt as u32 != 0 {
+            self.pending.fetch_and(!(interrupt as u32), Ordering::SeqCst);
+        }
     }
 
     /// Whether anything is pending.

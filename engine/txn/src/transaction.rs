@@ -242,11 +242,13 @@ impl Txn {
     }
 
     /// The command that is running.
+    #[inline]
     pub fn command(&self) -> CommandId {
         CommandId::new(self.command.load(Ordering::Relaxed))
     }
 
     /// The command that is running, to be written into a row: the next [`Txn::advance_command`] will count.
+    #[inline]
     pub fn command_for_write(&self) -> CommandId {
         self.command_used.store(true, Ordering::Relaxed);
         self.command()
@@ -277,9 +279,10 @@ impl Txn {
     /// # Errors
     /// `54000` after 2^32 - 2 commands.
     pub fn advance_command(&self) -> PgResult<()> {
-        if !self.command_used.swap(false, Ordering::Relaxed) {
+        if !self.command_used.load(Ordering::Relaxed) {
             return Ok(());
         }
+        self.command_used.store(false, Ordering::Relaxed);
         let next = self.last_command.load(Ordering::Relaxed) + 1;
         if next == u32::MAX {
             let message = "cannot have more than 2^32-2 commands in a transaction";
@@ -379,6 +382,7 @@ impl Txn {
     }
 
     /// How deep subtransactions are nested; 1 is the transaction itself.
+    #[inline]
     pub fn nesting(&self) -> u32 {
         self.depth.load(Ordering::Relaxed)
     }
@@ -571,7 +575,8 @@ impl Txn {
         assert!(!state.levels.is_empty(), "a transaction ends once");
         self.current.store(0, Ordering::Relaxed);
         let snapshot = state.snapshot.take();
-        let mut xids: Vec<Xid> = state.xids().collect();
+        // A subtransaction has a number only if the transaction has one.
+        let mut xids = if state.levels[0].xid.is_some() { state.xids().collect() } else { Vec::new() };
         state.levels.clear();
         let exports = std::mem::take(&mut state.exports);
         drop(state);
@@ -586,7 +591,7 @@ impl Txn {
 
 impl Drop for Txn {
     fn drop(&mut self) {
-        if self.is_active() {
+        if !self.state.get_mut().levels.is_empty() {
             self.abort();
         }
     }

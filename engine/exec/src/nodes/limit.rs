@@ -7,7 +7,7 @@ use crate::table::TableRow;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::node::Limit;
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 pub(crate) struct LimitState {
     id: NodeId,
@@ -120,6 +120,13 @@ impl Node for LimitState {
 
     fn scanned_row(&self) -> Option<TableRow> {
         self.child.scanned_row()
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        self.phase = Phase::Start;
+        self.last.clear();
+        self.child.reset(plan);
+        true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

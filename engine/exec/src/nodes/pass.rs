@@ -4,7 +4,7 @@ use crate::exec::Exec;
 use crate::node::{Node, PlanState};
 use crate::table::TableRow;
 use redoubt_error::PgResult;
-use redoubt_plan::SlotSet;
+use redoubt_plan::{Plan, SlotSet};
 
 /// A node that adds nothing but a filter: SubqueryScan, Hash.
 pub(crate) struct PassState {
@@ -24,6 +24,11 @@ impl Node for PassState {
 
     fn scanned_row(&self) -> Option<TableRow> {
         self.child.scanned_row()
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        self.child.reset(plan);
+        true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

@@ -4,7 +4,7 @@ use crate::exec::Exec;
 use crate::node::{Node, PlanState};
 use crate::table::TableRow;
 use redoubt_error::PgResult;
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 pub(crate) struct ResultState {
     id: NodeId,
@@ -46,6 +46,12 @@ impl Node for ResultState {
 
     fn scanned_row(&self) -> Option<TableRow> {
         self.child.as_ref()?.scanned_row()
+    }
+
+    fn reset(&mut self, plan: &Plan) -> bool {
+        (self.open, self.done) = (false, false);
+        self.child.iter_mut().for_each(|child| child.reset(plan));
+        true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

@@ -4,7 +4,7 @@ use crate::exec::Exec;
 use crate::node::Node;
 use redoubt_error::PgResult;
 use redoubt_plan::scan::ValuesRow;
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 pub(crate) struct ValuesScanState {
     id: NodeId,
@@ -33,6 +33,11 @@ impl Node for ValuesScanState {
             }
         }
         Ok(true)
+    }
+
+    fn reset(&mut self, _: &Plan) -> bool {
+        self.next = 0;
+        true
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {

@@ -117,8 +117,9 @@ impl Firing<'_> {
     /// Whether a referenced row has the key that is looked for.
     fn has_key(&self, key: &ForeignKey, buf: &FetchBuf, search: &[u8]) -> PgResult<bool> {
         let desc = &key.referenced_definition.desc;
-        let mut row = Vec::with_capacity(desc.len());
-        deform(buf.tuple(), desc, desc.len(), &mut row)?;
+        let needed = key.index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
+        let mut row = Vec::with_capacity(needed);
+        deform(buf.tuple(), desc, needed, &mut row)?;
         let mut own = Vec::with_capacity(search.len());
         let values = key.index.columns.iter().map(|column| &row[column.attno as usize - 1]);
         encode_key(&key.index, self.ctx.env, values, &mut own)?;

@@ -36,20 +36,32 @@ impl Default for CustomPlans {
     }
 }
 
+/// What every execution asks about its generic plan.
+pub(super) struct Weight {
+    reads_much: bool,
+    dwarfs_planning: bool,
+}
+
+impl Weight {
+    pub(super) fn of(generic: &Planned) -> Weight {
+        Weight { reads_much: generic.reads_much(), dwarfs_planning: generic.dwarfs_planning() }
+    }
+}
+
 impl CachedPlan {
     /// Whether this execution of a statement that is prepared once should get a custom plan.
     pub fn loses_to_custom(&self) -> bool {
         let guess_loses = |CustomPlans { count, costs, .. }| {
             count < FIRST_CUSTOM_PLANS || costs / (count as f64) < self.planned.cost()
         };
-        self.planned.reads_much()
+        self.weight.reads_much
             || self.is_on_trial()
             || self.planned.plan.guesses_values && guess_loses(*self.custom.lock())
     }
 
     /// Whether this execution should find out if a custom plan pays.
     pub fn is_on_trial(&self) -> bool {
-        self.planned.dwarfs_planning() && {
+        self.weight.dwarfs_planning && {
             let mut made = self.custom.lock();
             made.executions_since += 1;
             made.trials_left > 0 || made.executions_since >= TRIAL_PERIOD

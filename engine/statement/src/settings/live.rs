@@ -101,6 +101,7 @@ impl SessionSettings {
     }
 
     /// [`Settings::changes`].
+    #[inline]
     pub fn changes(&self) -> usize {
         self.0.borrow().changes()
     }

@@ -3,6 +3,12 @@
 use super::{Flag, Parameter, Settings, table};
 
 impl Settings {
+    /// Whether [`Settings::take_reports`] may have any.
+    #[inline]
+    pub fn has_reports(&self) -> bool {
+        !self.reported.is_empty()
+    }
+
     /// Reported parameters that changed since the last call, with their values.
     pub fn take_reports(&mut self) -> Vec<(&'static str, String)> {
         let mut reported = std::mem::take(&mut self.reported);

@@ -18,14 +18,27 @@ struct Held {
     transaction: Modes,
     /// How often each mode was acquired for the session.
     session: [u32; 9],
+    /// The modes whose count is not 0.
+    session_modes: Modes,
     /// The modes that are in the shared table; the others are on the fast path.
     shared: Modes,
 }
 
 impl Held {
     fn modes(&self) -> Modes {
-        let session = LockMode::ALL.into_iter().filter(|&mode| self.session[mode as usize] > 0);
-        session.fold(self.transaction, |modes, mode| modes.or(Modes::of(mode)))
+        self.transaction.or(self.session_modes)
+    }
+
+    /// Holds a mode for `life`. Gives the depth to log it with, if it is new to the transaction.
+    fn add(&mut self, mode: LockMode, life: LockLife) -> Option<u32> {
+        let LockLife::Transaction { depth } = life else {
+            self.session[mode as usize] += 1;
+            self.session_modes = self.session_modes.or(Modes::of(mode));
+            return None;
+        };
+        let is_new = !self.transaction.has(mode);
+        self.transaction = self.transaction.or(Modes::of(mode));
+        is_new.then_some(depth)
     }
 }
 
@@ -47,13 +60,8 @@ impl HeldLocks {
         if !held.modes().has(mode) {
             return false;
         }
-        match life {
-            LockLife::Session => held.session[mode as usize] += 1,
-            LockLife::Transaction { depth } if !held.transaction.has(mode) => {
-                held.transaction = held.transaction.or(Modes::of(mode));
-                self.log.push((depth, tag, mode));
-            }
-            LockLife::Transaction { .. } => (),
+        if let Some(depth) = held.add(mode, life) {
+            self.log.push((depth, tag, mode));
         }
         true
     }
@@ -64,20 +72,25 @@ impl HeldLocks {
         if shared {
             held.shared = held.shared.or(Modes::of(mode));
         }
-        let is_held = self.acquire_for(tag, mode, life);
-        assert!(is_held);
+        if let Some(depth) = held.add(mode, life) {
+            self.log.push((depth, tag, mode));
+        }
     }
 
-    fn acquire_for(&mut self, tag: LockTag, mode: LockMode, life: LockLife) -> bool {
-        let held = self.by_tag.get_mut(&tag).expect("the entry was just made");
-        match life {
-            LockLife::Session => held.session[mode as usize] += 1,
-            LockLife::Transaction { depth } => {
-                held.transaction = held.transaction.or(Modes::of(mode));
-                self.log.push((depth, tag, mode));
+    /// Releases everything at once, if all of it is the transaction's and on the fast path. Says whether it was.
+    pub(super) fn release_if_all_fast(&mut self) -> bool {
+        /// Clearing a table takes as long as it is large, so it has room for only so many times what was used.
+        const SLACK: usize = 32;
+        let used = self.by_tag.len();
+        let is_fast = self.by_tag.values().all(|held| held.shared.or(held.session_modes).is_empty());
+        if is_fast && used > 0 {
+            self.by_tag.clear();
+            self.log.clear();
+            if self.by_tag.capacity() > SLACK * used {
+                self.by_tag.shrink_to(used);
             }
         }
-        true
+        is_fast
     }
 
     /// Marks the weak modes on `tag` that are on the fast path as shared, and returns them.
@@ -102,8 +115,12 @@ impl HeldLocks {
 
     /// Takes one release back from the session's count; nothing when the session does not have it.
     pub(super) fn release_session(&mut self, tag: LockTag, mode: LockMode) -> Option<Released> {
-        let count = &mut self.by_tag.get_mut(&tag)?.session[mode as usize];
+        let held = self.by_tag.get_mut(&tag)?;
+        let count = &mut held.session[mode as usize];
         *count = count.checked_sub(1)?;
+        if *count == 0 {
+            held.session_modes = held.session_modes.without(Modes::of(mode));
+        }
         Some(self.settle(tag, mode))
     }
 

@@ -250,6 +250,9 @@ impl LockManager {
 
     /// Wakes whoever waits for these transactions, whose end the table knows already.
     pub(crate) fn transactions_ended(&self, xids: &[Xid]) {
+        if xids.is_empty() {
+            return;
+        }
         fence(Ordering::SeqCst);
         if self.transaction_waits.load(Ordering::SeqCst) == 0 {
             return;
@@ -373,7 +376,9 @@ impl LockManager {
 
     /// Releases all that the transaction held, after its commit at `lsn` was appended, or its failure (zero).
     pub(crate) fn release_transaction(&self, backend: &Arc<Backend>, lsn: Lsn) {
-        self.release_all_above(backend, 0, lsn);
+        if !backend.held.lock().release_if_all_fast() {
+            self.release_all_above(backend, 0, lsn);
+        }
     }
 
     fn release_all_above(&self, backend: &Arc<Backend>, depth: u32, lsn: Lsn) {

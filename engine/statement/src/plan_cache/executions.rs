@@ -1,0 +1,146 @@
+//! Executions of cached plans, kept between runs with their relations open.
+
+use crate::scope::StatementScope;
+use parking_lot::Mutex;
+use redoubt_catalog::CatalogState;
+use redoubt_exec::Execution;
+use redoubt_functions::{Datum, Oid};
+use redoubt_plan::Plan;
+use rustc_hash::FxHashMap;
+use std::sync::{Arc, Weak};
+
+/// The kept executions of one session have at most so many nodes together.
+const MAX_NODES: usize = 192;
+/// That of a larger plan is not kept.
+const MAX_NODES_OF_PLAN: usize = MAX_NODES / 4;
+
+/// Where a cached plan keeps its execution, which so goes with it.
+#[derive(Default)]
+pub(super) struct ExecutionSlot {
+    /// Nothing while it runs, so that a call from inside makes another.
+    idle: Option<Box<Execution>>,
+    made_under: Option<Stamp>,
+    /// How often that has changed.
+    generation: u64,
+}
+
+/// All that an execution may have built on, besides its plan.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Stamp {
+    catalogs: CatalogState,
+    user: Oid,
+    /// The address of the formats, which stand for all settings.
+    settings: usize,
+}
+
+/// The plans of a session that may keep their executions.
+#[derive(Default)]
+pub(crate) struct KeptExecutions {
+    /// By the address of the plan, which lives as long as its slot does.
+    by_plan: FxHashMap<usize, Admitted>,
+    nodes: usize,
+    evictions: usize,
+}
+
+struct Admitted {
+    slot: Weak<Mutex<ExecutionSlot>>,
+    nodes: usize,
+}
+
+impl KeptExecutions {
+    /// Lets a plan keep its execution, if need be in the place of others.
+    #[inline]
+    pub(super) fn admit(&mut self, plan: &Arc<Plan>, slot: &Arc<Mutex<ExecutionSlot>>) {
+        if Arc::weak_count(slot) == 0 && plan.nodes.len() <= MAX_NODES_OF_PLAN {
+            self.insert(
+                Arc::as_ptr(plan).addr(),
+                Admitted { slot: Arc::downgrade(slot), nodes: plan.nodes.len() },
+            );
+        }
+    }
+
+    /// Evicts in no order of age: statements that come in turn would then all lose their executions.
+    fn insert(&mut self, address: usize, new: Admitted) {
+        self.evict(address);
+        while self.nodes + new.nodes > MAX_NODES
+            && let Some(&other) = self.by_plan.keys().nth(self.evictions % self.by_plan.len())
+        {
+            self.evictions += 1;
+            self.evict(other);
+        }
+        self.nodes += new.nodes;
+        self.by_plan.insert(address, new);
+    }
+
+    fn evict(&mut self, address: usize) {
+        let Some(old) = self.by_plan.remove(&address) else { return };
+        self.nodes -= old.nodes;
+        if let Some(slot) = old.slot.upgrade() {
+            slot.lock().idle = None;
+        }
+    }
+
+    fn slot_of(&self, plan: &Arc<Plan>) -> Option<Arc<Mutex<ExecutionSlot>>> {
+        self.by_plan.get(&Arc::as_ptr(plan).addr())?.slot.upgrade()
+    }
+}
+
+impl StatementScope<'_> {
+    /// An execution of a plan whose tables are locked: that of its last run, if nothing has changed since.
+    pub fn execution_of(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<Execution> {
+        let mut generation = 0;
+        if let Some(slot) = self.tx.state.executions.borrow().slot_of(plan)
+            && let now @ Some(_) = self.stamp()
+        {
+            let mut slot = slot.lock();
+            if slot.made_under != now {
+                *slot = ExecutionSlot { idle: None, made_under: now, generation: slot.generation + 1 };
+            }
+            if let Some(mut execution) = slot.idle.take() {
+                execution.set_params(params);
+                return execution;
+            }
+            generation = slot.generation;
+        }
+        let mut execution = Box::new(Execution::new(plan.clone(), params));
+        execution.generation = generation;
+        execution
+    }
+
+    /// Ends an execution, and keeps it if its plan is cached and nothing has changed since it was made.
+    pub fn keep_execution(&self, mut execution: Box<Execution>) {
+        let Some(slot) = self.tx.state.executions.borrow().slot_of(execution.plan()) else { return };
+        let mut slot = slot.lock();
+        let is_current = slot.made_under.is_some() && slot.made_under == self.stamp();
+        if is_current && slot.generation == execution.generation && execution.reset() {
+            slot.idle = Some(execution);
+        }
+    }
+
+    /// Nothing if others have changed the catalogs since the scope was made.
+    #[inline]
+    fn stamp(&self) -> Option<Stamp> {
+        Some(Stamp {
+            catalogs: self.first_catalog().state()?,
+            user: self.facts().user_oid(),
+            settings: Arc::as_ptr(self.tx.settings.borrow().formats()).addr(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_keeps_a_bounded_number_of_nodes() {
+        let mut kept = KeptExecutions::default();
+        let slots: Vec<Arc<Mutex<ExecutionSlot>>> = (0..1000).map(|_| Arc::default()).collect();
+        for (at, slot) in slots.iter().enumerate() {
+            kept.insert(at % 300, Admitted { slot: Arc::downgrade(slot), nodes: 3 });
+            let admitted: usize = slots.iter().map(Arc::weak_count).sum();
+            assert_eq!((Arc::weak_count(slot), kept.nodes), (1, 3 * admitted));
+            assert!(kept.nodes <= MAX_NODES);
+        }
+    }
+}
