@@ -28,6 +28,16 @@ const DRAIN_BYTES: usize = 256 * 1024;
 /// The buffer for one row is given back above this size.
 const KEEP_ROW_BYTES: usize = 64 * 1024;
 
+/// So many row descriptions are kept as bytes, if they are no longer than this.
+const KEPT_DESCRIPTIONS: usize = 16;
+const KEPT_DESCRIPTION_BYTES: usize = 2048;
+
+/// A RowDescription in the client's present encoding. It holds its columns, so that no others get their address.
+struct Description {
+    columns: Arc<[OutputColumn]>,
+    message: Box<[u8]>,
+}
+
 /// Answers that have not been written yet, and the way out.
 struct Pending<D> {
     buffer: BytesMut,
@@ -50,6 +60,8 @@ pub struct Output<D, R> {
     pending: Arc<Mutex<Pending<D>>>,
     /// The row that is being encoded: functions of types may have notices to tell.
     row: Vec<u8>,
+    /// The oldest first.
+    descriptions: Vec<Description>,
     receive: R,
     encoding: Encoding,
 }
@@ -59,7 +71,13 @@ impl<D: Drain, R: Receive> Output<D, R> {
     pub fn new(drain: D, receive: R) -> Self {
         let buffer = BytesMut::with_capacity(8192);
         let pending = Pending { buffer, drain: Some(drain), encoding: Encoding::UTF8 };
-        Output { pending: Arc::new(Mutex::new(pending)), row: Vec::new(), receive, encoding: Encoding::UTF8 }
+        Output {
+            pending: Arc::new(Mutex::new(pending)),
+            row: Vec::new(),
+            descriptions: Vec::new(),
+            receive,
+            encoding: Encoding::UTF8,
+        }
     }
 
     /// Whether there is anything to write.
@@ -206,6 +224,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     fn set_encoding(&mut self, encoding: Encoding) {
         if encoding != self.encoding {
             self.encoding = encoding;
+            self.descriptions.clear();
             self.pending.lock().encoding = encoding;
         }
     }
@@ -225,6 +244,21 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
                 buffer.extend_from_slice(&fields);
             }
         });
+    }
+
+    fn repeated_row_description(&mut self, columns: &Arc<[OutputColumn]>) {
+        if let Some(known) = self.descriptions.iter().rfind(|known| Arc::ptr_eq(&known.columns, columns)) {
+            return self.pending.lock().buffer.extend_from_slice(&known.message);
+        }
+        let start = self.pending.lock().buffer.len();
+        self.row_description(columns);
+        let message = &self.pending.lock().buffer[start..];
+        if message.len() <= KEPT_DESCRIPTION_BYTES {
+            if self.descriptions.len() == KEPT_DESCRIPTIONS {
+                self.descriptions.remove(0);
+            }
+            self.descriptions.push(Description { columns: columns.clone(), message: message.into() });
+        }
     }
 
     fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<()> {

@@ -155,6 +155,12 @@ pub trait Relations {
         Err(PgError::unsupported("changing rows that foreign keys refer to"))
     }
 
+    /// An execution of such a plan: that of its last run, if it was kept.
+    fn internal_execution(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<crate::Execution>;
+
+    /// Takes it back after a run without an error.
+    fn end_internal_execution(&self, execution: Box<crate::Execution>);
+
     /// A foreign key's copies in the partitions whose detach is pending, which are then locked. They keep it.
     ///
     /// # Errors

@@ -356,6 +356,21 @@ impl Execution {
         self
     }
 
+    /// Lends the nodes to what drives them itself.
+    pub(crate) fn drive<T>(
+        &mut self,
+        ctx: &ExecContext<'_>,
+        run: impl FnOnce(&mut Exec<'_>, &mut PlanState) -> T,
+    ) -> T {
+        let _writing = ctx.writing(&self.plan);
+        let mut exec = Exec::resume(&self.plan, ctx, std::mem::take(&mut self.runtime));
+        (exec.shared_plan, exec.is_fetched_whole) = (Some(&self.plan), self.is_fetched_whole);
+        let result = run(&mut exec, &mut self.root);
+        // What stood in its place is empty, and dropping it would only find that out.
+        std::mem::forget(std::mem::replace(&mut self.runtime, exec.suspend()));
+        result
+    }
+
     /// The state before the first row, for what drives the plan's nodes itself.
     pub(crate) fn into_runtime(self) -> Runtime {
         self.runtime
@@ -462,12 +477,7 @@ impl Execution {
         if self.done {
             return Ok(0);
         }
-        let _writing = ctx.writing(&self.plan);
-        let mut exec = Exec::resume(&self.plan, ctx, std::mem::take(&mut self.runtime));
-        (exec.shared_plan, exec.is_fetched_whole) = (Some(&self.plan), self.is_fetched_whole);
-        let fetched = exec.fetch_from(&mut self.root, limit, each);
-        // What stood in its place is empty, and dropping it would only find that out.
-        std::mem::forget(std::mem::replace(&mut self.runtime, exec.suspend()));
+        let fetched = self.drive(ctx, |exec, root| exec.fetch_from(root, limit, each));
         (self.done, self.has_failed) = (!matches!(fetched, Ok(rows) if rows == limit), fetched.is_err());
         fetched
     }

@@ -466,6 +466,9 @@ impl Firing<'_> {
     /// AFTER ... FOR EACH STATEMENT, of the tables that the statement names.
     /// They fire for the parts that had ended when the queue reached `position`.
     pub(crate) fn after_statement(&mut self, position: u64) -> PgResult<()> {
+        if self.touched.is_empty() {
+            return Ok(());
+        }
         let mut ended = Vec::from_iter(
             self.touched.extract_if(.., |touched| !touched.has_fired && touched.ended_at <= position),
         );

@@ -384,7 +384,10 @@ impl Session {
         let columns = match self.portals.get(name) {
             None => self.of_cursor(name, |cursor| Some(cursor.columns.clone())),
             Some(portal) if portal.planned.is_some() => {
-                describe_columns(portal.prepared.returns_rows().then_some(&*portal.columns), client);
+                match portal.prepared.returns_rows() {
+                    true => client.repeated_row_description(&portal.columns),
+                    false => client.no_data(),
+                }
                 return Ok(());
             }
             Some(portal) => self.columns_of(&portal.prepared).and_then(|columns| {

@@ -59,7 +59,7 @@ impl Lifeline {
     pub fn attend<T>(self, run: impl FnOnce() -> T) -> T {
         let before = Usage::so_far();
         let result = self.0.wait.attend(|| redoubt_functions::interrupts::heeding(self.0.clone(), run));
-        *self.0.used.lock() += Usage::so_far() - before;
+        self.0.used.lock().add_since(&before);
         result
     }
 

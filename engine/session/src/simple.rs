@@ -208,13 +208,13 @@ impl Session {
         // The parameters are constants of the text.
         let mut audit =
             self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), Bound::default())?;
-        let columns = planned.columns.clone();
+        let columns = &planned.columns;
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
-            client.row_description(&columns);
+            client.repeated_row_description(columns);
         }
         let tag = match planned.plan.rewritten.is_some() && columns.is_empty() {
             true => self.tx().run_rule_actions(scope, &planned.plan, params, client)?,
-            false => self.tx().run_plan(scope, planned, params, &columns, client)?,
+            false => self.tx().run_plan(scope, planned, params, columns, client)?,
         };
         audit.finish_with_tag(&tag);
         self.tx().txn().advance_command()?;

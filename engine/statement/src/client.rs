@@ -54,6 +54,10 @@ pub trait Client {
     fn set_encoding(&mut self, _encoding: Encoding) {}
     /// Columns of the rows to follow.
     fn row_description(&mut self, columns: &[OutputColumn]);
+    /// The same for those of a plan or a prepared statement, which are likely to come again.
+    fn repeated_row_description(&mut self, columns: &std::sync::Arc<[OutputColumn]>) {
+        self.row_description(columns);
+    }
     /// One row. Errors come from the types' output functions, or from a connection that is gone.
     fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<()>;
     /// A statement is done; `tag` is its command tag.

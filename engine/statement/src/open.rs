@@ -7,8 +7,8 @@ use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use redoubt_access::{Heap, LongValues, TableId};
 use redoubt_buffer::RelNode;
-use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::{CatalogState, Relation};
 use redoubt_error::{ErrorClass, PgError, PgResult};
 use redoubt_exec::OpenTable;
 use redoubt_functions::Oid;
@@ -30,6 +30,28 @@ impl std::ops::Deref for LockedRelation {
 
     fn deref(&self) -> &Arc<Relation> {
         &self.0
+    }
+}
+
+/// The tables that a session has opened in one state of the catalogs.
+#[derive(Default)]
+pub(crate) struct OpenTables {
+    under: Option<CatalogState>,
+    by_oid: rustc_hash::FxHashMap<Oid, OpenTable>,
+}
+
+impl OpenTables {
+    const MAX_TABLES: usize = 28;
+
+    fn get(&self, now: CatalogState, oid: Oid) -> Option<OpenTable> {
+        self.by_oid.get(&oid).filter(|_| self.under == Some(now)).cloned()
+    }
+
+    fn insert(&mut self, now: CatalogState, oid: Oid, table: OpenTable) {
+        if self.under.replace(now) != Some(now) || self.by_oid.len() >= Self::MAX_TABLES {
+            self.by_oid.clear();
+        }
+        self.by_oid.insert(oid, table);
     }
 }
 
@@ -160,13 +182,26 @@ impl StatementScope<'_> {
 
     /// What the executor needs of a table.
     pub(crate) fn open_table(&self, oid: Oid) -> PgResult<OpenTable> {
-        let (catalog, relation) = (self.catalog(), self.reopen(oid)?);
+        self.ensure_lock(oid)?;
+        let is_lz4 = &*self.tx.settings.text(Parameter::DefaultToastCompression) == "lz4";
+        let default_method = if is_lz4 { 'l' } else { 'p' };
+        let Some(now) = self.catalog().state() else { return self.read_table(oid, default_method) };
+        let known = self.tx.state.open_tables.borrow().get(now, oid);
+        if let Some(table) = known.filter(|table| table.long_values.default_method == default_method) {
+            return Ok(table);
+        }
+        let table = self.read_table(oid, default_method)?;
+        self.tx.state.open_tables.borrow_mut().insert(now, oid, table.clone());
+        Ok(table)
+    }
+
+    fn read_table(&self, oid: Oid, default_method: char) -> PgResult<OpenTable> {
+        let (catalog, relation) = (self.catalog(), self.read_locked(oid)?.ok_or_else(|| missing(oid))?);
         if relation.kind == 'f' {
             catalog.check_foreign_changes(&relation, "change or lock rows of")?;
             return Err(PgError::unsupported(format!("this use of foreign table \"{}\"", relation.name)));
         }
         let schema = catalog.namespace_by_oid(relation.namespace)?;
-        let is_lz4 = &*self.tx.settings.text(Parameter::DefaultToastCompression) == "lz4";
         Ok(OpenTable {
             heap: self.heap_of(&relation)?,
             name: relation.name.clone(),
@@ -174,7 +209,7 @@ impl StatementScope<'_> {
             fillfactor: relation.option("fillfactor").and_then(|text| text.parse().ok()).unwrap_or(100),
             long_values: LongValues {
                 columns: relation.column_storage.clone(),
-                default_method: if is_lz4 { 'l' } else { 'p' },
+                default_method,
                 target_bytes: relation.option("toast_tuple_target").and_then(|text| text.parse().ok()),
             },
         })

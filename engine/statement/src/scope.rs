@@ -11,8 +11,8 @@ use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::{CatalogState, CatalogView, PageStore};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{
-    DeferredEvents, ExecContext, Fired, ForeignChange, ForeignRead, OpenTable, Relations, RowEvaluator,
-    Storage,
+    DeferredEvents, ExecContext, Execution, Fired, ForeignChange, ForeignRead, OpenTable, Relations,
+    RowEvaluator, Storage,
 };
 use redoubt_functions::{Datum, Env, Oid, TupleDesc};
 use redoubt_page::Lsn;
@@ -571,6 +571,14 @@ impl Relations for StatementScope<'_> {
 
     fn keys_of_pending_partitions(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
         StatementScope::latest(self.tx)?.pending_copies_of(key)
+    }
+
+    fn internal_execution(&self, plan: &Arc<redoubt_plan::Plan>, params: &[Datum]) -> Box<Execution> {
+        self.execution_of(plan, params)
+    }
+
+    fn end_internal_execution(&self, execution: Box<Execution>) {
+        self.keep_execution(execution);
     }
 
     fn plan_internal(&self, text: &str, param_types: &[Oid]) -> PgResult<Arc<redoubt_plan::Plan>> {

@@ -247,7 +247,9 @@ impl Settings {
         let previous = std::mem::replace(&mut self.values[parameter as usize], new);
         self.undo.push(Undo { level, local, target: Target::Known(parameter), previous: Some(previous) });
         self.note_report(parameter);
-        self.refresh();
+        if derived::may_affect_plans(parameter) {
+            self.refresh();
+        }
         Ok(())
     }
 
@@ -318,6 +320,7 @@ impl Settings {
         // A committed SET keeps its value against all that came before it; what came after it
         // (SET LOCALs) has been undone by the time it is met.
         let mut settled: Vec<Target> = Vec::new();
+        let mut affects_plans = false;
         while self.undo.last().is_some_and(|entry| entry.level >= level || commit) {
             let entry = self.undo.pop().expect("just seen");
             if commit && settled.contains(&entry.target) {
@@ -326,10 +329,14 @@ impl Settings {
             if commit && !entry.local {
                 settled.push(entry.target);
             } else {
+                affects_plans |=
+                    matches!(entry.target, Target::Known(known) if derived::may_affect_plans(known));
                 self.restore(entry);
             }
         }
-        self.refresh();
+        if affects_plans {
+            self.refresh();
+        }
     }
 
     fn restore(&mut self, entry: Undo) {

@@ -48,6 +48,7 @@ pub struct StatementState {
     /// Plans of statements that came as text.
     pub(crate) statements: RefCell<StatementCache>,
     pub(crate) executions: RefCell<KeptExecutions>,
+    pub(crate) open_tables: RefCell<crate::open::OpenTables>,
     /// Plans of foreign keys' actions.
     pub(crate) internal_plans: RefCell<InternalPlans>,
     pub(crate) domain_checks: RefCell<DomainChecks>,
@@ -103,6 +104,7 @@ impl StatementState {
         StatementState {
             statements: RefCell::default(),
             executions: RefCell::default(),
+            open_tables: RefCell::default(),
             internal_plans: RefCell::default(),
             domain_checks: RefCell::default(),
             described: RefCell::default(),

@@ -2,8 +2,7 @@
 
 use super::Firing;
 use crate::context::ExecContext;
-use crate::exec::{Exec, Execution};
-use crate::node::PlanState;
+use crate::exec::Execution;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc, quote_identifier};
 use redoubt_plan::Plan;
@@ -173,7 +172,6 @@ impl Firing<'_> {
             Isolation::ReadCommitted => None,
             _ => Some(Arc::new(ctx.storage.txn.statement_snapshot()?)),
         };
-        let mut execution = Execution::new(plan.clone(), params).crosschecked(crosscheck);
         if let Some(rewritten) = &plan.rewritten {
             if rewritten.counted.is_none() {
                 let name = ctx.storage.relations.open(table)?.name;
@@ -181,14 +179,18 @@ impl Firing<'_> {
                 let error = PgError::internal(message);
                 return Err(error.hint("This is most likely due to a rule having rewritten the query."));
             }
-            return execution.next(ctx).map(|_| false);
+            return Execution::new(plan.clone(), params).crosschecked(crosscheck).next(ctx).map(|_| false);
         }
-        let _writing = ctx.writing(plan);
-        let mut x = Exec::resume(plan, ctx, execution.into_runtime());
-        (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
-        let found = PlanState::new(plan, plan.root).next(&mut x)?;
-        self.events = std::mem::take(&mut x.events);
-        self.absorb(std::mem::take(&mut x.touched));
+        let mut execution = ctx.storage.relations.internal_execution(plan, params);
+        let found = execution.drive(ctx, |x, root| {
+            x.crosscheck = crosscheck;
+            (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
+            let found = root.next(x)?;
+            self.events = std::mem::take(&mut x.events);
+            self.absorb(std::mem::take(&mut x.touched));
+            PgResult::Ok(found)
+        })?;
+        ctx.storage.relations.end_internal_execution(execution);
         Ok(found)
     }
 }

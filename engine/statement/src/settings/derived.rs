@@ -22,7 +22,7 @@ pub(super) struct Combination {
 }
 
 /// False for parameters that applications vary from request to request and that no plan looks at.
-fn may_affect_plans(parameter: Parameter) -> bool {
+pub(super) fn may_affect_plans(parameter: Parameter) -> bool {
     use Parameter as P;
     !matches!(
         parameter,

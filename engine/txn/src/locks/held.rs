@@ -181,7 +181,8 @@ impl HeldLocks {
 
     /// The strongest mode held on `tag`, if any.
     pub(super) fn strongest(&self, tag: LockTag) -> Option<LockMode> {
-        self.by_tag.get(&tag)?.modes().iter().last()
+        let highest_bit = self.by_tag.get(&tag)?.modes().0.checked_ilog2()?;
+        Some(LockMode::ALL[highest_bit as usize - 1])
     }
 
     /// Says what a release has to do, and forgets what is not held any more.
