@@ -15,6 +15,11 @@ pub(crate) trait Node: Send {
     /// Delivers the next row, before filter and projection; false at the end.
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool>;
 
+    /// The row has passed the filter: a scan whose columns are split writes the rest of them.
+    fn finish_row(&self, _x: &mut Exec<'_>) -> PgResult<()> {
+        Ok(())
+    }
+
     /// Starts over. `changed` are the slots that have other values than the last time.
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()>;
 
@@ -43,6 +48,8 @@ pub(crate) struct PlanState {
     id: NodeId,
     filtered: bool,
     projected: bool,
+    /// See [`Node::finish_row`].
+    is_split: bool,
     node: Box<dyn Node>,
 }
 
@@ -68,6 +75,12 @@ impl PlanState {
             id,
             filtered: node.filter.is_some(),
             projected: !node.project.steps.is_empty() || !node.completes.is_empty(),
+            is_split: match &node.kind {
+                NodeKind::SeqScan(node) => node.scan.split.is_some(),
+                NodeKind::IndexScan(node) => node.scan.split.is_some(),
+                NodeKind::BitmapHeapScan(node) => node.scan.split.is_some(),
+                _ => false,
+            },
             node: state,
         }
     }
@@ -83,9 +96,15 @@ impl PlanState {
     }
 
     /// Delivers the next row that passes the filter, with its projection computed.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if x.meter.is_some() { self.next_measured(x) } else { self.next_row(x) }
+        if x.meter.is_some() {
+            self.next_measured(x)
+        } else if self.filtered | self.projected | self.is_split {
+            self.next_row(x)
+        } else {
+            self.node.next(x)
+        }
     }
 
     #[cold]
@@ -98,7 +117,7 @@ impl PlanState {
         Ok(found)
     }
 
-    #[inline]
+    #[inline(never)]
     fn next_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         loop {
             if !self.node.next(x)? {
@@ -111,6 +130,9 @@ impl PlanState {
                     x.note(self.id, |stats| stats.filtered += 1);
                     continue;
                 }
+            }
+            if self.is_split {
+                self.node.finish_row(x)?;
             }
             if self.projected {
                 let node = &x.plan.nodes[self.id.index()];

@@ -70,16 +70,38 @@ impl TableReader {
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
         self.last.set(Some((scan.relid, tid)));
-        match tuple.whole().filter(|row| row.natts() >= self.plain_from_natts) {
-            Some(row) => deform::<true>(row, &self.desc, columns, &mut x.frame)?,
-            None => x.deform_partial((&self.table.heap, &self.desc), tuple, columns, &|slot| {
-                scan.late.contains(slot)
-            })?,
-        }
+        self.decode(scan, columns, tuple, x)?;
         if scan.system.is_empty() && scan.whole_row.is_none() {
             return Ok(());
         }
         self.deliver_computed(scan, tid, tuple, &mut x.frame)
+    }
+
+    /// The columns of the last row that have waited for the filter.
+    pub(crate) fn deliver_rest(
+        &self,
+        scan: &ScanColumns,
+        tuple: Option<PartialTuple<'_>>,
+        x: &mut Exec<'_>,
+    ) -> PgResult<()> {
+        let rest = scan.split.as_ref().map_or(&[][..], |split| &split.rest);
+        self.decode(scan, rest, tuple.expect("the scan is still on its row"), x)
+    }
+
+    #[inline(always)]
+    fn decode(
+        &self,
+        scan: &ScanColumns,
+        columns: &[(i16, Slot)],
+        tuple: PartialTuple<'_>,
+        x: &mut Exec<'_>,
+    ) -> PgResult<()> {
+        match tuple.whole().filter(|row| row.natts() >= self.plain_from_natts) {
+            Some(row) => deform::<true>(row, &self.desc, columns, &mut x.frame),
+            None => x.deform_partial((&self.table.heap, &self.desc), tuple, columns, &|slot| {
+                scan.late.contains(slot)
+            }),
+        }
     }
 
     #[inline(never)]

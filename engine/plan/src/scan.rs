@@ -18,6 +18,8 @@ pub struct ScanColumns {
     pub columns: Box<[(i16, Slot)]>,
     /// Those of their slots that get the place of a long value, not the value. A node above `completes` them.
     pub late: crate::slot::SlotSet,
+    /// Set if some of them are worth decoding only for the rows that pass the filter.
+    pub split: Option<Box<SplitColumns>>,
     /// System columns: attribute number (negative) and slot.
     pub system: Box<[(i16, Slot)]>,
     /// The whole row as a composite.
@@ -26,6 +28,23 @@ pub struct ScanColumns {
     pub row_type: Oid,
     /// Of a table in an inheritance tree: how its row becomes one of the item's table.
     pub as_item: Option<Arc<ItemRow>>,
+}
+
+impl ScanColumns {
+    /// The user columns that have to be in their slots before the filter runs.
+    #[inline]
+    pub fn before_filter(&self) -> &[(i16, Slot)] {
+        self.split.as_ref().map_or(&self.columns, |split| &split.tested)
+    }
+}
+
+/// A scan's user columns in two parts.
+#[derive(Clone, Debug)]
+pub struct SplitColumns {
+    /// Those that its recheck and its filter read.
+    pub tested: Box<[(i16, Slot)]>,
+    /// The others.
+    pub rest: Box<[(i16, Slot)]>,
 }
 
 /// The row of another table, made of this one's columns.
@@ -129,7 +148,7 @@ pub struct IndexScan {
 /// How a scan goes without its recheck. Whether it may depends on the values, so each search decides that anew.
 #[derive(Debug)]
 pub struct ExactSearch {
-    /// The scan's columns without those that only the recheck reads.
+    /// [`ScanColumns::before_filter`] without those that only the recheck reads.
     pub columns: Box<[(i16, Slot)]>,
     /// For `redoubt.verify_plans`: the recheck runs all the same, and a row that fails it is an error.
     pub is_verified: bool,

@@ -99,6 +99,13 @@ impl BlockRows {
         Some((tid, TupleRef::new(&self.bytes[start as usize..end as usize])?.into()))
     }
 
+    /// The row that was taken last.
+    #[inline]
+    pub fn current(&self) -> Option<PartialTuple<'_>> {
+        let &(_, start, end) = self.rows[..self.taken].last()?;
+        TupleRef::new(&self.bytes[start as usize..end as usize]).map(Into::into)
+    }
+
     /// Forgets the rows that are left.
     #[inline]
     pub fn clear(&mut self) {

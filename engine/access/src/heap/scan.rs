@@ -170,6 +170,13 @@ impl HeapScan {
         Ok(Some((tid, row_at(&self.page, tid, self.stand_ins.get(self.at as usize)).into())))
     }
 
+    /// The row that [`HeapScan::next_partial`] gave last.
+    #[inline]
+    pub fn current(&self) -> Option<PartialTuple<'_>> {
+        let tid = Tid::new(self.block?, self.current_slot()?);
+        Some(row_at(&self.page, tid, self.stand_ins.get(self.at as usize)).into())
+    }
+
     #[inline]
     fn advance(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
         let step = if direction == Direction::Forward { 1 } else { -1 };

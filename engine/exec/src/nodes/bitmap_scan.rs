@@ -397,6 +397,12 @@ impl Node for BitmapScanState {
         }
     }
 
+    fn finish_row(&self, x: &mut Exec<'_>) -> PgResult<()> {
+        let NodeKind::BitmapHeapScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
+        let row = self.whole.as_ref().map_or_else(|| self.rows.current(), |scan| scan.current());
+        self.table.as_ref().map_or(Ok(()), |table| table.deliver_rest(&node.scan, row, x))
+    }
+
     fn scanned_row(&self) -> Option<TableRow> {
         self.table.as_ref()?.last.get()
     }

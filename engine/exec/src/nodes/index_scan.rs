@@ -285,6 +285,12 @@ impl Node for IndexScanState {
         }
     }
 
+    fn finish_row(&self, x: &mut Exec<'_>) -> PgResult<()> {
+        let NodeKind::IndexScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
+        let row = self.rows.current();
+        self.table.as_ref().map_or(Ok(()), |table| table.deliver_rest(&node.scan, row, x))
+    }
+
     fn scanned_row(&self) -> Option<TableRow> {
         self.table.as_ref()?.last.get()
     }

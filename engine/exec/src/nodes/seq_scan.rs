@@ -114,13 +114,19 @@ impl Node for SeqScanState {
         while let Some((tid, tuple)) = scan.next_partial(Direction::Forward)? {
             if self.sampling.as_ref().is_none_or(|sampling| sampling.chooses(tid)) {
                 self.tally.returned += 1;
-                reader.deliver_columns(&node.scan, &node.scan.columns, tid, tuple, x)?;
+                reader.deliver_columns(&node.scan, node.scan.before_filter(), tid, tuple, x)?;
                 self.note_pushdown(x);
                 return Ok(true);
             }
         }
         self.note_pushdown(x);
         Ok(false)
+    }
+
+    fn finish_row(&self, x: &mut Exec<'_>) -> PgResult<()> {
+        let NodeKind::SeqScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
+        let row = self.scan.as_ref().and_then(HeapScan::current);
+        self.table.as_ref().map_or(Ok(()), |table| table.deliver_rest(&node.scan, row, x))
     }
 
     fn scanned_row(&self) -> Option<TableRow> {

@@ -34,7 +34,7 @@ impl Recheck {
     ) -> &'p [(i16, Slot)] {
         match (self, exact) {
             (Recheck::Spared, Some(exact)) => &exact.columns,
-            _ => &scan.columns,
+            _ => scan.before_filter(),
         }
     }
 

@@ -5,9 +5,9 @@
 //! wanted above every node: that is what sorts, hash tables and stores keep.
 
 mod dependents;
-mod index_scans;
 mod late_values;
 mod modify;
+mod scans;
 mod verify;
 
 use crate::aggregate::{AggCall, Aggregation};
@@ -99,7 +99,7 @@ impl Pass<'_> {
         }
         dependents::annotate(self.plan, &self.effects);
         self.postpone_long_values();
-        self.trim_index_scans();
+        self.trim_scans();
     }
 
     /// What a subplan reads from outside, the left sides of its comparisons included.

@@ -1,12 +1,19 @@
-//! What scans by an index need not read: columns that only their recheck wants, and entries behind a LIMIT.
+//! What scans need not read: most columns of rows that fail the filter, columns that only a recheck wants,
+//! and index entries behind a LIMIT.
 
 use super::{Effect, Pass};
 use crate::node::{MergeAppend, NodeId, NodeKind, Plan};
+use crate::scan::SplitColumns;
+use redoubt_functions::builtin_type;
+
+/// So many values of a fixed length cost more than to walk a row again. One of another type does too.
+const WORTH_SPLITTING: usize = 4;
 
 impl Pass<'_> {
-    /// Fills in `columns` of exact searches, and `wanted_entries`.
-    pub(super) fn trim_index_scans(&mut self) {
+    /// Fills in `split`, `columns` of exact searches, and `wanted_entries`.
+    pub(super) fn trim_scans(&mut self) {
         for at in 0..self.plan.nodes.len() {
+            self.split_columns(at);
             match &self.plan.nodes[at].kind {
                 NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) => self.choose_exact_columns(at),
                 NodeKind::Limit(limit) if limit.offset.is_none() => {
@@ -18,6 +25,28 @@ impl Pass<'_> {
                 }
                 _ => {}
             }
+        }
+    }
+
+    fn split_columns(&mut self, at: usize) {
+        let Some(Effect { tested: Some(tested), .. }) = &self.effects[at] else { return };
+        let scan = match &mut self.plan.nodes[at].kind {
+            NodeKind::SeqScan(node) if node.sample.is_none() => &mut node.scan,
+            NodeKind::IndexScan(node) if node.index.is_ordered() && !node.index_only => &mut node.scan,
+            NodeKind::BitmapHeapScan(node) => &mut node.scan,
+            _ => return,
+        };
+        let (tested, rest): (Vec<_>, Vec<_>) =
+            scan.columns.iter().copied().partition(|(_, slot)| tested.contains(*slot));
+        let types = &self.plan.ranges[scan.range].columns;
+        let is_fixed = |attno: i16| {
+            types
+                .get(attno as usize - 1)
+                .and_then(|ty| builtin_type(ty.type_oid))
+                .is_some_and(|info| info.len > 0)
+        };
+        if rest.len() >= WORTH_SPLITTING || !rest.iter().all(|(attno, _)| is_fixed(*attno)) {
+            scan.split = Some(Box::new(SplitColumns { tested: tested.into(), rest: rest.into() }));
         }
     }
 
@@ -39,8 +68,12 @@ impl Pass<'_> {
                 used.reads.extend(self.plan.nodes[at].live.iter().copied());
                 tested.reads.subtract(&used.reads);
             }
-            exact.columns =
-                scan.columns.iter().filter(|(_, slot)| !tested.reads.contains(*slot)).copied().collect();
+            exact.columns = scan
+                .before_filter()
+                .iter()
+                .filter(|(_, slot)| !tested.reads.contains(*slot))
+                .copied()
+                .collect();
         }
         let node = &mut self.plan.nodes[at];
         (node.kind, node.filter, node.project) = (kind, filter, project);
