@@ -261,9 +261,10 @@ impl Expression {
 
     /// The variables' values.
     pub fn values(&self, machine: &Machine<'_>) -> Vec<Datum> {
-        let variables = self.inputs.iter().map(|input| machine.values[input.slot].clone());
-        let tables = self.tables(machine).map(|(_, _, rows)| rows);
-        variables.chain(tables.chain(self.system_rows(machine)).cloned()).collect()
+        let mut values = Vec::from_iter(self.inputs.iter().map(|input| machine.values[input.slot].clone()));
+        self.tables(machine).for_each(|(_, _, rows)| values.push(rows.clone()));
+        values.extend_from_slice(self.system_rows(machine));
+        values
     }
 
     /// The variables that have a part in it, with their values: what `print_strict_params` shows.
@@ -295,7 +296,8 @@ impl Expression {
             {
                 return Ok(custom);
             }
-            if let Some(scope) = caller.tx.revalidate(&generic, look()?, look)? {
+            let mut scope = look()?;
+            if caller.tx.revalidate_in(&generic, &mut scope, look)? {
                 machine.scope = Some(Rc::new(scope));
                 return Ok((generic.planned.clone(), columns));
             }

@@ -8,7 +8,7 @@ use crate::caller::Caller;
 use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_catalog::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Execution, Storage};
+use redoubt_exec::{ExecContext, Execution};
 use redoubt_functions::{Datum, Oid, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_statement::audit::AuditedPlan;
@@ -230,10 +230,6 @@ impl<'s> Machine<'s> {
         }
     }
 
-    pub fn storage<'a>(&self, scope: &'a StatementScope<'_>) -> Storage<'a> {
-        scope.storage()
-    }
-
     /// Computes an expression.
     pub fn value(&mut self, expression: &Expression) -> PgResult<Value> {
         if !self.is_ready(expression.number)? {
@@ -334,7 +330,7 @@ impl<'s> Machine<'s> {
             audit = self.caller.tx.audit_plan(&plan, Some(text), Bound::numbered(&param_types, &values))?;
         }
         let _query = self.caller.tx.begin_inner_query(&plan);
-        let mut execution = Execution::new(plan, &values);
+        let mut execution = scope.execution_of(&plan, &values);
         self.caller.tx.begin_auto_explain(&mut execution);
         Ok(Running {
             scope,
@@ -353,7 +349,7 @@ impl<'s> Machine<'s> {
 /// A query that runs.
 pub(super) struct Running<'s> {
     scope: Rc<StatementScope<'s>>,
-    pub execution: Execution,
+    pub execution: Box<Execution>,
     pub columns: Columns,
     pub origin: Origin,
     meter: NestedMeter,
@@ -369,7 +365,7 @@ impl Running<'_> {
     pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
         machine.before_users_code();
         let env = self.scope.env();
-        let storage = machine.storage(&self.scope);
+        let storage = self.scope.storage();
         let context = ExecContext { env: &env, storage: &storage };
         let next = self.meter.around(|| self.execution.next(&context));
         let has_row =
@@ -379,6 +375,19 @@ impl Running<'_> {
             })?;
         self.fetched += u64::from(has_row);
         Ok(has_row)
+    }
+
+    /// Hands all remaining rows to `each`, and says how many they were.
+    pub fn fetch_all(
+        &mut self,
+        machine: &Machine<'_>,
+        each: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+    ) -> PgResult<u64> {
+        machine.before_users_code();
+        let fetch = || self.scope.with_executor(|context| self.execution.fetch(context, u64::MAX, each));
+        let count = self.meter.around(fetch).map_err(|error| self.origin.blame(error))?;
+        self.fetched += count;
+        Ok(count)
     }
 
     pub fn row(&self) -> &[Datum] {
@@ -395,6 +404,7 @@ impl Running<'_> {
             self.audit.finish(rows);
             self.meter.finish(machine.caller.tx, rows, || statement_text(origin));
         }
+        self.scope.keep_execution(self.execution);
         machine.publish_statement(None);
         machine.forget_scope();
     }

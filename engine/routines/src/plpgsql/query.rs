@@ -19,10 +19,6 @@ use redoubt_statement::run::{Bound, Planned};
 use std::sync::Arc;
 
 /// The rows of a statement: of a query that runs, or all there already.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "there is one at a time, and a box would be an allocation for every statement"
-)]
 pub(super) enum RowStream<'s> {
     Running(Running<'s>),
     Kept { columns: Columns, rows: std::vec::IntoIter<Vec<Datum>>, current: Vec<Datum>, processed: u64 },
@@ -46,6 +42,18 @@ impl<'s> RowStream<'s> {
                 }
                 None => false,
             }),
+        }
+    }
+
+    /// Hands all remaining rows to `each`, and says how many they were.
+    pub fn fetch_all(
+        &mut self,
+        machine: &Machine<'_>,
+        each: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+    ) -> PgResult<u64> {
+        match self {
+            RowStream::Running(running) => running.fetch_all(machine, each),
+            RowStream::Kept { rows, .. } => rows.try_fold(0, |count, row| each(&row).map(|()| count + 1)),
         }
     }
 
@@ -166,10 +174,7 @@ impl<'s> Machine<'s> {
         query: Option<&Expression>,
     ) -> PgResult<u64> {
         let Some(into) = into else {
-            let mut fetched = 0;
-            while rows.next(self)? {
-                fetched += 1;
-            }
+            let fetched = rows.fetch_all(self, &mut |_| Ok(()))?;
             self.row_count = rows.finish(self, fetched);
             return Ok(self.row_count);
         };

@@ -21,14 +21,15 @@ impl Machine<'_> {
             };
             return keep_value(&mut self.results, row);
         };
-        let (is_variable, value) = (value.is_one_name(), self.value(value)?);
+        let (expression, value) = (value, self.value(value)?);
         let function = self.function;
         let result = match &function.shape {
             Shape::Void => Datum::Void,
             Shape::Scalar(oid) => match &value.datum {
                 // A record variable is a row of the result, which has one column.
                 Datum::Record(row)
-                    if is_variable && matches!(&row.desc.attrs[..], [only] if only.type_oid == *oid) =>
+                    if expression.is_one_name()
+                        && matches!(&row.desc.attrs[..], [only] if only.type_oid == *oid) =>
                 {
                     row.fields[0].clone()
                 }
@@ -76,10 +77,8 @@ impl Machine<'_> {
         if let Some((_, desc)) = &wanted {
             check_columns(self, &given, desc, message).map_err(|error| rows.blame(error))?;
         }
-        let mut fetched = 0;
-        while rows.next(self)? {
-            fetched += 1;
-            let row = rows.row();
+        let mut results = std::mem::take(&mut self.results);
+        let fetched = rows.fetch_all(self, &mut |row| {
             let result = match (&function.shape, &wanted) {
                 (Shape::Scalar(_), _) => row[0].clone(),
                 (_, Some((type_oid, desc))) => {
@@ -97,8 +96,10 @@ impl Machine<'_> {
                     fields: row.into(),
                 })),
             };
-            keep_value(&mut self.results, result)?;
-        }
+            keep_value(&mut results, result)
+        });
+        self.results = results;
+        let fetched = fetched?;
         self.row_count = rows.finish(self, fetched);
         self.set_found(fetched > 0);
         Ok(())
@@ -203,6 +204,10 @@ fn check_columns(
     wanted: &TupleDesc,
     message: &str,
 ) -> PgResult<()> {
+    let ty = |column: &Attribute| (column.dropped, column.type_oid, column.typmod);
+    if given.attrs.iter().map(ty).eq(wanted.attrs.iter().map(ty)) {
+        return Ok(());
+    }
     let wrong = |detail: String| Err(PgError::new(code::DATATYPE_MISMATCH, message).detail(detail));
     let live = |desc: &TupleDesc| {
         desc.attrs.iter().filter(|attribute| !attribute.dropped).map(column_type).collect::<Vec<_>>()

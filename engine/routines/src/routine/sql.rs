@@ -14,7 +14,7 @@ use redoubt_analyze::{
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::code;
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{ExecContext, Execution};
+use redoubt_exec::ExecContext;
 use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_sql::tree::DmlStatement;
@@ -497,7 +497,7 @@ fn run_statement(
         print_stored(&body_env, function, statement.1).unwrap_or_else(|| function.row.proname.to_string())
     });
     let _query = tx.begin_inner_query(plan);
-    let mut execution = Execution::new(plan.clone(), args);
+    let mut execution = scope.execution_of(plan, args);
     tx.begin_auto_explain(&mut execution);
     let text = printed.as_deref().or(statement.1.text.as_deref());
     let mut audit = tx.audit_plan(plan, text, Bound::named(&function.params, args))?;
@@ -518,6 +518,7 @@ fn run_statement(
     let rows = if plan.command == CommandType::Select { fetched } else { execution.processed() };
     scope
         .end_auto_explain(&mut execution, Some(statement.1.text.as_deref().unwrap_or(&function.row.proname)));
+    scope.keep_execution(execution);
     audit.finish(rows);
     meter.finish(tx, rows, || printed.or_else(|| statement.1.text.clone()).unwrap_or_default());
     Ok(())
