@@ -493,6 +493,8 @@ impl Cursor {
             let kept = next.checked_sub(self.dropped + 1).and_then(|index| self.rows.get(index as usize));
             if let Some(row) = kept {
                 sink(row, &env)?;
+            } else if self.scroll != Scroll::Kept && self.count.is_none() && next == self.delivered + 1 {
+                return Ok(passed + self.stream(&scope, &env, last - self.delivered, sink)?);
             } else if self.count.is_some_and(|count| next > count) || !self.step_to(&scope, &env, next)? {
                 break;
             } else {
@@ -503,6 +505,26 @@ impl Cursor {
             next += 1;
         }
         Ok(passed)
+    }
+
+    /// Delivers the execution's next rows in one run of it, and says how many.
+    fn stream(
+        &mut self,
+        scope: &StatementScope<'_>,
+        env: &dyn Env,
+        limit: u64,
+        sink: Sink<'_>,
+    ) -> PgResult<u64> {
+        let Some(execution) = &mut self.execution else { return Ok(0) };
+        let datafusion = scope.tx.datafusion_for(execution.plan());
+        let storage =
+            Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
+        let rows = execution.fetch(&ExecContext { env, storage: &storage }, limit, &mut |row| {
+            self.delivered += 1;
+            sink(row, env)
+        })?;
+        self.count = (rows < limit).then_some(self.delivered);
+        Ok(rows)
     }
 
     /// Runs the execution until it has delivered a row; false at the end.

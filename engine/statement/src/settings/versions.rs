@@ -8,6 +8,20 @@ use std::sync::LazyLock;
 
 static OF_18: LazyLock<Vec<Definition>> = LazyLock::new(|| ALL.iter().copied().map(revised_in_18).collect());
 
+/// The parameters by the lengths of their names in any version, so that a lookup compares few.
+static BY_NAME_LENGTH: LazyLock<Vec<Vec<Parameter>>> = LazyLock::new(|| {
+    let mut lists: Vec<Vec<Parameter>> = Vec::new();
+    for parameter in ALL {
+        for version in PostgresVersion::ALL.iter() {
+            let length = parameter.definition_in(*version).name.len();
+            lists.resize_with(lists.len().max(length + 1), Vec::new);
+            lists[length].push(*parameter);
+        }
+    }
+    lists.iter_mut().for_each(Vec::dedup);
+    lists
+});
+
 impl Parameter {
     /// Whether the cluster's version has it. If not, it keeps its default.
     pub fn exists(self) -> bool {
@@ -30,8 +44,9 @@ impl Parameter {
 
     /// A renamed parameter keeps its first name too, since functions, roles and databases have stored it.
     pub(super) fn named_in(version: PostgresVersion, name: &str) -> Option<Parameter> {
+        let candidates = BY_NAME_LENGTH.get(name.len())?;
         let find = |version| {
-            ALL.iter().copied().find(|one| one.definition_in(version).name.eq_ignore_ascii_case(name))
+            candidates.iter().copied().find(|one| one.definition_in(version).name.eq_ignore_ascii_case(name))
         };
         let first = PostgresVersion::ALL[0];
         find(first)
