@@ -177,13 +177,18 @@ fn serializable_scans_meet_concurrent_writes() {
 /// Sessions with old snapshots and open changes fill the cache for each other.
 #[test]
 fn every_snapshot_sees_its_own_rows() {
-    [start(&[]), start(&[IN_FILE])].into_iter().for_each(change_and_compare);
+    [start(&[]), start(&[IN_FILE])].into_iter().for_each(|server| change_and_compare(server, 400));
 }
 
-fn change_and_compare(server: Server) {
+#[test]
+fn a_few_snapshots_see_their_own_rows() {
+    [start(&[]), start(&[IN_FILE])].into_iter().for_each(|server| change_and_compare(server, 80));
+}
+
+fn change_and_compare(server: Server, steps: usize) {
     let mut sessions = [(); 3].map(|()| OpenSession::start(&server));
     let mut random = Random(1);
-    for step in 0..400 {
+    for step in 0..steps {
         let who = random.below(3);
         // Each changes rows of its own, and so never waits.
         let own = format!("id % 3 = {who} AND id / 6 % {} = {step}", 400 + random.below(3000));

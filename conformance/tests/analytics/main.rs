@@ -86,7 +86,12 @@ fn a_million_rows_in_both_executors() {
     }
     assert_same(&run(&server, &["redoubt.executor=datafusion"], "queries.sql"), &expected, "DataFusion");
     assert_eq!(ran_in_datafusion(port), queries.len() as u64, "every query ran there");
+}
 
+#[test]
+fn a_million_rows_in_the_chosen_executor() {
+    let (server, _) = start("analytics-chosen");
+    let expected = text("queries.out");
     // Left to choose, the planner gives away what is large; the answers are the same.
     assert_same(&run(&server, &[], "queries.sql"), &expected, "auto");
     let large = "SELECT kind, sum(id) FROM facts GROUP BY kind";
