@@ -14,7 +14,7 @@ use redoubt_analyze::TruthTable;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::Datum;
 use redoubt_functions::collation::nests_loose_domain;
 use std::borrow::Cow;
@@ -92,8 +92,15 @@ impl LevelPlanner<'_, '_> {
         if call.proc_oid != SATISFIES_HASH {
             return Ok(false);
         }
+        let catalog = self.builder.ctx.catalog;
+        let Some(&Expr::Const { value: Datum::Oid(parent), .. }) = call.args.first() else {
+            return Ok(false);
+        };
+        // A CHECK may name any table.
+        let Ok(facts) = unless_transient(catalog.partition_facts(parent))? else { return Ok(false) };
         let mut call = call.clone();
-        for arg in call.args.iter_mut().filter(|arg| !matches!(arg, Expr::Const { .. })) {
+        // The key follows the table, the modulus and the remainder.
+        for (arg, column) in call.args.iter_mut().skip(3).zip(&facts.key.columns) {
             let ty = arg.ty();
             if let Some(value) =
                 wanted.iter().find_map(|condition| TruthTable::of(condition).as_value_of(arg))
@@ -103,7 +110,11 @@ impl LevelPlanner<'_, '_> {
             }
             let mut given = None;
             for condition in wanted {
-                // Values that are equal have the same hash code, as long as they are of one type.
+                // Values of one type have the same hash code if the key's own operator takes them for equal.
+                let Some((_, operator)) = operator_of(condition) else { continue };
+                if catalog.strategy(operator, column.family)?.is_none() {
+                    continue;
+                }
                 given = self.comparison(condition)?.filter(|found| {
                     found.strategy == EQUAL
                         && found.order.type_oid == ty.type_oid
