@@ -187,7 +187,9 @@ impl Registration {
     /// that may have left something must [`Registration::keep_readable`].
     pub(crate) fn poll_take_readable(&self, context: &Context<'_>) -> Poll<()> {
         let mut readiness = self.source.readiness.lock();
-        if std::mem::take(&mut readiness.is_readable) || readiness.is_read_closed {
+        // A timer may overtake an event that nobody has collected yet. Bytes that came in time must win.
+        let is_woken_otherwise = std::mem::take(&mut readiness.is_reader_waiting);
+        if std::mem::take(&mut readiness.is_readable) || is_woken_otherwise || readiness.is_read_closed {
             return Poll::Ready(());
         }
         readiness.reader.clone_from(context.waker());
@@ -233,6 +235,20 @@ fn descriptor_of(token: u64) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::socket::Socket;
+    use futures_util::FutureExt;
+    use tokio::io::AsyncReadExt;
+
+    #[test]
+    fn a_reader_that_a_timer_wakes_finds_bytes_without_their_event() {
+        let reactor = Arc::new(Reactor::new().expect("descriptors"));
+        let (client, served) = std::os::unix::net::UnixStream::pair().expect("sockets");
+        served.set_nonblocking(true).expect("a socket");
+        let mut socket = Socket::new(&reactor, served.into(), false).expect("registered");
+        assert!(socket.read_u8().now_or_never().is_none());
+        rustix::io::write(&client, &[7]).expect("sent");
+        assert!(matches!(socket.read_u8().now_or_never(), Some(Ok(7))));
+    }
 
     #[test]
     fn an_interrupt_reaches_the_sleeper_although_another_thread_polls() {
