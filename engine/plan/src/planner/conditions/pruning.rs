@@ -36,7 +36,7 @@ impl Builder<'_> {
     ) -> PgResult<Vec<TreeTable>> {
         let facts = self.ctx.catalog.partition_facts(relid)?;
         let mut finder = Finder::new(self, range, clauses, &is_constant);
-        let key = finder.key(&facts);
+        let key = finder.key(&facts)?;
         let awaits_value = |clause: &Rc<Clause>| {
             has_parameter(&clause.expr) && visit::any(&clause.expr, &mut |node, _| Some(node) == key.as_ref())
         };
@@ -161,22 +161,24 @@ impl<'f, 'c> Finder<'f, 'c> {
     }
 
     /// The key's first column over the item; nothing if pruning is off.
-    fn key(&self, facts: &PartitionFacts) -> Option<Expr> {
-        let RangeKind::Relation { desc, .. } = &self.builder.ranges[self.range].kind else { return None };
+    fn key(&self, facts: &PartitionFacts) -> PgResult<Option<Expr>> {
+        let RangeKind::Relation { desc, .. } = &self.builder.ranges[self.range].kind else { return Ok(None) };
         let mut key = facts.key.columns[0].expr.clone();
         crate::planner::over_columns(&mut key, &facts.desc, desc);
-        self.builder
+        self.builder.fold_key(&mut key)?;
+        Ok(self
+            .builder
             .ctx
             .settings
             .enable_partition_pruning
-            .then(|| strip_relabel(&over_range(&key, self.range)).clone())
+            .then(|| strip_relabel(&over_range(&key, self.range)).clone()))
     }
 
     fn tests(&mut self, facts: &PartitionFacts) -> PgResult<Vec<KeyTest>> {
         let (column, mut tests) = (&facts.key.columns[0], Vec::new());
         let is_searchable = (facts.key.strategy != PartitionStrategy::Hash || facts.key.columns.len() == 1)
             && column.tells_partition(self.builder.ctx.env)?;
-        if let Some(key) = self.key(facts).filter(|_| is_searchable) {
+        if let Some(key) = self.key(facts)?.filter(|_| is_searchable) {
             self.clauses.iter().try_for_each(|clause| self.add(facts, &key, &clause.expr, &mut tests))?;
         }
         Ok(tests)

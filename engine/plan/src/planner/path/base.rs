@@ -186,7 +186,7 @@ impl LevelPlanner<'_, '_> {
                     }
                     return Ok(());
                 }
-                base.indexes = self.builder.ctx.catalog.indexes(*relid)?;
+                base.indexes = self.builder.folded_indexes(*relid)?;
                 // Of indexes that cost the same, the newest is taken.
                 base.indexes.reverse();
             }

@@ -7,6 +7,7 @@
 //! branch that remains is raised now.
 
 use crate::builder::Builder;
+use crate::facts::IndexFacts;
 use crate::planner::inspect::replace_case_test;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
@@ -87,6 +88,30 @@ impl Builder<'_> {
             *expr = std::mem::replace(expr, bool_const(false)).under(collation);
         }
         Ok(())
+    }
+
+    /// Gives the key of an index or a partitioned table the form that it has in a query. One that fails, or of which no
+    /// expression is left, stays as it is.
+    pub(crate) fn fold_key(&self, key: &mut Expr) -> PgResult<()> {
+        let mut folded = key.clone();
+        if unless_transient(self.fold(&mut folded))?.is_ok()
+            && !matches!(folded, Expr::Var(_) | Expr::Const { .. })
+        {
+            *key = folded;
+        }
+        Ok(())
+    }
+
+    /// A table's indexes, with their expressions in that form.
+    pub(crate) fn folded_indexes(&self, relid: redoubt_functions::Oid) -> PgResult<Vec<Arc<IndexFacts>>> {
+        let mut indexes = self.ctx.catalog.indexes(relid)?;
+        for index in
+            indexes.iter_mut().filter(|index| index.columns.iter().any(|column| column.expr.is_some()))
+        {
+            let mut keys = Arc::make_mut(index).columns.iter_mut().flat_map(|column| &mut column.expr);
+            keys.try_for_each(|key| self.fold_key(key))?;
+        }
+        Ok(indexes)
     }
 
     fn fold_node(&self, expr: &mut Expr) -> PgResult<()> {

@@ -157,8 +157,10 @@ impl Builder<'_> {
         });
         let Some(range) = ranges.singleton() else { return Ok(false) };
         let RangeKind::Relation { relid, desc, .. } = &self.ranges[range].kind else { return Ok(false) };
+        let mut expr = expr.clone();
+        self.fold_key(&mut expr)?;
         let has_index = |relid: Oid, expr: &Expr| {
-            let indexes = self.ctx.catalog.indexes(relid)?;
+            let indexes = self.folded_indexes(relid)?;
             let complete = indexes.iter().filter(|index| index.valid && index.predicate.is_none());
             for column in complete.flat_map(|index| &index.columns[..index.key_columns]) {
                 if matches_column(range, column, expr) && fits(column)? {
@@ -167,7 +169,7 @@ impl Builder<'_> {
             }
             PgResult::Ok(false)
         };
-        let Some(tree) = self.ctx.catalog.inheritance_tree(*relid)? else { return has_index(*relid, expr) };
+        let Some(tree) = self.ctx.catalog.inheritance_tree(*relid)? else { return has_index(*relid, &expr) };
         for table in tree.iter().filter(|table| table.relkind != 'p') {
             let mut own = expr.clone();
             inspect::replace_vars(&mut own, &mut |var| {
