@@ -192,6 +192,7 @@ impl DataFusion {
             batch: None,
             row: 0,
             failure: None,
+            computes_ahead: translator.computes_ahead,
         })
     }
 
@@ -257,6 +258,13 @@ impl Offload for DataFusion {
             drop(running);
             running = self.launch((plan, node), ctx, &around, None, supplier)?;
         }
+        if running.computes_ahead && !self.forced {
+            running.failure = running.has_row().err();
+            if let Some(error) = running.failure.take_if(|error| error.class() == ErrorClass::DataException) {
+                return Err(crate::choose::unsupported("an error in a value that may not be needed")
+                    .detail(error.message()));
+            }
+        }
         Ok(Box::new(running))
     }
 
@@ -307,6 +315,8 @@ struct Running {
     row: usize,
     /// An error that came while nobody asked for a row.
     failure: Option<PgError>,
+    /// As [`Translator::computes_ahead`].
+    computes_ahead: bool,
 }
 
 impl Drop for Running {

@@ -83,6 +83,8 @@ pub(crate) struct Translator<'a> {
     pub team: Option<&'a Team>,
     /// Whether rows have to come in the row executor's order.
     in_order: bool,
+    /// It computes values that the row executor may leave out, so an error in one need not be the statement's.
+    pub computes_ahead: bool,
     /// Grouping sets so far.
     sets: usize,
     /// What joins have asked of scans that are still to be translated.
@@ -116,6 +118,7 @@ impl<'a> Translator<'a> {
             partitions,
             team: None,
             in_order: false,
+            computes_ahead: false,
             sets: 0,
             probes: HashMap::new(),
             subqueries: Vec::new(),
@@ -163,7 +166,10 @@ impl<'a> Translator<'a> {
             NodeKind::Window(windowing) => self.window(id, windowing)?,
             NodeKind::Limit(limit) => self.limit(limit)?,
             NodeKind::SetOp(operation) => self.set_operation(operation)?,
-            NodeKind::Append { children, .. } => self.append(children)?,
+            NodeKind::Append { children, pruning, .. } => {
+                self.computes_ahead |= pruning.is_some();
+                self.append(children)?
+            }
             other => return refuse(name_of(other)),
         };
         let built = if matches!(node.kind, NodeKind::SeqScan(_)) { built } else { self.finish(node, built)? };

@@ -146,10 +146,10 @@ impl Translator<'_> {
     ) -> Translated<Function> {
         let (call, first) = (&node.calls[at], input.width);
         let result = self.base_repr(call.result_type)?;
+        let copies = |program: &Program| program.steps.iter().all(|step| matches!(step, Step::Copy { .. }));
         // Arguments are computed for all rows, and must not fail where the row executor does not look.
         let require = |program: &Program, is_run_for_all: bool| {
-            let copies = program.steps.iter().all(|step| matches!(step, Step::Copy { .. }));
-            if copies || is_run_for_all && node.run_condition.is_none() {
+            if copies(program) || is_run_for_all && node.run_condition.is_none() {
                 Ok(())
             } else {
                 refuse("a window function whose arguments are computed for some rows only")
@@ -160,6 +160,7 @@ impl Translator<'_> {
             WindowFunction::Extension { .. } => return refuse("a window function of an extension"),
             WindowFunction::Builtin { kind, program, args, count, .. } => {
                 require(program, matches!(kind, BuiltinWindow::Lag | BuiltinWindow::Lead))?;
+                self.computes_ahead |= !copies(program);
                 self.learn(program)?;
                 input.work.push(Work::Compute(program.clone()));
                 for at in 0..usize::from(*count) {

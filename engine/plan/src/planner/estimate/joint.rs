@@ -51,7 +51,6 @@ impl LevelPlanner<'_, '_> {
             for (attno, column) in (1..).zip(&index.columns) {
                 let Some(mut key) = column.expr.clone().filter(|_| stats.is_none()) else { continue };
                 inspect::replace_vars(&mut key, &mut |var| Some(Expr::Var(Var { rt: base.range, ..*var })));
-                self.builder.fold(&mut key)?;
                 if same(strip_relabel(&key), strip_relabel(expr)) {
                     stats = self.builder.ctx.catalog.column_stats(index.oid, attno)?;
                 }
