@@ -88,8 +88,7 @@ fn run(options: &Options) -> Result<bool, String> {
     let mut theirs =
         Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
     let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
-    (ours.settings, theirs.settings) =
-        ([COUNTING_WORK, OUR_SETTINGS, &options.settings[..]].concat().leak(), COUNTING_WORK);
+    theirs.settings = COUNTING_WORK;
     let proxy = options
         .in_both_executors
         .then(|| BothExecutors::start(ours.port))
@@ -98,8 +97,10 @@ fn run(options: &Options) -> Result<bool, String> {
     let our_port = proxy.as_ref().map_or(ours.port, |proxy| proxy.port);
     let mut clean = true;
     let mut on_new_servers = |name: &str,
+                              settings: &[&'static str],
                               directory: Option<PathBuf>,
                               work: &dyn Fn(&Servers) -> Result<Tally, String>| {
+        ours.settings = [COUNTING_WORK, OUR_SETTINGS, settings, &options.settings[..]].concat().leak();
         theirs.start_fresh()?;
         match directory {
             Some(packed) => {
@@ -117,7 +118,7 @@ fn run(options: &Options) -> Result<bool, String> {
             .map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))
     };
     if let Some(script) = &options.script {
-        clean = on_new_servers("replay", options.directory.clone(), &|servers| {
+        clean = on_new_servers("replay", &[], options.directory.clone(), &|servers| {
             generators::replay(servers, script)
         })?;
     } else {
@@ -127,7 +128,7 @@ fn run(options: &Options) -> Result<bool, String> {
             for seed in (options.seeds.start..).take_while(is_due) {
                 let name = format!("{}, seed {seed}", generator.name);
                 let directory = options.directory.clone().or_else(|| directory_of(seed, &suite));
-                clean &= on_new_servers(&name, directory, &|servers| {
+                clean &= on_new_servers(&name, settings_of(seed), directory, &|servers| {
                     Ok(generator.run_and_check(servers, seed, cases))
                 })?;
             }
@@ -143,6 +144,11 @@ fn run(options: &Options) -> Result<bool, String> {
         std::fs::remove_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))?;
     }
     Ok(clean)
+}
+
+/// With the verifier, index scans recheck rows that they otherwise trust, so some seeds go without.
+fn settings_of(seed: u64) -> &'static [&'static str] {
+    if seed % 4 == 1 { &["redoubt.verify_plans=off"] } else { &[] }
 }
 
 fn directory_of(seed: u64, suite: &Suite) -> Option<PathBuf> {
