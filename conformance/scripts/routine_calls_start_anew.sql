@@ -100,3 +100,19 @@ begin
   end loop;
 end $$;
 select places();
+
+-- A constraint is validated under a search path that is not its callees'.
+create function named(r regclass) returns text immutable language plpgsql as $$ begin return format('%s', r); end $$;
+create table checked as select 'one'::regclass as r from generate_series(1, 3);
+alter table checked add constraint is_one check (named(r) = 'one') not valid;
+alter table checked validate constraint is_one;
+
+create function rounds(a int, b int, step int) returns text language plpgsql as $$
+declare t text := '';
+begin
+  for i in a..b by step loop t := t || i || ' '; i := null; end loop;
+  t := t || found;
+  for i in reverse b..a by step loop t := t || ' ' || i; end loop;
+  return t;
+end $$;
+select rounds(a, b, step) from (values (1, 1, 1), (1, 0, 2), (1, 6, 2), (-2147483648, 2147483647, 2147483647)) v(a, b, step);

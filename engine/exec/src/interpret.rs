@@ -3,6 +3,18 @@
 //! One loop over a program's steps; operands and results are slots of the frame. Nothing here
 //! allocates for integers, and nothing recurses but subqueries.
 
+/// Gives a slot a plain value. It mostly has one of that kind already. Moving a whole datum that was just put together would
+/// stall the processor, which cannot forward its narrow stores to one wide load.
+macro_rules! put {
+    ($slot:expr, $variant:ident, $value:expr) => {{
+        let value = $value;
+        match &mut $slot {
+            Datum::$variant(old) => *old = value,
+            other => $crate::interpret::set_other_kind(other, Datum::$variant(value)),
+        }
+    }};
+}
+
 mod array;
 mod elements;
 mod fast;
@@ -135,12 +147,12 @@ pub(crate) fn run_plain_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]
                 }
             }
             Step::Not { arg, out } => match frame[arg.index()] {
-                Datum::Bool(value) => frame[out.index()].set(Datum::Bool(!value)),
+                Datum::Bool(value) => put!(frame[out.index()], Bool, !value),
                 _ => frame[out.index()].set(Datum::Null),
             },
             Step::IsNull { arg, negated, out } => {
                 let holds = frame[arg.index()].is_null() != negated;
-                frame[out.index()].set(Datum::Bool(holds));
+                put!(frame[out.index()], Bool, holds);
             }
             Step::Field { arg, field, ty, out } if row::copy_field(frame, arg, field, ty, out) => {}
             _ => break,
@@ -150,9 +162,17 @@ pub(crate) fn run_plain_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]
     at
 }
 
+#[cold]
+#[inline(never)]
+fn set_other_kind(slot: &mut Datum, value: Datum) {
+    slot.set(value);
+}
+
 #[inline(always)]
 fn copy(frame: &mut [Datum], from: Slot, to: Slot) {
     match frame.get_disjoint_mut([from.index(), to.index()]) {
+        Ok([Datum::Int4(from), Datum::Int4(to)]) => *to = *from,
+        Ok([Datum::Int8(from), Datum::Int8(to)]) => *to = *from,
         Ok([from, to]) => to.set_copy(from),
         Err(_) => assert!(from == to, "a step's slots are in the frame"),
     }
@@ -180,7 +200,7 @@ fn connect(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: bool) ->
         return false;
     };
     if first || value != and {
-        frame[out.index()].set(Datum::Bool(value));
+        put!(frame[out.index()], Bool, value);
     }
     value != and
 }

@@ -79,31 +79,28 @@ fn holds(comparison: Comparison, order: Ordering) -> bool {
 #[inline(always)]
 pub(super) fn apply_in_frame(op: FastOp, frame: &mut [Datum], [left, right, out]: [Slot; 3]) -> Option<()> {
     let (left, right) = (&frame[left.index()], &frame[right.index()]);
-    macro_rules! put {
-        ($variant:ident, $value:expr) => {{
-            let value = $value;
-            frame[out.index()].set(Datum::$variant(value));
-        }};
-    }
+    let out = out.index();
     match (op, left, right) {
-        (FastOp::Int(how), ..) => put!(Bool, holds(how, word(left)?.cmp(&word(right)?))),
-        (FastOp::Date(how), Datum::Date(a), Datum::Date(b)) => put!(Bool, holds(how, a.cmp(b))),
+        (FastOp::Int(how), ..) => put!(frame[out], Bool, holds(how, word(left)?.cmp(&word(right)?))),
+        (FastOp::Date(how), Datum::Date(a), Datum::Date(b)) => put!(frame[out], Bool, holds(how, a.cmp(b))),
         (FastOp::Timestamp(how), Datum::Timestamp(a), Datum::Timestamp(b))
         | (FastOp::Timestamp(how), Datum::TimestampTz(a), Datum::TimestampTz(b)) => {
-            put!(Bool, holds(how, a.cmp(b)))
+            put!(frame[out], Bool, holds(how, a.cmp(b)))
         }
         (FastOp::Text(how @ (Comparison::Eq | Comparison::Ne)), Datum::Text(a), Datum::Text(b)) => {
-            put!(Bool, (a == b) == (how == Comparison::Eq));
+            put!(frame[out], Bool, (a == b) == (how == Comparison::Eq));
         }
-        (FastOp::Text(how), Datum::Text(a), Datum::Text(b)) => put!(Bool, holds(how, a.cmp(b))),
-        (FastOp::Float(how), Datum::Float8(a), Datum::Float8(b)) => put!(Bool, holds(how, a.partial_cmp(b)?)),
-        (FastOp::Oid(how), Datum::Oid(a), Datum::Oid(b)) => put!(Bool, holds(how, a.cmp(b))),
-        (FastOp::Int4Add, Datum::Int4(a), Datum::Int4(b)) => put!(Int4, a.checked_add(*b)?),
-        (FastOp::Int4Sub, Datum::Int4(a), Datum::Int4(b)) => put!(Int4, a.checked_sub(*b)?),
-        (FastOp::Int4Mul, Datum::Int4(a), Datum::Int4(b)) => put!(Int4, a.checked_mul(*b)?),
-        (FastOp::Int8Add, ..) => put!(Int8, word(left)?.checked_add(word(right)?)?),
-        (FastOp::Int8Sub, ..) => put!(Int8, word(left)?.checked_sub(word(right)?)?),
-        (FastOp::Int8Mul, ..) => put!(Int8, word(left)?.checked_mul(word(right)?)?),
+        (FastOp::Text(how), Datum::Text(a), Datum::Text(b)) => put!(frame[out], Bool, holds(how, a.cmp(b))),
+        (FastOp::Float(how), Datum::Float8(a), Datum::Float8(b)) => {
+            put!(frame[out], Bool, holds(how, a.partial_cmp(b)?))
+        }
+        (FastOp::Oid(how), Datum::Oid(a), Datum::Oid(b)) => put!(frame[out], Bool, holds(how, a.cmp(b))),
+        (FastOp::Int4Add, Datum::Int4(a), Datum::Int4(b)) => put!(frame[out], Int4, a.checked_add(*b)?),
+        (FastOp::Int4Sub, Datum::Int4(a), Datum::Int4(b)) => put!(frame[out], Int4, a.checked_sub(*b)?),
+        (FastOp::Int4Mul, Datum::Int4(a), Datum::Int4(b)) => put!(frame[out], Int4, a.checked_mul(*b)?),
+        (FastOp::Int8Add, ..) => put!(frame[out], Int8, word(left)?.checked_add(word(right)?)?),
+        (FastOp::Int8Sub, ..) => put!(frame[out], Int8, word(left)?.checked_sub(word(right)?)?),
+        (FastOp::Int8Mul, ..) => put!(frame[out], Int8, word(left)?.checked_mul(word(right)?)?),
         _ => return None,
     }
     Some(())

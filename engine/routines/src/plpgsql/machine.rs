@@ -16,7 +16,7 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_statement::in_use::InnerQuery;
 use redoubt_statement::nested::NestedMeter;
 use redoubt_statement::run::{Bound, Planned};
-use redoubt_statement::scope::StatementScope;
+use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
 use std::cell::Cell;
@@ -217,9 +217,10 @@ impl<'s> Machine<'s> {
         self.is_place_published.set(false);
     }
 
-    /// The caller's environment, if it sees the catalogs as they are now.
+    /// The caller's environment, if it sees the catalogs as they are now. Stored texts are read with `pg_catalog` alone in
+    /// the place of the session's search path, and their callees must not take that over.
     pub fn current_callers_env(&self) -> Option<&'s StatementEnv<'s>> {
-        self.callers_env.filter(|env| env.catalog.version().is_some())
+        self.callers_env.filter(|env| env.catalog.version().is_some() && !matches!(env.path, [PG_CATALOG]))
     }
 
     /// Looks something up by its OID.

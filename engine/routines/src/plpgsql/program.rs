@@ -132,6 +132,18 @@ pub(super) struct Target {
     pub path: Vec<Step>,
 }
 
+impl Target {
+    /// The type whose values, NULL aside, it takes without a cast or a check; 0 if there is none.
+    pub fn plain_type(&self, variables: &[Variable]) -> Oid {
+        match variables[self.slot].ty {
+            // Anonymous rows may nest too deeply.
+            VariableType::Value(ty) if ty.type_oid == redoubt_functions::types::RECORD_ARRAY => 0,
+            VariableType::Value(ty) if ty.typmod == -1 && self.path.is_empty() => ty.type_oid,
+            _ => 0,
+        }
+    }
+}
+
 /// One step into a value.
 pub(super) enum Step {
     Field(Arc<str>),
@@ -167,7 +179,12 @@ pub(super) struct Loop {
 
 pub(super) enum Kind {
     Block(Block),
-    Assign(Target, Expression),
+    Assign {
+        target: Target,
+        value: Expression,
+        /// [`Target::plain_type`].
+        plain_type: Oid,
+    },
     If {
         branches: Vec<(Expression, Vec<Statement>)>,
         otherwise: Vec<Statement>,
@@ -283,7 +300,7 @@ impl Kind {
     pub fn name(&self) -> &'static str {
         match self {
             Kind::Block(_) => "statement block",
-            Kind::Assign(..) => "assignment",
+            Kind::Assign { .. } => "assignment",
             Kind::If { .. } => "IF",
             Kind::Case { .. } => "CASE",
             Kind::Loop(_) => "LOOP",

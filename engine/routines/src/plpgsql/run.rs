@@ -5,7 +5,7 @@ use super::machine::Machine;
 use super::program::*;
 use redoubt_analyze::query::ColumnType;
 use redoubt_error::{ErrorClass, PgError, PgResult, code};
-use redoubt_functions::{Datum, types};
+use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::plpgsql::tree::DiagnosticsItem;
 use redoubt_version::Behavior;
 
@@ -42,8 +42,8 @@ impl Machine<'_> {
         for statement in statements {
             self.set_place((statement.line, statement.name));
             backend.check_for_interrupts().map_err(|error| self.placed(error))?;
-            if let Kind::Assign(target, value) = &statement.kind {
-                self.assignment(target, value).map_err(|error| self.placed(error))?;
+            if let Kind::Assign { target, value, plain_type } = &statement.kind {
+                self.assignment(target, value, *plain_type).map_err(|error| self.placed(error))?;
                 continue;
             }
             match self.kind(&statement.kind).map_err(|error| self.placed(error))? {
@@ -55,7 +55,7 @@ impl Machine<'_> {
     }
 
     #[inline(always)]
-    fn assignment(&mut self, target: &Target, value: &Expression) -> PgResult<()> {
+    fn assignment(&mut self, target: &Target, value: &Expression, plain_type: Oid) -> PgResult<()> {
         if matches!(self.values[target.slot], Datum::Array(_)) && self.append_in_place(target, value)? {
             return Ok(());
         }
@@ -64,15 +64,7 @@ impl Machine<'_> {
             return self.assign_computed(target, computed, value);
         }
         let (output, ty) = self.run_ready(value.number).map_err(|error| value.blame_position(error))?;
-        // Most values need no cast and no check. Anonymous rows may nest too deeply.
-        if let VariableType::Value(wanted) = &self.function.variables[target.slot].ty
-            && (wanted.type_oid, wanted.typmod) == (ty.type_oid, -1)
-            && ty.type_oid != types::RECORD_ARRAY
-            && target.path.is_empty()
-            && let Ok([variable, new]) = self.values.get_disjoint_mut([target.slot, output])
-            && !new.is_null()
-        {
-            variable.set(std::mem::replace(new, Datum::Null));
+        if plain_type == ty.type_oid && move_unless_null(&mut self.values, output, target.slot) {
             return Ok(());
         }
         let computed = self.take_output((output, ty));
@@ -133,7 +125,7 @@ impl Machine<'_> {
     fn kind(&mut self, kind: &Kind) -> PgResult<Flow> {
         match kind {
             Kind::Block(block) => return self.block(block),
-            Kind::Assign(..) => unreachable!("the caller has met assignments"),
+            Kind::Assign { .. } => unreachable!("the caller has met assignments"),
             Kind::If { branches, otherwise } => {
                 for (condition, body) in branches {
                     if self.condition(condition)? {
@@ -339,18 +331,22 @@ impl Machine<'_> {
             let message = "BY value of FOR loop must be greater than zero";
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
         }
-        let (mut found, mut flow) = (false, Flow::Next);
-        while if reverse { at >= to } else { at <= to } {
-            found = true;
-            self.values[target].set(Datum::Int4(at));
+        let step = if reverse { -by } else { by };
+        let distance = (i64::from(to) - i64::from(at)) * i64::from(step.signum());
+        let (found, mut flow) = (distance >= 0, Flow::Next);
+        let rounds = if found { distance / i64::from(by) + 1 } else { 0 };
+        for _ in 0..rounds {
+            match &mut self.values[target] {
+                Datum::Int4(old) => *old = at,
+                other => *other = Datum::Int4(at),
+            }
             // Nothing can fail between two rounds, so the place need not come back.
             if let Some(ended) = body.ending(self.run_and_stay(&body.body)?) {
                 flow = ended;
                 break;
             }
-            let next = if reverse { at.checked_sub(by) } else { at.checked_add(by) };
-            let Some(next) = next else { break };
-            at = next;
+            // It wraps only after the last round.
+            at = at.wrapping_add(step);
         }
         self.set_found(found);
         Ok(flow)
@@ -486,6 +482,18 @@ impl Machine<'_> {
         cursors.iter().try_for_each(|name| self.caller.host.hold_cursor(name))?;
         self.caller.tx.host.end_in_procedure(commit, chain)
     }
+}
+
+/// Moves a value from one slot to another. An integer is copied, so that both slots keep their kind.
+#[inline(always)]
+fn move_unless_null(values: &mut [Datum], from: Slot, to: Slot) -> bool {
+    match values.get_disjoint_mut([from, to]) {
+        Ok([Datum::Int4(from), Datum::Int4(to)]) => *to = *from,
+        Ok([Datum::Int8(from), Datum::Int8(to)]) => *to = *from,
+        Ok([from, to]) if !from.is_null() => to.set(std::mem::replace(from, Datum::Null)),
+        _ => return false,
+    }
+    true
 }
 
 impl Loop {

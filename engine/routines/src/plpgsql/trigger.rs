@@ -35,7 +35,7 @@ pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Dat
             arguments: Vec::new(),
             result: types::TRIGGER,
             collation: 0,
-            table: occasion.table.oid,
+            table: caller.routines.table_of_shape(row.oid, occasion.table.oid),
         };
         let function = compiled(caller, Some(&env), &row, shape)?;
         let mut machine = Machine::new(caller, &function, None, true);

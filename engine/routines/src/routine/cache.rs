@@ -4,12 +4,15 @@ use super::sql::SqlFunction;
 use crate::plpgsql::{Casts, Function};
 use redoubt_catalog::rows::PgProc;
 use redoubt_functions::Oid;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 /// Functions that are remembered per session.
 const MAX_FUNCTIONS: usize = 256;
+
+/// So many pairs of a trigger function and a table have a compiled body of their own.
+const MAX_TRIGGER_TABLES: usize = 512;
 
 /// A function and the types that one call has for its polymorphic parameters and its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -31,6 +34,8 @@ type Compiled = (Arc<PgProc>, Arc<SqlFunction>);
 pub struct Routines {
     sql: RefCell<FxHashMap<CallShape, Compiled>>,
     plpgsql: RefCell<FxHashMap<CallShape, Arc<Function>>>,
+    /// Those pairs. Their bodies do not count as functions.
+    trigger_tables: RefCell<FxHashSet<(Oid, Oid)>>,
     /// Casts that functions in PL/pgSQL have needed.
     pub(crate) casts: Casts,
     /// How many cursors without a name functions have opened.
@@ -63,10 +68,19 @@ impl Routines {
         function.row.as_ref().is_some_and(|made_of| Arc::ptr_eq(made_of, row)).then(|| function.clone())
     }
 
+    /// [`CallShape::table`] for a trigger. The tables beyond the limit share one body.
+    pub(crate) fn table_of_shape(&self, function: Oid, table: Oid) -> Oid {
+        let mut pairs = self.trigger_tables.borrow_mut();
+        let has_own = pairs.contains(&(function, table))
+            || pairs.len() < MAX_TRIGGER_TABLES && pairs.insert((function, table));
+        if has_own { table } else { 0 }
+    }
+
     pub(crate) fn keep_plpgsql(&self, shape: CallShape, function: Arc<Function>) {
         let mut known = self.plpgsql.borrow_mut();
-        if known.len() >= MAX_FUNCTIONS {
+        if known.len() >= MAX_FUNCTIONS + self.trigger_tables.borrow().len() {
             known.clear();
+            self.trigger_tables.borrow_mut().clear();
         }
         known.insert(shape, function);
     }

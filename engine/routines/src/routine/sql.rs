@@ -265,10 +265,11 @@ impl SqlFunction {
         let (tx, is_checked) = (calling.tx, calling.has_called_as_another_role(self.row.oid));
         let (look, kept) = (|| self.scope(tx, callers), &statement.ready[usize::from(is_checked)]);
         let ready = kept.lock().clone();
-        if let Some((cached, output)) = ready
-            && let Some(scope) = tx.revalidate(&cached, look()?, look)?
-        {
-            return Ok((cached.planned.plan.clone(), output, scope));
+        if let Some((cached, output)) = ready {
+            let mut scope = look()?;
+            if tx.revalidate_in(&cached, &mut scope, look)? {
+                return Ok((cached.planned.plan.clone(), output, scope));
+            }
         }
         let mut output: Output = (Arc::new([]), Shape::Void);
         let plan = |scope: &StatementScope<'_>| {

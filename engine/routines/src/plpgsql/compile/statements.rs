@@ -34,7 +34,8 @@ impl Compiler<'_> {
                     path.push(self.step(step)?);
                 }
                 let target = self.target_with(&VariableRef { parts }, path)?;
-                Kind::Assign(target, self.expression(whole, Form::Assignment(*value))?)
+                let value = self.expression(whole, Form::Assignment(*value))?;
+                Kind::Assign { plain_type: target.plain_type(&self.variables), target, value }
             }
             K::If { branches, otherwise } => {
                 Kind::If { branches: self.branches(branches)?, otherwise: self.statements(otherwise)? }
