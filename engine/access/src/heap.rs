@@ -190,6 +190,7 @@ impl Heap {
     }
 
     /// Calls `attempt` until it does not ask for a status page. `attempt` has released its latches by then.
+    #[inline(always)]
     fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T, StatusMissing>) -> PgResult<T> {
         loop {
             match attempt() {

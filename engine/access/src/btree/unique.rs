@@ -6,6 +6,7 @@
 
 use redoubt_buffer::{Latched, Mtr};
 use redoubt_error::PgResult;
+use redoubt_page::{Lsn, PageId};
 use redoubt_txn::{Txn, Xid};
 use rustc_hash::FxHashSet;
 
@@ -36,6 +37,17 @@ struct Run<'p> {
     pages: Vec<Latched>,
 }
 
+/// The entries with one key in a [`Run`].
+#[derive(Default)]
+struct EqualEntries {
+    /// Ascending.
+    places: Vec<Tid>,
+    /// The slot behind them on the last leaf.
+    end: u16,
+    /// The version of the leaf, if there is only one.
+    leaf: Option<(PageId, Lsn)>,
+}
+
 /// The rows that one check has found dead.
 struct Judged {
     dead: FxHashSet<Tid>,
@@ -49,13 +61,18 @@ impl Judged {
 
     /// Those of the places just read that have to be judged. Nothing if a vacuum has ended: a dead row's place may be
     /// another's now, so the check starts over.
-    fn unknown(&mut self, tree: &BTree, mut places: Vec<Tid>, except: [Tid; 2]) -> Option<Vec<Tid>> {
+    fn unknown(&mut self, tree: &BTree, places: &[Tid], except: [Tid; 2]) -> Option<Vec<Tid>> {
         if self.cycle != tree.vacuum_cycle() {
             *self = Self::new(tree);
             return None;
         }
-        places.retain(|found| !except.contains(found) && !self.dead.contains(found));
-        Some(places)
+        Some(
+            places
+                .iter()
+                .copied()
+                .filter(|found| !except.contains(found) && !self.dead.contains(found))
+                .collect(),
+        )
     }
 }
 
@@ -94,13 +111,14 @@ impl BTree {
         let entry = Entry::new(key, tid, payload)?;
         let mut judged = Judged::new(self);
         let mut found = vec![self.find_near(key, hint)?];
+        let mut equal = EqualEntries::default();
         loop {
             let mut run = self.latch_run(key, &mut found, entry.mtr_bytes())?;
-            let (places, end) = run.places(key)?;
-            let is_last = run.pages.len() == 1 && places.last().is_none_or(|last| *last < tid);
-            let Some(new) = judged.unknown(self, places, [tid, replaced]) else { continue };
+            run.search(key, &mut equal)?;
+            let is_last = run.pages.len() == 1 && equal.places.last().is_none_or(|last| *last < tid);
+            let Some(new) = judged.unknown(self, &equal.places, [tid, replaced]) else { continue };
             if new.is_empty() || unique == Unique::Deferred {
-                let (at, slot) = if is_last { (0, end) } else { run.place_of(entry.full())? };
+                let (at, slot) = if is_last { (0, equal.end) } else { run.place_of(entry.full())? };
                 match self.try_insert_at(&mut run.mtr, run.pages[at], slot, &entry)? {
                     Attempt::Done => {
                         run.mtr.commit();
@@ -138,7 +156,7 @@ impl BTree {
         let key = &*identity(key);
         let mut judged = Judged::new(self);
         loop {
-            let Some(new) = judged.unknown(self, self.places(key)?, [except; 2]) else { continue };
+            let Some(new) = judged.unknown(self, &self.places(key)?, [except; 2]) else { continue };
             if new.is_empty() {
                 return Ok(None);
             }
@@ -218,7 +236,7 @@ impl BTree {
     /// The places of all rows with this key.
     pub(super) fn places(&self, key: &[u8]) -> PgResult<Vec<Tid>> {
         let mut places = Vec::new();
-        self.visit_prefix(key, |item| places.extend(item.tids()))?;
+        self.visit_prefix(key, |item| add_places(item, &mut places))?;
         Ok(places)
     }
 
@@ -298,18 +316,24 @@ fn is_whole_run(mtr: &Mtr<'_>, found: &[Found], pages: &[Latched], key: &[u8]) -
 }
 
 impl Run<'_> {
-    /// The ascending places of all rows with this key, and the slot behind them on the last leaf.
-    fn places(&self, key: &[u8]) -> PgResult<(Vec<Tid>, u16)> {
-        let (mut places, mut end) = (Vec::new(), 0);
+    /// Brings `equal` up to date. A leaf that has not changed since the last search for `key` is not searched again.
+    fn search(&self, key: &[u8], equal: &mut EqualEntries) -> PgResult<()> {
+        let first = self.mtr.page(self.pages[0]);
+        let leaf = (self.pages.len() == 1).then(|| (first.page_id(), first.lsn()));
+        if leaf.is_some() && leaf == equal.leaf {
+            return Ok(());
+        }
+        equal.places.clear();
         for &page in &self.pages {
             let node = Node::new(self.mtr.page(page))?;
-            end = node.lower_bound(key);
-            for item in node.leaf_items(end).take_while(|item| item.key.starts_with(key)) {
-                places.extend(item.tids());
-                end += 1;
+            equal.end = node.lower_bound(key);
+            for item in node.leaf_items(equal.end).take_while(|item| item.key.starts_with(key)) {
+                add_places(item, &mut equal.places);
+                equal.end += 1;
             }
         }
-        Ok((places, end))
+        equal.leaf = leaf;
+        Ok(())
     }
 
     /// Which of the leaves an entry belongs to, and its slot there.
@@ -322,6 +346,11 @@ impl Run<'_> {
         }
         unreachable!("the last leaf of a run takes every place of its key")
     }
+}
+
+#[inline]
+fn add_places(item: LeafItem<'_>, places: &mut Vec<Tid>) {
+    if item.is_list() { places.extend(item.tids()) } else { places.push(item.first) }
 }
 
 /// No key begins with another, so a whole key finds only its own items.

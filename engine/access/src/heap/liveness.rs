@@ -5,6 +5,7 @@ use redoubt_txn::{StatusMissing, Txn, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::fetch::Chain;
+use crate::heap::modify::depend_on_commit;
 use crate::tuple::{Tid, TupleRef};
 
 /// The answer.
@@ -52,7 +53,7 @@ fn judge(txn: &Txn, tuple: TupleRef<'_>) -> Result<Liveness, StatusMissing> {
         XidState::Aborted => return Ok(Liveness::Dead),
         XidState::Running(backend) if backend != own => return Ok(Liveness::Undecided(xmin, Tid::INVALID)),
         XidState::Running(_) => (),
-        XidState::Committed(_) => txn.depend_on(xmin),
+        XidState::Committed(lsn) => depend_on_commit(txn, xmin, lsn),
     }
     if !xmax.is_valid() {
         return Ok(Liveness::Live(Tid::INVALID));
@@ -61,8 +62,8 @@ fn judge(txn: &Txn, tuple: TupleRef<'_>) -> Result<Liveness, StatusMissing> {
         XidState::Aborted => Liveness::Live(Tid::INVALID),
         XidState::Running(backend) if backend == own => Liveness::Dead,
         XidState::Running(_) => Liveness::Undecided(xmax, Tid::INVALID),
-        XidState::Committed(_) => {
-            txn.depend_on(xmax);
+        XidState::Committed(lsn) => {
+            depend_on_commit(txn, xmax, lsn);
             Liveness::Dead
         }
     })

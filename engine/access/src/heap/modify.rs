@@ -1,6 +1,7 @@
 //! What stands in the way of changing or locking a row version, and waiting for it.
 
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::Lsn;
 use redoubt_txn::{
     CommandId, Isolation, LockMode, LockTag, LockWait, RowKey, RowLockMode, StatusMissing, TupleLock, Txn,
     Write, Xid, XidState,
@@ -76,7 +77,7 @@ pub(super) fn check(
     let stamps = tuple.stamps();
     let own = txn.backend().id();
     match txn.state_of(stamps.xmin)? {
-        XidState::Committed(_) => txn.depend_on(stamps.xmin),
+        XidState::Committed(lsn) => depend_on_commit(txn, stamps.xmin, lsn),
         XidState::Running(backend) if backend == own && txn.made_by(stamps.command) < command => {
             // Its values may be computed from those of a dependency.
             txn.backend().meet(txn.backend().observed());
@@ -93,6 +94,14 @@ pub(super) fn check(
         }));
     }
     check_end(txn, tuple, compatible)
+}
+
+/// As [`Txn::depend_on`], where the commit has been looked up. A durable one is no dependency.
+#[inline]
+pub(super) fn depend_on_commit(txn: &Txn, xid: Xid, lsn: Lsn) {
+    if lsn > txn.manager().space().pool().vdl() {
+        txn.depend_on(xid);
+    }
 }
 
 /// The part of [`check`] that asks what others have made of the row version.
@@ -136,6 +145,7 @@ pub struct RowQueue<'a> {
 impl<'a> RowQueue<'a> {
     /// For a caller that under READ COMMITTED answers [`TmResult::Updated`] with [`Heap::lock_latest_in_queue`], and keeps its
     /// place in between.
+    #[inline]
     pub fn for_row(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
         // FOR KEY SHARE may be content with a version that was replaced.
         let follows_updates = txn.isolation() == Isolation::ReadCommitted && mode != RowLockMode::KeyShare;
@@ -150,6 +160,7 @@ impl<'a> RowQueue<'a> {
     }
 
     /// For a caller that wants this version or none.
+    #[inline]
     pub(super) fn for_version(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
         Self { heap, txn, tid, mode, moved_to: None, lock: TupleLock::new(txn, tuple_lock_mode(mode), false) }
     }
@@ -199,6 +210,7 @@ fn tuple_lock_mode(mode: RowLockMode) -> LockMode {
 impl Heap {
     /// Repeats `attempt` until it succeeds or cannot, waiting in between for whom it has to wait. The inner result
     /// says why it cannot.
+    #[inline]
     pub(super) fn drive<T>(
         &self,
         queue: &mut RowQueue<'_>,
@@ -225,10 +237,12 @@ impl Heap {
     }
 
     /// Long values are reached only through their rows, which stand for them in conflicts.
+    #[inline]
     pub(super) fn note_write(&self, txn: &Txn, write: Write<'_>) -> PgResult<()> {
         if self.is_overflow { Ok(()) } else { txn.note_write(self.table, write) }
     }
 
+    #[inline]
     pub(super) fn row_key(&self, tid: Tid) -> RowKey {
         RowKey { node: self.node(), block: tid.block, slot: tid.slot }
     }

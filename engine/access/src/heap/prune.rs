@@ -48,6 +48,7 @@ pub(super) const PRUNING_BYTES: usize = 4096;
 const SLOTS_PER_SPARE_VERSION: u16 = 40;
 /// up to this part of the page.
 pub(super) const MAX_SPARE_PERCENT: u8 = 3;
+const MAX_SPARE_BYTES: usize = PAGE_BYTES * MAX_SPARE_PERCENT as usize / 100;
 
 impl Pruning {
     /// Decides what goes. Never blocks.
@@ -162,8 +163,18 @@ impl Pruning {
 
 /// What should stay free on a page that was pruned for a version of `len` bytes, so that the next updates need not prune.
 pub(super) fn spare_bytes(page: &Page, len: usize) -> usize {
-    let most_versions = PAGE_BYTES * usize::from(MAX_SPARE_PERCENT) / 100 / len;
+    let most_versions = MAX_SPARE_BYTES / len;
     len * usize::from(page.slot_count() / SLOTS_PER_SPARE_VERSION).min(most_versions)
+}
+
+/// The room that vacuum offers to other pages' rows. It is none where heap-only updates have little more than their spare
+/// room: rows would have to leave again to win that back.
+pub(super) fn offered_bytes(page: &Page) -> usize {
+    let free = page.reclaimable_free_bytes();
+    let is_spare = free < 2 * MAX_SPARE_BYTES
+        && page.slot_count() >= SLOTS_PER_SPARE_VERSION
+        && items(page).any(|(_, item)| matches!(item, Item::Redirect(_)));
+    if is_spare { 0 } else { free }
 }
 
 /// Whether the page's hint says that pruning may find something.

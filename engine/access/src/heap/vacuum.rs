@@ -16,7 +16,7 @@ use crate::access_method::AccessMethod;
 use crate::heap::Heap;
 use crate::heap::dead_rows::DeadRows;
 use crate::heap::page::{Item, item, items};
-use crate::heap::prune::{PRUNING_BYTES, Pruning};
+use crate::heap::prune::{PRUNING_BYTES, Pruning, offered_bytes};
 use crate::heap::visibility_map::is_all_visible;
 use crate::tuple::{Tid, TupleRef};
 use crate::workers::Workers;
@@ -243,7 +243,7 @@ impl Vacuum<'_> {
         {
             heap.mark_all_visible(&mut mtr, page, &map, block);
         }
-        heap.free.record(block, mtr.page(page).reclaimable_free_bytes());
+        heap.free.record(block, offered_bytes(mtr.page(page)));
         mtr.commit();
         self.stats.pages_scanned += 1;
         self.stats.rows_left += content.rows;
@@ -337,7 +337,7 @@ impl Vacuum<'_> {
         if content.all_visible && no_stubs && !is_all_visible(mtr.page(page)) {
             heap.mark_all_visible(&mut mtr, page, &map, block);
         }
-        heap.free.record(block, mtr.page(page).reclaimable_free_bytes());
+        heap.free.record(block, offered_bytes(mtr.page(page)));
         mtr.commit();
         Ok(())
     }

@@ -116,7 +116,9 @@ impl Target {
 
     /// Ends a run; says whether it can serve the next. An index of vectors has settings and nodes of this one.
     fn reset(&mut self) -> bool {
-        (self.old, self.locked, self.gin_batch) = (FetchBuf::partial(), FetchBuf::default(), None);
+        self.old.reset();
+        self.locked.reset();
+        self.gin_batch = None;
         [&self.tuple, &self.key, &self.payload].iter().all(|buffer| buffer.capacity() <= KEPT_BUFFER_BYTES)
             && !self.indexes.iter().any(|index| matches!(index, OpenIndex::Nearest(_)))
     }

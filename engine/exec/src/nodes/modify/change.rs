@@ -194,6 +194,7 @@ impl ModifyTableState {
         if !heap.fetch_partial(tid, |column| node.unread.get(column) != Some(&true), &mut target.old)? {
             return Err(PgError::new(code::DATA_CORRUPTED, format!("there is no row at {tid}")));
         }
+        node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
         x.deform_partial((heap, desc), target.old.tuple(), &target.old_columns, &|_| true)?;
         super::returned::deliver_old(x, node, Some((tid, target.old.tuple())));
         Ok(())
