@@ -62,6 +62,7 @@ class Server(ABC):
             port = str(probe.getsockname()[1])
         self.home, self.programs, self.user, self.pid = home, programs, user, 0
         self.address = f"host=127.0.0.1 port={port} user=postgres dbname=postgres"
+        self.callgrind = ["valgrind", "-q", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={home}/out.%p"]
         self.command = [*command, "-D", home / "data", "-p", port]
         for setting in ("shared_buffers=256MB", "autovacuum=off", f"unix_socket_directories={home}"):
             self.command += ["-c", setting]
@@ -72,10 +73,18 @@ class Server(ABC):
     def pgbench(self, *arguments: str) -> None:
         run(self.programs / "pgbench", *arguments, self.address)
 
+    def is_idle(self) -> bool:
+        def used_seconds() -> float:
+            fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
+            return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+        before = used_seconds()
+        time.sleep(1)
+        return used_seconds() - before < 0.1
+
     @contextmanager
     def running(self, is_counted: bool) -> Iterator[None]:
-        callgrind = ["valgrind", "-q", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={self.home}/out.%p"]
-        command, log = [*callgrind, *self.command] if is_counted else self.command, self.home / "log"
+        command, log = [*self.callgrind, *self.command] if is_counted else self.command, self.home / "log"
         with log.open("a") as output:
             process = subprocess.Popen(command, stdout=output, stderr=output, user=self.user, cwd=self.home, preexec_fn=hide_vdso)
 
@@ -87,6 +96,7 @@ class Server(ABC):
         try:
             self.pid = process.pid
             wait_until("the server's start", is_ready)
+            wait_until("the caches to be warmed", self.is_idle)
             yield
         finally:
             process.terminate()
@@ -102,9 +112,10 @@ class Redoubt(Server):
 
     def __init__(self, home: Path, programs: Path, binary: Path) -> None:
         super().__init__(home, programs, [binary, "start", "-c", "redoubt.io_method=portable"])
+        self.callgrind.append("--instr-atstart=no")
 
     def profile(self, arguments: list[str]) -> Profile:
-        run("vgdb", f"--pid={self.pid}", "zero")
+        run("vgdb", f"--pid={self.pid}", "-c", "instrumentation", "on", "-c", "zero")
         self.pgbench(*arguments)
         run("vgdb", f"--pid={self.pid}", "dump")
         [dump] = self.home.glob(f"out.{self.pid}.*")
