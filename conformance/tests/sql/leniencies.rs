@@ -78,3 +78,11 @@ fn queries_do_not_rely_on_a_text_form_that_can_change() {
     }
     assert!(ask("EXPLAIN SELECT * FROM t WHERE n::text = '{1}'").contains("fixed"));
 }
+
+#[test]
+fn a_label_is_renamed_beside_indexes_that_read_it_and_deferred_checks() {
+    let sql = "CREATE TYPE mood AS ENUM ('calm'); CREATE TABLE t (m mood, s text UNIQUE REFERENCES t (s) INITIALLY DEFERRED);
+               CREATE UNIQUE INDEX ON t ((m::text)); CREATE UNIQUE INDEX ON t ((s::mood)); INSERT INTO t VALUES ('calm', 'calm');
+               ALTER TYPE mood RENAME VALUE 'calm' TO 'still'; UPDATE t SET s = 'still' RETURNING m";
+    assert_eq!(answer(sql), "still");
+}

@@ -38,6 +38,17 @@ pub fn keeps_its_value(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
 /// # Errors
 /// Those of reading the catalogs.
 pub fn has_varying_cast(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
+    halves(expr)
+        .into_iter()
+        .try_fold(false, |found, (type_oid, half)| Ok(found || can_vary(type_oid, half, env)?))
+}
+
+/// The types whose values a stored expression may turn into text.
+pub fn printed_types(expr: &Expr) -> impl Iterator<Item = Oid> {
+    halves(expr).into_iter().filter(|(_, half)| *half == Half::Output).map(|(type_oid, _)| type_oid)
+}
+
+fn halves(expr: &Expr) -> Vec<(Oid, Half)> {
     let mut halves = Vec::new();
     visit::visit(expr, 0, &mut |node, _| {
         if let Expr::CoerceViaIo { arg, ty, .. } = node {
@@ -47,7 +58,7 @@ pub fn has_varying_cast(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
         halves.extend(inlined.flat_map(casts_within));
         true
     });
-    halves.into_iter().try_fold(false, |found, (type_oid, half)| Ok(found || can_vary(type_oid, half, env)?))
+    halves
 }
 
 /// What a call may cast that was accepted for its body, and not for its declaration.

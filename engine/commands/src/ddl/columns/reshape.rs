@@ -3,14 +3,12 @@
 
 use crate::ddl::tables::alter_table::current;
 use crate::ddl::tables::rewrite::{Versions, rebuild_index, rebuild_indexes, rewrite_rows};
-use crate::ddl::tables::row_type::{indexes_of_rows, lock_row_types, stored_columns, tables_with_type};
-use redoubt_analyze::properties::has_varying_cast;
+use crate::ddl::tables::row_type::{constraints_on_text, indexes_of_rows, lock_row_types, stored_columns};
+use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
-use redoubt_catalog::{Index, Relation};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, RecordValue};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{read_over, shape_of};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::collections::BTreeSet;
@@ -63,40 +61,7 @@ fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
 /// Builds the indexes again whose keys are rows of a relation that has other columns now.
 pub(crate) fn rebuild_row_indexes(tx: Transaction<'_>, relation: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    rebuild_listed(&scope, &|| indexes_of_rows(&scope, &*scope.relation(relation)?))
-}
-
-/// The same for those that may enforce a constraint on the text of an enum whose label was renamed.
-pub(crate) fn rebuild_label_indexes(tx: Transaction<'_>, enum_type: Oid) -> PgResult<()> {
-    let scope = StatementScope::current(tx)?;
-    rebuild_listed(&scope, &|| {
-        let mut found = Vec::new();
-        for table in tables_with_type(&scope, enum_type)? {
-            let Some(table) = scope.catalog().relation_by_oid(table)? else { continue };
-            for index in scope.catalog().indexes_of(&table)? {
-                if (index.row.indisunique || index.row.indisexclusion)
-                    && casts_to_text(&scope, &table, &index)?
-                {
-                    found.push(index);
-                }
-            }
-        }
-        Ok(found)
-    })
-}
-
-fn casts_to_text(scope: &StatementScope<'_>, table: &Relation, index: &Index) -> PgResult<bool> {
-    let mut texts = index.columns.iter().flat_map(|column| &column.expression).chain(&index.predicate);
-    texts.try_fold(false, |found, text| {
-        Ok(found || has_varying_cast(&read_over(scope, text, Some(&shape_of(table)))?, &scope.env())?)
-    })
-}
-
-fn rebuild_listed(
-    scope: &StatementScope<'_>,
-    indexes: &dyn Fn() -> PgResult<Vec<Arc<Index>>>,
-) -> PgResult<()> {
-    let tx = scope.tx;
+    let indexes = || indexes_of_rows(&scope, &*scope.relation(relation)?);
     scope.lock_listed(LockMode::AccessExclusive, || {
         Ok(indexes()?.iter().map(|index| index.table).collect())
     })?;
@@ -104,6 +69,26 @@ fn rebuild_listed(
         let table = scope.relation(index.table)?;
         if table.kind != 'p' && index.row.indisready {
             crate::ddl::tables::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
+            rebuild_index(tx, table.oid, index.oid)?;
+        }
+    }
+    Ok(())
+}
+
+/// The same for those that enforce a constraint on the text of an enum whose label was renamed.
+pub(crate) fn rebuild_label_indexes(tx: Transaction<'_>, enum_type: Oid) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let indexes = || constraints_on_text(&scope, enum_type);
+    scope.lock_listed(LockMode::AccessExclusive, || {
+        Ok(indexes()?.iter().map(|index| index.table).collect())
+    })?;
+    for index in indexes()? {
+        let table = scope.relation(index.table)?;
+        // No row moves, so only what still has to write or check this index is in the way.
+        if tx.is_writing_to(table.oid) || !index.row.indimmediate {
+            crate::ddl::tables::truncate::check_not_in_use(tx, &table, "REINDEX TABLE")?;
+        }
+        if table.kind != 'p' && index.row.indisready {
             rebuild_index(tx, table.oid, index.oid)?;
         }
     }

@@ -2,11 +2,13 @@
 //! (PostgreSQL's `find_composite_type_dependencies` and `CheckAttributeType`).
 
 use crate::ddl::objects::lookup::lock_object;
+use redoubt_analyze::properties::printed_types;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Env, Oid};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{read_over, shape_of};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::collections::BTreeSet;
@@ -84,14 +86,26 @@ pub(crate) fn indexes_of_rows(
     Ok(found)
 }
 
-/// The tables that have values of a type in a column or an index.
-pub(crate) fn tables_with_type(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<BTreeSet<Oid>> {
-    let users = users_of_type(scope, type_oid)?;
-    let mut tables = BTreeSet::from_iter(users.columns.iter().map(|(table, _)| table.oid));
-    for oid in users.relations {
-        tables.extend(scope.catalog().index_by_oid(oid)?.map(|index| index.table));
+/// The indexes that enforce a constraint on the text of values which are, or contain, those of a type.
+pub(crate) fn constraints_on_text(
+    scope: &StatementScope<'_>,
+    type_oid: Oid,
+) -> PgResult<Vec<std::sync::Arc<Index>>> {
+    let (Users { columns, mut relations, types }, mut found) = (users_of_type(scope, type_oid)?, Vec::new());
+    relations.extend(columns.iter().flat_map(|(table, _)| table.indexes.iter().copied()));
+    for oid in relations {
+        let index = scope.catalog().index_by_oid(oid)?;
+        let Some(index) = index.filter(|index| index.row.indisunique || index.row.indisexclusion) else {
+            continue;
+        };
+        let mut prints = false;
+        for text in index.columns.iter().flat_map(|column| &column.expression).chain(&index.predicate) {
+            let expr = read_over(scope, text, Some(&shape_of(&*scope.relation(index.table)?)))?;
+            prints |= printed_types(&expr).any(|printed| types.contains(&printed));
+        }
+        found.extend(prints.then_some(index));
     }
-    Ok(tables)
+    Ok(found)
 }
 
 /// What depends on a row type, directly or through other types and functions.
