@@ -21,6 +21,8 @@ use std::{fs, io};
 /// The first connections have storage to themselves for so long.
 const WARM_AFTER: Duration = Duration::from_millis(500);
 const SAVE_EVERY: Duration = Duration::from_secs(30);
+/// The list is saved while the server runs once one in so many of the pool's pages has come or gone.
+const STALE_DIVISOR: u64 = 16;
 pub(crate) const PAGES_TOGETHER: usize = 64;
 
 /// The threads that record what is cached, for the last time when this is dropped.
@@ -102,14 +104,16 @@ impl Warmer {
         if !listed.is_empty() && !self.warm(&listed) {
             return;
         }
-        let (mut saved, mut goes_on) = (None, true);
+        let (mut saved, mut goes_on) = ((listed.len(), 0_u64), true);
         while goes_on {
             goes_on = self.wait(SAVE_EVERY);
             let stats = self.pool.stats();
-            let state = Some((stats.pages, stats.pages_dropped));
-            if std::mem::replace(&mut saved, state) != state
-                && let Err(error) = self.save()
-            {
+            let changed_pages = stats.pages.abs_diff(saved.0) as u64 + stats.pages_dropped.abs_diff(saved.1);
+            if goes_on && changed_pages <= stats.pages as u64 / STALE_DIVISOR {
+                continue;
+            }
+            saved = (stats.pages, stats.pages_dropped);
+            if let Err(error) = self.save() {
                 tracing::warn!(%error, "the list of cached pages was not saved");
             }
         }
