@@ -62,15 +62,21 @@ struct Member<'a> {
 
 impl Member<'_> {
     fn release(&self) {
-        let highest = self.commits.groups().release(self.group);
+        self.release_under(self.commits.groups());
+    }
+
+    fn release_under(&self, mut groups: MutexGuard<'_, Groups>) {
+        let highest = groups.release(self.group);
+        drop(groups);
         highest.into_iter().for_each(|lsn| self.commits.volume.send_up_to(lsn));
     }
 }
 
 impl Drop for Member<'_> {
     fn drop(&mut self) {
-        self.commits.groups().waiting -= 1;
-        self.release();
+        let mut groups = self.commits.groups();
+        groups.waiting -= 1;
+        self.release_under(groups);
     }
 }
 

@@ -99,8 +99,6 @@ pub(crate) struct Writing {
     /// Groups with something to send, and which those are.
     dirty: VecDeque<PgId>,
     is_dirty: Vec<Dirty>,
-    /// The segments of the group that is being loaded.
-    loading: Vec<(NodeId, Address)>,
     announce: bool,
     /// Bytes of changes appended since the volume was opened, once and not per copy.
     pub(crate) redo_bytes: u64,
@@ -164,34 +162,24 @@ impl Writing {
         loaded_bytes: &mut usize,
         send: &mut dyn FnMut(NodeId, Message),
     ) -> Unsent {
-        self.loading.clear();
-        self.writer.for_each_due(pg, load.pace, |to| {
-            if let Some(node) = self.nodes.get(&to.segment).filter(|node| (load.wanted)(**node, pg)) {
-                self.loading.push((*node, to));
-            }
-        });
+        let mut due = self.writer.due_segments(pg, load.pace, |node| (load.wanted)(node, pg));
         let has_records = self.is_dirty[pg.get() as usize].has_records;
-        loop {
-            let is_full = *loaded_bytes >= load.max_bytes && (has_records || *loaded_bytes > 0);
-            if self.loading.is_empty() {
-                return if self.writer.has_any_pending(pg) { Unsent::NotDue } else { Unsent::Nothing };
-            }
-            if is_full {
+        while !due.is_empty() {
+            if *loaded_bytes >= load.max_bytes && (has_records || *loaded_bytes > 0) {
                 return Unsent::OverLimit;
             }
-            self.loading.retain(|(node, to)| {
-                let Some(message) = self.writer.poll_send(*to) else { return false };
+            self.writer.send_next(due, |node, message| {
                 if let Message::Append(Append { batch: Some(batch), .. }) = &message {
                     *loaded_bytes += batch.bytes().len();
                 }
-                send(*node, message);
-                true
+                send(node, message);
             });
             if !self.writer.has_any_pending(pg) {
                 return Unsent::Nothing;
             }
-            self.loading.retain(|(_, to)| self.writer.has_pending(*to) && self.writer.is_due(*to, load.pace));
+            due = self.writer.still_due(due, load.pace);
         }
+        if self.writer.has_any_pending(pg) { Unsent::NotDue } else { Unsent::Nothing }
     }
 
     /// A group's segments exist: they are asked for their positions and then sent what they lack.
@@ -222,7 +210,6 @@ impl Core {
             nodes: BTreeMap::new(),
             dirty: VecDeque::new(),
             is_dirty: Vec::new(),
-            loading: Vec::new(),
             announce: false,
             redo_bytes: 0,
             gathered_bytes: 0,

@@ -165,10 +165,18 @@ impl Sleep for ByPoll {
         if sockets.is_empty() && timeout == Some(Duration::ZERO) {
             return Ok(());
         }
-        let all = std::iter::once(doorbell).chain(sockets.iter().map(|watched| watched.socket.as_fd()));
-        let mut all: Vec<PollFd<'_>> = all.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
+        let readable = |fd| PollFd::from_borrowed_fd(fd, PollFlags::IN);
+        let (mut alone, mut with_sockets);
+        let all: &mut [PollFd<'_>] = if sockets.is_empty() {
+            alone = [readable(doorbell)];
+            &mut alone
+        } else {
+            let all = std::iter::once(doorbell).chain(sockets.iter().map(|watched| watched.socket.as_fd()));
+            with_sockets = Vec::from_iter(all.map(readable));
+            &mut with_sockets
+        };
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
-        match poll(&mut all, timeout.as_ref()) {
+        match poll(all, timeout.as_ref()) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(errno) => return Err(errno.into()),
         }

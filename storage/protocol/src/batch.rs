@@ -214,6 +214,12 @@ impl RecordBatch {
         self.0.packed.as_ref()
     }
 
+    /// Whether both are the same bytes in memory, as the copies of a batch in one process are.
+    #[inline]
+    pub fn shares_bytes_with(&self, other: &RecordBatch) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || core::ptr::eq(self.0.bytes.as_slice(), other.0.bytes.as_slice())
+    }
+
     /// What the batch holds.
     #[inline]
     pub fn summary(&self) -> &Arc<BatchSummary> {
@@ -284,6 +290,7 @@ impl BatchBuilder {
     }
 
     /// Whether no record has been appended.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.summary.is_none()
     }

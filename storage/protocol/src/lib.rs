@@ -77,12 +77,12 @@ pub use recovery::{Decision, GroupReports, Undecided, decide};
 pub use refusal::{DISK_FULL_NOTICE, DISK_LOW_NOTICE, Refusal, USE_RESERVE_FOR, USE_RESERVE_REQUEST};
 pub use replacement::{NewSegment, ReplacementCore, ReplacementState};
 pub use roster::{Floors, Roster};
-pub use segment::{ImageProgress, Output, Positions, RecordsFor, RestorePoint, SegmentCore};
+pub use segment::{CompactOutput, ImageProgress, Output, Positions, RecordsFor, RestorePoint, SegmentCore};
 pub use stored_page::{MAX_STORED_PAGES, PageImages, StoredBlob, StoredPage};
 pub use survey::{StoredLayout, SurveyCore, Surveyed, VolumeLayout};
 pub use wall_clock::{ClockWatch, Crossing, Located, Stamp, elapsed_us, locate_time};
 pub use wire::{FRAME_HEADER_BYTES, MAX_BODY_BYTES, PROTOCOL_VERSION, body_length};
 pub use writer::{
-    AppendedMtr, Budget, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, NewRecord, Pace, SegmentView,
-    WriterCore, WriterEvent, WriterStart,
+    AppendedMtr, Budget, DueSegments, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, NewRecord, Pace,
+    SegmentView, WriterCore, WriterEvent, WriterStart,
 };

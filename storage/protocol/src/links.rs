@@ -81,11 +81,13 @@ impl Links {
         (first.summary.prev_pg_lsn() > self.scl).then(|| first.summary.prev_pg_lsn())
     }
 
+    #[inline]
     pub(crate) fn has_room(&self) -> bool {
         self.waiting.len() < MAX_WAITING_EXTENTS
     }
 
     /// The usual case: a batch goes on from the newest record, or leaves a gap after it. All of it is missing then.
+    #[inline]
     pub(crate) fn is_extended_by(&self, summary: &BatchSummary) -> bool {
         summary.first() > self.highest && summary.prev_pg_lsn() >= self.highest
     }
@@ -135,7 +137,7 @@ impl Links {
     }
 
     /// Takes in an extent that `missing` found to be missing.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn insert(&mut self, summary: &Arc<BatchSummary>, token: PersistToken, epoch: VolumeEpoch) {
         let extent =
             Extent { summary: Arc::clone(summary), last: summary.last(), token, epoch, persisted: false };
@@ -183,7 +185,7 @@ impl Links {
     }
 
     /// Moves SCL over every durable extent that links. Returns whether it moved.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn advance(&mut self, over_gaps: bool) -> bool {
         let before = self.scl;
         while let Some(front) = self.waiting.front() {
@@ -200,6 +202,7 @@ impl Links {
     }
 
     /// The persisted VDL rose: recovery will not ask about records at or below it.
+    #[inline]
     pub(crate) fn raise_chain_floor(&mut self, persisted_vdl: Lsn) {
         self.chain_floor = self.chain_floor.max(persisted_vdl);
         self.trim_chain();

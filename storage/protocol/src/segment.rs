@@ -87,7 +87,7 @@ pub struct SegmentCore {
     out_of_space: bool,
     /// Nothing is taken that leaves a gap: it would wait in a log that has no room for what it waits for.
     is_cramped: bool,
-    outputs: VecDeque<Output>,
+    outputs: VecDeque<CompactOutput>,
     bugs: Bugs,
 }
 
@@ -178,12 +178,6 @@ impl SegmentCore {
         }
     }
 
-    /// The next thing to do.
-    #[inline]
-    pub fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
-    }
-
     /// Handles a message addressed to this segment. Answers are ignored, and ranges, which go to `admit_range`.
     pub fn on_message(&mut self, from: Origin, message: Message) {
         // A restart may have found what was missing; nothing else would say so in an idle group.
@@ -220,6 +214,7 @@ impl SegmentCore {
 
     /// Takes records from the writer (SIGMOD 2017, figure 4, steps 1 and 2).
     pub fn on_append(&mut self, from: Origin, append: Append) {
+        self.join_if_reached();
         if let Err(reason) = self.admit_append(&append) {
             return self.refuse(from, RequestId::new(0), reason);
         }
@@ -348,6 +343,7 @@ impl SegmentCore {
     }
 
     /// Links what is new in a batch and gives it out to be persisted.
+    #[inline(always)]
     fn take_batch(&mut self, from: Origin, batch: RecordBatch) {
         if self.out_of_space {
             return self.refuse(from, RequestId::new(0), Refusal::OutOfSpace);
@@ -358,8 +354,13 @@ impl SegmentCore {
         if self.links.is_extended_by(batch.summary()) && self.links.has_room() {
             return self.persist_part(from, batch);
         }
+        self.take_missing_parts(from, &batch);
+    }
+
+    #[cold]
+    fn take_missing_parts(&mut self, from: Origin, batch: &RecordBatch) {
         let mut parts = Vec::new();
-        if self.links.missing(&batch, &mut parts).is_err() {
+        if self.links.missing(batch, &mut parts).is_err() {
             self.refuse(from, RequestId::new(0), Refusal::BadRecords);
         } else if !self.links.has_room() {
             self.refuse(from, RequestId::new(0), Refusal::TooManyGaps);
@@ -373,13 +374,14 @@ impl SegmentCore {
         }
     }
 
+    #[inline(always)]
     fn persist_part(&mut self, from: Origin, part: RecordBatch) {
         let token = self.take_token();
         // Copies of a recovery are received under its promise, which may be newer than what was heard.
         let positions = Positions { volume_epoch: self.promised.volume_epoch, ..self.heard };
         self.links.insert(part.summary(), token, positions.volume_epoch);
         self.unflushed.push_back(Unflushed { token, first: part.summary().first(), positions, from });
-        self.outputs.push_back(Output::PersistRecords { token, batch: Some(part), positions });
+        self.outputs.push_back(CompactOutput::PersistRecords { token, batch: Some(part), positions });
         if self.bugs.has(Planted::AckBeforeFlush) {
             let scl = self.links.highest();
             self.send_ack_of(from, scl);
@@ -393,7 +395,7 @@ impl SegmentCore {
         let token = self.take_token();
         let positions = self.heard;
         self.unflushed.push_back(Unflushed { token, first: Lsn::ZERO, positions, from });
-        self.outputs.push_back(Output::PersistRecords { token, batch: None, positions });
+        self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
     }
 
     /// The log has no room for records. What was heard beside them may be what frees it, so it is persisted by itself,
@@ -407,7 +409,7 @@ impl SegmentCore {
         let Some(from) = told_by.filter(|_| is_news && self.health == Health::Running) else { return };
         let token = self.take_token();
         self.unflushed.push_back(Unflushed { token, first: Lsn::ZERO, positions, from });
-        self.outputs.push_back(Output::PersistRecords { token, batch: None, positions });
+        self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
     }
 
     fn take_token(&mut self) -> PersistToken {
@@ -469,7 +471,7 @@ impl SegmentCore {
         self.check_order();
     }
 
-    #[inline]
+    #[inline(always)]
     fn answer_persisted(&mut self, origin: Option<Origin>) {
         let moved = self.links.advance(self.bugs.has(Planted::SclOverGaps));
         if let Some(origin) = origin {
@@ -495,12 +497,12 @@ impl SegmentCore {
         }
         for intent in &self.unflushed {
             if self.links.discard(intent.token, intent.first) {
-                self.outputs.push_back(Output::Discard { token: intent.token });
+                self.outputs.push_back(CompactOutput::Other(Output::Discard { token: intent.token }.into()));
             }
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn persist_positions(&mut self, positions: Positions) {
         self.persisted.volume_epoch = self.persisted.volume_epoch.max(positions.volume_epoch);
         // A history may have come into force since they were heard.
@@ -585,7 +587,7 @@ mod images;
 pub use images::ImageProgress;
 mod outputs;
 mod promises;
-pub use outputs::{Output, Positions, RecordsFor, RestorePoint};
+pub use outputs::{CompactOutput, Output, Positions, RecordsFor, RestorePoint};
 mod reads;
 mod sources;
 mod tail;

@@ -12,6 +12,7 @@ use redoubt_page::{VolumeEpoch, encoded_len};
 
 use crate::geometry::{Membership, VolumeGeometry};
 use crate::history::History;
+use crate::ids::NodeId;
 use crate::message::*;
 use crate::planted::{Bugs, Planted};
 use crate::refusal::Refusal;
@@ -19,9 +20,11 @@ use crate::refusal::Refusal;
 mod group;
 mod link;
 mod quiescence;
+mod sending;
 
 use group::Group;
 pub use positions::SegmentView;
+pub use sending::DueSegments;
 
 /// How far above the allocation base LSNs may be allocated, unless a volume was created with another limit
 /// (SIGMOD 2017, section 4.2.1). A recovery voids as many, so both must use the volume's own.
@@ -351,50 +354,6 @@ impl WriterCore {
         self.vdl > before
     }
 
-    /// What is to be sent to a segment next, if anything: call when its connection has room, until nothing
-    /// comes back.
-    pub fn poll_send(&mut self, to: Address) -> Option<Message> {
-        if self.fenced_by.is_some() {
-            return None;
-        }
-        let request = crate::ids::RequestId::new(self.next_request);
-        let context = link::SendContext {
-            request,
-            volume_epoch: self.volume_epoch,
-            history: &self.history,
-            vdl: self.vdl,
-            read_floor: self.read_floor,
-        };
-        let group = self.groups.get_mut(to.pg.get() as usize)?;
-        let message = group.poll_send(to, &context);
-        group.release_stragglers(self.max_straggler_bytes);
-        self.next_request += 1;
-        message
-    }
-
-    /// Whether a driver that keeps this pace calls `poll_send` for a segment now.
-    pub fn is_due(&self, to: Address, pace: Pace) -> bool {
-        self.groups.get(to.pg.get() as usize).is_some_and(|group| group.is_due(to.segment, pace, self.bugs))
-    }
-
-    /// Whether `poll_send` would return something.
-    pub fn has_pending(&self, to: Address) -> bool {
-        let group = self.groups.get(to.pg.get() as usize);
-        self.fenced_by.is_none() && group.is_some_and(|g| g.has_pending(to.segment))
-    }
-
-    /// Whether `has_pending` is true for any segment of a group.
-    pub fn has_any_pending(&self, pg: PgId) -> bool {
-        self.fenced_by.is_none() && self.groups.get(pg.get() as usize).is_some_and(Group::has_any_pending)
-    }
-
-    /// Visits the segments of a group for which `has_pending` and `is_due` are true.
-    pub fn for_each_due(&self, pg: PgId, pace: Pace, visit: impl FnMut(Address)) {
-        if let Some(group) = self.groups.get(pg.get() as usize).filter(|_| self.fenced_by.is_none()) {
-            group.for_each_due(pace, self.bugs, visit);
-        }
-    }
-
     /// A connection to a segment stands. It is asked for its positions first, then brought up to date.
     pub fn on_connected(&mut self, to: Address) {
         if let Some(group) = self.wake(to.pg) {
@@ -411,6 +370,7 @@ impl WriterCore {
     }
 
     /// Handles a message from a segment. Messages that only writers send are ignored.
+    #[inline]
     pub fn on_message(&mut self, message: &Message) -> WriterEvent {
         self.wake(message.address().pg);
         match message {
@@ -424,6 +384,7 @@ impl WriterCore {
     }
 
     /// A segment's durable SCL. Allocates nothing.
+    #[inline]
     pub fn on_ack(&mut self, ack: &AppendAck) -> WriterEvent {
         if ack.volume_epoch > self.volume_epoch {
             return self.fence(ack.volume_epoch);
@@ -434,6 +395,7 @@ impl WriterCore {
         self.take_scl(ack.from, ack.scl)
     }
 
+    #[inline(always)]
     fn take_scl(&mut self, from: Address, scl: Lsn) -> WriterEvent {
         if self.fenced_by.is_some() {
             return WriterEvent::Nothing;
@@ -453,7 +415,12 @@ impl WriterCore {
         if !group.raise_pgcl(self.bugs) {
             return WriterEvent::Nothing;
         }
-        group.release_stragglers(self.max_straggler_bytes);
+        self.on_pgcl_raised(from.pg)
+    }
+
+    #[inline(never)]
+    fn on_pgcl_raised(&mut self, pg: PgId) -> WriterEvent {
+        self.groups[pg.get() as usize].release_stragglers(self.max_straggler_bytes);
         let advanced = self.advance();
         self.check_order();
         if advanced { WriterEvent::VdlAdvanced } else { WriterEvent::Nothing }

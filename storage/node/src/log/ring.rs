@@ -260,12 +260,17 @@ impl<S: Storage> Log<S> {
             for lane in 1..block.lanes {
                 out.copy_within(..HEADER_BYTES + block.payload_bytes, lane * block.stride);
             }
-            for (lane, slot) in (0..block.lanes).zip(group.copies.slots().chain(group.copies.slots())) {
-                (header.node, header.sequence) = (self.shape.nodes[slot], cursor.node_blocks[slot]);
+            let mut slots = group.copies.slots();
+            for lane in 0..block.lanes {
+                // States and items have one holder, in all their lanes.
+                if let Some(slot) = slots.next() {
+                    (header.node, header.sequence) = (self.shape.nodes[slot], cursor.node_blocks[slot]);
+                    cursor.node_blocks[slot] += 1;
+                }
                 header.finish_copy(self.shape.cipher.as_ref(), &mut out[lane * block.stride..]);
                 header.offset += block.stride as u64;
             }
-            group.copies.slots().for_each(|slot| cursor.node_blocks[slot] += 1);
+            slots.for_each(|slot| cursor.node_blocks[slot] += 1);
         }
         ring.cursor.end += buffer.len();
         ring.cursor.usual_write_bytes = (ring.cursor.usual_write_bytes * 15 + buffer.len()) / 16;

@@ -12,12 +12,25 @@ pub struct Outgoing {
 
 impl Outgoing {
     /// Adds a message.
-    #[inline]
+    #[inline(always)]
     pub fn push(&mut self, to: Origin, message: Message) {
-        match self.by_origin.iter_mut().find(|(origin, _)| *origin == to) {
-            Some((_, messages)) => messages.push(message),
-            None => self.by_origin.push((to, vec![message])),
-        }
+        self.messages_to(to).push(message);
+    }
+
+    #[inline]
+    fn messages_to(&mut self, to: Origin) -> &mut Vec<Message> {
+        let at = self
+            .by_origin
+            .iter()
+            .position(|(origin, _)| *origin == to)
+            .unwrap_or_else(|| self.add_origin(to));
+        &mut self.by_origin[at].1
+    }
+
+    #[cold]
+    fn add_origin(&mut self, to: Origin) -> usize {
+        self.by_origin.push((to, Vec::new()));
+        self.by_origin.len() - 1
     }
 
     /// Takes what is for one origin.

@@ -117,15 +117,14 @@ pub struct Load {
     urgent_count: usize,
 }
 
+#[inline]
 fn same_records(intent: &Intent, pg: PgId, batch: Option<&RecordBatch>, positions: &Positions) -> bool {
     let Content::Records { pg: other_pg, batch: other, positions: other_positions } = &intent.content else {
         return false;
     };
     let same_batch = match (other, batch) {
         (None, None) => true,
-        (Some(a), Some(b)) => {
-            std::ptr::eq(a.bytes().as_ptr(), b.bytes().as_ptr()) && a.bytes().len() == b.bytes().len()
-        }
+        (Some(a), Some(b)) => a.shares_bytes_with(b),
         _ => false,
     };
     *other_pg == pg && same_batch && other_positions == positions
@@ -133,6 +132,7 @@ fn same_records(intent: &Intent, pg: PgId, batch: Option<&RecordBatch>, position
 
 impl Pending {
     /// Adds an intent to log records. An equal one of another node is written in one group with it.
+    #[inline]
     pub fn push_records(
         &mut self,
         slot: usize,
@@ -144,7 +144,8 @@ impl Pending {
     ) {
         // Positions alone are as small as promises, and what they say may be what frees space for records.
         let queue = if batch.is_none() { &mut self.promises } else { &mut self.records };
-        for intent in queue.iter_mut().rev().take(LOOK_BACK) {
+        for at in (queue.len().saturating_sub(LOOK_BACK)..queue.len()).rev() {
+            let intent = &mut queue[at];
             if intent.copies.contains(slot) && intent.segments[slot] == segment {
                 break;
             }
@@ -239,6 +240,7 @@ impl Intent {
         intent
     }
 
+    #[inline]
     fn add(&mut self, slot: usize, segment: SegmentId, token: u64) {
         self.copies.insert(slot);
         self.segments[slot] = segment;

@@ -261,7 +261,7 @@ impl<S: Storage> Shard<S> {
         });
         drop(all);
         for question in questions {
-            self.take_message(PEERS, Message::AskGaps(question), &mut None);
+            self.take_message(PEERS, Message::AskGaps(question));
         }
         self.deliver();
     }

@@ -6,8 +6,8 @@ use std::task::Poll;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, ControlState, CreateSegment, Message, Origin, Output, Refusal, Refused, RequestId, RestorePoint,
-    SegmentCore, SegmentId,
+    Address, Append, CompactOutput, ControlState, CreateSegment, Message, Origin, Output, Refusal, Refused,
+    RequestId, RestorePoint, SegmentCore, SegmentId,
 };
 
 use super::pending::Completed;
@@ -101,7 +101,10 @@ impl<S: Storage> Shard<S> {
         self.count_records(&changes.messages);
         let mut woken = None;
         for (at, message) in changes.messages.drain(..).enumerate() {
-            self.take_message(changes.origins[at], message, &mut woken);
+            match message {
+                Message::Append(append) => self.take_append(changes.origins[at], append, &mut woken),
+                message => self.take_message(changes.origins[at], message),
+            }
         }
         changes.origins.clear();
         changes.messages.shrink_to(KEPT_MESSAGES);
@@ -109,16 +112,27 @@ impl<S: Storage> Shard<S> {
 
     /// `woken` is the group that was woken last in this turn: the copies of a batch come one after another.
     #[inline]
-    pub(super) fn take_message(&self, from: Origin, message: Message, woken: &mut Option<PgId>) {
+    fn take_append(&self, from: Origin, append: Append, woken: &mut Option<PgId>) {
+        let Some((slot, mut core)) = self.segment_mut(append.to.segment) else {
+            return self.take_message_without_segment(from, Message::Append(append));
+        };
+        let pg = core.control().address.pg;
+        if woken.replace(pg) != Some(pg) {
+            self.wake(pg);
+        }
+        core.on_append(from, append);
+        self.take_outputs(slot, &mut core);
+    }
+
+    pub(super) fn take_message(&self, from: Origin, message: Message) {
         self.was_filled.set(self.was_filled.get() || matches!(message, Message::Fill(_)));
         self.open_reserve_if_asked(&message);
         let Some((slot, mut core)) = self.segment_mut(message.address().segment) else {
             return self.take_message_without_segment(from, message);
         };
-        let pg = core.control().address.pg;
         // A peer's guess wakes nobody, or peers would keep one another awake.
-        if !matches!(message, Message::AskGaps(_) | Message::AskStatus(_)) && woken.replace(pg) != Some(pg) {
-            self.wake(pg);
+        if !matches!(message, Message::AskGaps(_) | Message::AskStatus(_)) {
+            self.wake(core.control().address.pg);
         }
         match message {
             Message::ReadPage(read) if read.read_point == Lsn::MAX => self.give_page(slot, from, &core, read),
@@ -208,53 +222,59 @@ impl<S: Storage> Shard<S> {
     /// Carries out what a machine wants, as far as that needs no waiting, and queues the rest.
     pub(super) fn take_outputs(&self, slot: usize, core: &mut SegmentCore) {
         let address = core.control().address;
-        while let Some(output) = core.poll_output() {
+        while let Some(output) = core.poll_compact_output() {
             match output {
-                Output::PersistRecords { token, batch, positions } => self.pending.borrow_mut().push_records(
-                    slot,
-                    address.segment,
-                    address.pg,
-                    token,
-                    batch,
-                    positions,
-                ),
-                Output::PersistControl { token, control } => {
-                    let items = self.control_items(slot, &core.restore_point(), &control);
-                    self.pending.borrow_mut().push_control(slot, address.segment, token, items);
+                CompactOutput::PersistRecords { token, batch, positions } => {
+                    let mut pending = self.pending.borrow_mut();
+                    pending.push_records(slot, address.segment, address.pg, token, batch, positions);
                 }
-                Output::Discard { token } => {
-                    self.pending.borrow_mut().discard(slot, address.segment, token);
+                CompactOutput::Ack { to, ack } => {
+                    self.outgoing.borrow_mut().push(to, Message::AppendAck(ack))
                 }
-                Output::HistoryInForce { .. } => {
-                    // Durable images never pass the persisted VDL, below which nothing is ever voided; what
-                    // was made in memory may have.
-                    self.cache.borrow_mut().retain(|_, _| false);
-                    self.background_wanted.set();
-                }
-                Output::ServePage { to, read } => self.queue_read(Job::Page { slot, to, read }),
-                Output::ServeRecords { to, answer, epochs, after, upto, max_bytes } => {
-                    self.queue_read(Job::Records {
-                        slot,
-                        address,
-                        to,
-                        answer,
-                        epochs,
-                        after,
-                        upto,
-                        max_bytes,
-                    });
-                }
-                Output::ServeImages { to, offer } => self.give_images(slot, to, offer),
-                Output::StageImages { is_first, pages, upto, images } => {
-                    let segment = address.segment;
-                    self.queue_arrival(Arrival::Stage { slot, segment, is_first, pages, upto, images });
-                }
-                Output::CommitImages { token, point } => {
-                    let (segment, linked) = (address.segment, point.linked);
-                    self.queue_arrival(Arrival::Commit { slot, segment, token, linked });
-                }
-                Output::Send { to, message } => self.outgoing.borrow_mut().push(to, message),
+                CompactOutput::Other(output) => self.take_output(slot, core, *output),
             }
+        }
+    }
+
+    #[inline(never)]
+    fn take_output(&self, slot: usize, core: &SegmentCore, output: Output) {
+        let address = core.control().address;
+        match output {
+            Output::PersistRecords { token, batch, positions } => self.pending.borrow_mut().push_records(
+                slot,
+                address.segment,
+                address.pg,
+                token,
+                batch,
+                positions,
+            ),
+            Output::PersistControl { token, control } => {
+                let items = self.control_items(slot, &core.restore_point(), &control);
+                self.pending.borrow_mut().push_control(slot, address.segment, token, items);
+            }
+            Output::Discard { token } => {
+                self.pending.borrow_mut().discard(slot, address.segment, token);
+            }
+            Output::HistoryInForce { .. } => {
+                // Durable images never pass the persisted VDL, below which nothing is ever voided; what
+                // was made in memory may have.
+                self.cache.borrow_mut().retain(|_, _| false);
+                self.background_wanted.set();
+            }
+            Output::ServePage { to, read } => self.queue_read(Job::Page { slot, to, read }),
+            Output::ServeRecords { to, answer, epochs, after, upto, max_bytes } => {
+                self.queue_read(Job::Records { slot, address, to, answer, epochs, after, upto, max_bytes });
+            }
+            Output::ServeImages { to, offer } => self.give_images(slot, to, offer),
+            Output::StageImages { is_first, pages, upto, images } => {
+                let segment = address.segment;
+                self.queue_arrival(Arrival::Stage { slot, segment, is_first, pages, upto, images });
+            }
+            Output::CommitImages { token, point } => {
+                let (segment, linked) = (address.segment, point.linked);
+                self.queue_arrival(Arrival::Commit { slot, segment, token, linked });
+            }
+            Output::Send { to, message } => self.outgoing.borrow_mut().push(to, message),
         }
     }
 

@@ -3,9 +3,23 @@
 use super::*;
 
 impl SegmentCore {
+    /// The next thing to do.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.poll_compact_output().map(Output::from)
+    }
+
+    /// The same, as it is queued.
     #[inline]
+    pub fn poll_compact_output(&mut self) -> Option<CompactOutput> {
+        self.outputs.pop_front()
+    }
+
+    pub(super) fn queue(&mut self, output: Output) {
+        self.outputs.push_back(CompactOutput::Other(output.into()));
+    }
+
     pub(super) fn send(&mut self, to: Origin, message: Message) {
-        self.outputs.push_back(Output::Send { to, message });
+        self.queue(Output::Send { to, message });
     }
 
     #[cold]
@@ -14,20 +28,22 @@ impl SegmentCore {
         self.send(to, Message::Refused(Refused { from, request, reason }));
     }
 
+    #[inline]
     pub(super) fn send_ack(&mut self, to: Origin) {
         self.send_ack_of(to, self.links.scl());
     }
 
+    #[inline]
     pub(super) fn send_ack_of(&mut self, to: Origin, scl: Lsn) {
         let from = self.durable.address;
         let volume_epoch = self.promised.volume_epoch;
-        self.send(to, Message::AppendAck(AppendAck { from, volume_epoch, scl }));
+        self.outputs.push_back(CompactOutput::Ack { to, ack: AppendAck { from, volume_epoch, scl } });
     }
 
     /// Only for a planted bug: an acknowledgement under the epoch of a fenced writer.
     pub(super) fn send_ack_under(&mut self, volume_epoch: VolumeEpoch, to: Origin) {
         let (from, scl) = (self.durable.address, self.links.scl());
-        self.send(to, Message::AppendAck(AppendAck { from, volume_epoch, scl }));
+        self.outputs.push_back(CompactOutput::Ack { to, ack: AppendAck { from, volume_epoch, scl } });
     }
 
     pub(super) fn send_history_written(&mut self, to: Origin, request: RequestId) {

@@ -82,7 +82,7 @@ impl SegmentCore {
             next_page: None,
             images: PageImages::Stored(Vec::new()),
         };
-        self.outputs.push_back(Output::ServeImages { to, offer });
+        self.queue(Output::ServeImages { to, offer });
     }
 
     /// Goes on from where a peer stands, or begins anew when versions as old as its point may be gone.
@@ -145,9 +145,10 @@ impl SegmentCore {
         let sent = message.first_page.get()..message.next_page.map_or(self.durable.pages().end, PageId::get);
         // Otherwise it was sent twice.
         let Some(pages) = receiving.sources.on_pages(message.from, from, sent) else { return };
-        self.outputs.push_back(Output::StageImages { is_first, pages, upto: message.pg_tail, images });
         (receiving.staging, receiving.from) = (receiving.staging + 1, from);
-        if receiving.sources.first_missing().is_none()
+        let is_complete = receiving.sources.first_missing().is_none();
+        self.queue(Output::StageImages { is_first, pages, upto: message.pg_tail, images });
+        if is_complete
             || self.bugs.has(Planted::ImagesCountInPart)
             || self.bugs.has(Planted::RangeTakenForAll) && message.next_page.is_none()
         {
@@ -248,12 +249,14 @@ impl SegmentCore {
 
     /// Whether a batch leaves a gap that is being closed by images, and so would only wait for them. Peers have it
     /// when they are in.
+    #[inline]
     pub(super) fn is_beyond_images(&self, batch: &RecordBatch) -> bool {
-        let held = if self.is_tail() { self.links.highest() } else { self.links.scl() };
-        self.waits_for_images() && batch.summary().prev_pg_lsn() > held
+        let held = || if self.is_tail() { self.links.highest() } else { self.links.scl() };
+        self.waits_for_images() && batch.summary().prev_pg_lsn() > held()
     }
 
     /// Whether images are on their way to close a gap. A tail that stands in may have none.
+    #[inline]
     pub(super) fn waits_for_images(&self) -> bool {
         self.receiving.as_ref().is_some_and(|r| !self.is_tail() || r.pg_tail > self.links.scl())
     }
@@ -271,8 +274,8 @@ impl SegmentCore {
             coalesced: pg_tail,
             collected: pg_tail,
         };
-        self.outputs.push_back(Output::CommitImages { token, point });
         receiving.committing = Some(token);
+        self.queue(Output::CommitImages { token, point });
     }
 
     /// The questions for the next images, to be put again at an interval of some round trips for as long as

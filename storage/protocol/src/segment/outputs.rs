@@ -1,5 +1,6 @@
 //! What a segment's machine wants done.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -147,4 +148,39 @@ pub enum Output {
         /// The message.
         message: Message,
     },
+}
+
+/// An [`Output`] in less than half its size. The two that every copy of every batch makes are not boxed.
+#[derive(Debug)]
+pub enum CompactOutput {
+    /// [`Output::PersistRecords`].
+    PersistRecords {
+        /// Names the intent.
+        token: PersistToken,
+        /// The records; none when only the positions are new.
+        batch: Option<RecordBatch>,
+        /// Logged beside the records.
+        positions: Positions,
+    },
+    /// [`Output::Send`] of an acknowledgement.
+    Ack {
+        /// Where to.
+        to: Origin,
+        /// The message.
+        ack: AppendAck,
+    },
+    /// Any output.
+    Other(Box<Output>),
+}
+
+impl From<CompactOutput> for Output {
+    fn from(compact: CompactOutput) -> Output {
+        match compact {
+            CompactOutput::PersistRecords { token, batch, positions } => {
+                Output::PersistRecords { token, batch, positions }
+            }
+            CompactOutput::Ack { to, ack } => Output::Send { to, message: Message::AppendAck(ack) },
+            CompactOutput::Other(output) => *output,
+        }
+    }
 }

@@ -109,7 +109,7 @@ impl SegmentCore {
         self.next_control_token += 1;
         let control = self.promised.clone();
         let early_report = None;
-        self.outputs.push_back(Output::PersistControl { token, control: control.clone() });
+        self.queue(Output::PersistControl { token, control: control.clone() });
         self.unflushed_control.push_back(UnflushedControl { token, control, then, early_report });
     }
 
@@ -173,7 +173,7 @@ impl SegmentCore {
         self.coalesced = self.coalesced.min(limit);
         self.collected = self.collected.min(limit);
         let scl = self.links.scl();
-        self.outputs.push_back(Output::HistoryInForce { history, scl });
+        self.queue(Output::HistoryInForce { history, scl });
     }
 
     fn answer_promise(

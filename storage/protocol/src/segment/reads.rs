@@ -9,7 +9,7 @@ impl SegmentCore {
     /// Admits a page read, or says why not.
     pub fn on_read(&mut self, from: Origin, read: ReadPage) {
         match self.admit_read(&read) {
-            Ok(()) => self.outputs.push_back(Output::ServePage { to: from, read }),
+            Ok(()) => self.queue(Output::ServePage { to: from, read }),
             Err(reason) => self.refuse(from, read.request, reason),
         }
     }
@@ -77,7 +77,7 @@ impl SegmentCore {
             .and_then(|()| if fetch.upto > scl { Err(Refusal::Behind { scl }) } else { Ok(()) });
         match admitted {
             Err(reason) => self.refuse(from, fetch.request, reason),
-            Ok(()) => self.outputs.push_back(Output::ServeRecords {
+            Ok(()) => self.queue(Output::ServeRecords {
                 to: from,
                 answer: RecordsFor::Recovery(fetch.request),
                 epochs: self.durable.epochs(),
@@ -100,7 +100,7 @@ impl SegmentCore {
             // Nothing to give. The asker learns of it by the silence.
             return;
         }
-        self.outputs.push_back(Output::ServeRecords {
+        self.queue(Output::ServeRecords {
             to: from,
             answer: RecordsFor::Peer(Address { pg: self.durable.address.pg, segment: ask.from }),
             epochs: self.durable.epochs(),

@@ -372,9 +372,12 @@ impl World {
         let core = &self.writers[at].core;
         let pending = core.has_pending(to);
         assert!(!pending || core.has_any_pending(to.pg), "the group hides what a segment waits for");
-        let mut is_listed = false;
-        core.for_each_due(to.pg, crate::Pace::Leading, |due| is_listed |= due == to);
-        assert_eq!(is_listed, pending && core.is_due(to, crate::Pace::Leading));
+        let is_due = |segment| {
+            let to = crate::Address { segment, ..to };
+            core.has_pending(to) && core.is_due(to, crate::Pace::Leading)
+        };
+        let due = core.due_segments(to.pg, crate::Pace::Leading, |_| true);
+        assert_eq!(due.is_empty(), !core.segments(to.pg).any(|view| is_due(view.segment)));
         let message = self.writers[at].core.poll_send(to);
         let fenced = self.writers[at].core.fenced_by().is_some();
         assert!(message.is_none() || pending || fenced, "something was sent that was not pending");

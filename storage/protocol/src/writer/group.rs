@@ -42,7 +42,7 @@ pub(super) struct Group {
 impl Group {
     pub(super) fn open(pg: PgId, start: GroupStart) -> Group {
         let epoch = start.membership.epoch();
-        let links = start.membership.members().iter().map(|m| Link::new(m.segment, epoch));
+        let links = start.membership.members().iter().map(|m| Link::new(m, epoch));
         Group {
             pg,
             links: links.collect(),
@@ -96,6 +96,7 @@ impl Group {
         self.links.iter().find(|l| l.segment == segment).map(|l| l.membership_epoch)
     }
 
+    #[inline]
     fn link(&mut self, segment: SegmentId) -> Option<&mut Link> {
         self.links.iter_mut().find(|l| l.segment == segment)
     }
@@ -131,12 +132,19 @@ impl Group {
         self.links.iter().any(|link| self.link_has_pending(link))
     }
 
-    pub(super) fn for_each_due(&self, pace: Pace, bugs: Bugs, mut visit: impl FnMut(Address)) {
-        for link in
-            self.links.iter().filter(|link| self.link_has_pending(link) && self.link_is_due(link, pace, bugs))
-        {
-            visit(Address { pg: self.pg, segment: link.segment });
+    /// A bit for each link that is due. Two memberships have fewer than 64 segments.
+    pub(super) fn due_links(&self, pace: Pace, bugs: Bugs, wanted: impl Fn(NodeId) -> bool) -> u64 {
+        let mut due = 0;
+        for (at, link) in self.links.iter().enumerate() {
+            if self.link_has_pending(link) && self.link_is_due(link, pace, bugs) && wanted(link.node) {
+                due |= 1 << at;
+            }
         }
+        due
+    }
+
+    pub(super) fn link_bit(&self, segment: SegmentId) -> u64 {
+        self.links.iter().position(|link| link.segment == segment).map_or(0, |at| 1 << at)
     }
 
     #[inline]
@@ -180,32 +188,49 @@ impl Group {
         memberships.all(|membership| membership.write().is_met(leads))
     }
 
-    pub(super) fn poll_send(&mut self, to: Address, context: &SendContext<'_>) -> Option<Message> {
-        let at = self.links.iter().position(|l| l.segment == to.segment)?;
-        let newest = self.pending.as_ref().unwrap_or(&self.membership);
-        if !self.links[at].is_ready() {
-            return self.links[at].take_question(to, context, newest);
+    /// Gives `send` the next message for the link in this place, if there is one.
+    #[inline]
+    pub(super) fn send_next(
+        &mut self,
+        at: usize,
+        context: &SendContext<'_>,
+        send: &mut impl FnMut(NodeId, Message),
+    ) {
+        let link = &mut self.links[at];
+        let (node, to) = (link.node, Address { pg: self.pg, segment: link.segment });
+        if !link.is_ready() {
+            let newest = self.pending.as_ref().unwrap_or(&self.membership);
+            return link
+                .take_question(to, context, newest)
+                .into_iter()
+                .for_each(|question| send(node, question));
         }
         let batch = self.next_batch(at);
         let link = &mut self.links[at];
         if batch.is_none() && !link.announce {
-            let ask = AskStatus { to, request: context.request };
-            return core::mem::take(&mut link.probe).then_some(Message::AskStatus(ask));
+            if core::mem::take(&mut link.probe) {
+                send(node, Message::AskStatus(AskStatus { to, request: context.request }));
+            }
+            return;
         }
         link.told = Some((context.vdl, context.read_floor));
         link.announce = false;
-        Some(Message::Append(Append {
-            to,
-            epochs: Epochs { volume: context.volume_epoch, membership: link.membership_epoch },
-            vdl: context.vdl,
-            pg_tail: self.tail,
-            read_floor: context.read_floor,
-            batch,
-        }))
+        send(
+            node,
+            Message::Append(Append {
+                to,
+                epochs: Epochs { volume: context.volume_epoch, membership: link.membership_epoch },
+                vdl: context.vdl,
+                pg_tail: self.tail,
+                read_floor: context.read_floor,
+                batch,
+            }),
+        );
     }
 
     /// The next batch that the segment at `at` was not sent and does not have. Closes the open batch when
     /// its turn comes: this is the moment it really leaves.
+    #[inline]
     fn next_batch(&mut self, at: usize) -> Option<RecordBatch> {
         loop {
             if self.links[at].next_seq >= self.end_seq() {
@@ -292,6 +317,7 @@ impl Group {
         }
     }
 
+    #[inline]
     pub(super) fn take_scl(&mut self, segment: SegmentId, scl: Lsn) {
         if let Some(link) = self.link(segment) {
             link.scl = link.scl.max(scl);
@@ -440,7 +466,7 @@ impl Group {
         assert!(self.pending.is_none(), "{} changes membership one step at a time", self.pg);
         for member in membership.members() {
             if self.link(member.segment).is_none() {
-                self.links.push(Link::new(member.segment, self.membership.epoch()));
+                self.links.push(Link::new(member, self.membership.epoch()));
             }
         }
         self.send_pending(membership);
@@ -453,7 +479,7 @@ impl Group {
     }
 
     pub(super) fn reset_membership(&mut self, membership: Arc<Membership>) {
-        self.links = membership.members().iter().map(|m| Link::new(m.segment, membership.epoch())).collect();
+        self.links = membership.members().iter().map(|m| Link::new(m, membership.epoch())).collect();
         self.membership = membership;
     }
 
@@ -482,7 +508,7 @@ impl Group {
             // The new segments of a repair hear from the writer only now.
             for member in settled.members() {
                 if self.link(member.segment).is_none() {
-                    self.links.push(Link::new(member.segment, settled.epoch()));
+                    self.links.push(Link::new(member, settled.epoch()));
                     self.on_connected(member.segment);
                 }
             }

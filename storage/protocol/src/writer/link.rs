@@ -2,6 +2,7 @@
 
 use super::*;
 
+use crate::geometry::Member;
 use crate::ids::{RequestId, SegmentId};
 use redoubt_page::MembershipEpoch;
 
@@ -33,6 +34,7 @@ pub(super) enum LinkState {
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) segment: SegmentId,
+    pub(super) node: NodeId,
     pub(super) state: LinkState,
     /// The highest SCL acknowledged under this writer's epoch.
     pub(super) scl: Lsn,
@@ -55,9 +57,10 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(segment: SegmentId, membership_epoch: MembershipEpoch) -> Link {
+    pub(super) fn new(member: &Member, membership_epoch: MembershipEpoch) -> Link {
         Link {
-            segment,
+            segment: member.segment,
+            node: member.node,
             state: LinkState::Down,
             scl: Lsn::ZERO,
             membership_epoch,
@@ -71,11 +74,13 @@ impl Link {
         }
     }
 
+    #[inline]
     pub(super) fn is_ready(&self) -> bool {
-        self.state == LinkState::Ready
+        matches!(self.state, LinkState::Ready)
     }
 
     /// Whether the state itself has something to send.
+    #[inline]
     pub(super) fn has_question(&self) -> bool {
         matches!(
             self.state,

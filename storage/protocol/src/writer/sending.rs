@@ -1,0 +1,80 @@
+//! What is sent next: to one segment, or to all of a group that are due in one pass.
+
+use super::*;
+
+use crate::ids::RequestId;
+
+/// Segments of one group, by their places in it. Good only until the writer takes its next event.
+#[derive(Clone, Copy, Debug)]
+pub struct DueSegments {
+    pg: PgId,
+    links: u64,
+}
+
+impl DueSegments {
+    /// Whether there are none.
+    pub fn is_empty(self) -> bool {
+        self.links == 0
+    }
+}
+
+impl WriterCore {
+    /// What is to be sent to a segment next, if anything: call when its connection has room, until nothing
+    /// comes back.
+    pub fn poll_send(&mut self, to: Address) -> Option<Message> {
+        let (links, mut next) = (self.groups.get(to.pg.get() as usize)?.link_bit(to.segment), None);
+        self.send_next(DueSegments { pg: to.pg, links }, |_, message| next = Some(message));
+        next
+    }
+
+    /// Gives `send` the next message for each of these segments that has one.
+    pub fn send_next(
+        &mut self,
+        DueSegments { pg, mut links }: DueSegments,
+        mut send: impl FnMut(NodeId, Message),
+    ) {
+        let Some(group) = self.groups.get_mut(pg.get() as usize).filter(|_| self.fenced_by.is_none()) else {
+            return;
+        };
+        while links != 0 {
+            let context = link::SendContext {
+                request: RequestId::new(self.next_request),
+                volume_epoch: self.volume_epoch,
+                history: &self.history,
+                vdl: self.vdl,
+                read_floor: self.read_floor,
+            };
+            group.send_next(links.trailing_zeros() as usize, &context, &mut send);
+            self.next_request += 1;
+            links &= links - 1;
+        }
+        group.release_stragglers(self.max_straggler_bytes);
+    }
+
+    /// The segments of a group on wanted nodes for which `has_pending` and `is_due` are true.
+    pub fn due_segments(&self, pg: PgId, pace: Pace, wanted: impl Fn(NodeId) -> bool) -> DueSegments {
+        let group = self.groups.get(pg.get() as usize).filter(|_| self.fenced_by.is_none());
+        DueSegments { pg, links: group.map_or(0, |group| group.due_links(pace, self.bugs, wanted)) }
+    }
+
+    /// Those of them for which both are still true.
+    pub fn still_due(&self, due: DueSegments, pace: Pace) -> DueSegments {
+        DueSegments { links: due.links & self.due_segments(due.pg, pace, |_| true).links, ..due }
+    }
+
+    /// Whether a driver that keeps this pace calls `poll_send` for a segment now.
+    pub fn is_due(&self, to: Address, pace: Pace) -> bool {
+        self.groups.get(to.pg.get() as usize).is_some_and(|group| group.is_due(to.segment, pace, self.bugs))
+    }
+
+    /// Whether `poll_send` would return something.
+    pub fn has_pending(&self, to: Address) -> bool {
+        let group = self.groups.get(to.pg.get() as usize);
+        self.fenced_by.is_none() && group.is_some_and(|g| g.has_pending(to.segment))
+    }
+
+    /// Whether `has_pending` is true for any segment of a group.
+    pub fn has_any_pending(&self, pg: PgId) -> bool {
+        self.fenced_by.is_none() && self.groups.get(pg.get() as usize).is_some_and(Group::has_any_pending)
+    }
+}
