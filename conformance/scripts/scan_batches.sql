@@ -15,6 +15,7 @@ begin
       perform set_config('enable_' || other, (other = way)::text, true);
     end loop;
     perform set_config('redoubt.batch_rows', size, true);
+    perform set_config('redoubt.verify_plans', (size = '3')::text, true);
     return query execute format($q$select concat_ws(' ', (select count(*) from t where %1$s), (select sum(b) from t where %1$s),
       (select sum(id * length(note)) from t where %1$s), left(md5(array(select row(%3$s) from t where %1$s order by %2$s limit 70)::text), 6))$q$,
       condition, keys, regexp_replace(keys, ' (desc|nulls first)', '', 'g'));
@@ -29,8 +30,11 @@ select c, array(select distinct answers(c, 'a desc, b')) from unnest(array[
 select c, array(select distinct answers(c, 'c nulls first, id desc')) from unnest(array[
   $$c = ''$$, $$c > 'kkkkkkk'$$, $$c <= 'kkkkkkkk' and c > 'kk'$$, $$c < 'k'$$, $$c = 'kkkk' and id > 300$$, $$c like 'kkkkkkkk_'$$,
   $$(c, id) < ('kk', 200)$$, $$c > repeat('k', 3000)$$, $$c = 'kk' and a = 4$$]) c;
+-- One scan's searches are exact, and not, in turn.
+set redoubt.verify_plans = off; set enable_seqscan = off; set enable_bitmapscan = off;
+select (select count(*) from t where c > v), (select sum(b) from t where c > v), (select sum(a) from t where c > v)
+  from (values ('k'), ('kk' || repeat('a', 9000)), (null), ('kkkkk')) s(v);
 -- A row that a cursor has not reached shows who has deleted it since.
-set enable_seqscan = off; set enable_bitmapscan = off;
 begin;
 declare rows cursor for select id, xmax <> '0' from t where a = 10 and b = 0;
 fetch rows; delete from t where a = 10; fetch 2 rows;

@@ -289,6 +289,7 @@ impl<'a> Values<'a> {
         self.read_into(&mut value).map(|()| value)
     }
 
+    #[inline(never)]
     fn read_other(&mut self, tag: u8) -> PgResult<Datum> {
         Ok(match tag {
             CHAR => Datum::Char(self.byte()?),
@@ -420,12 +421,12 @@ impl<'a> Values<'a> {
 
     #[inline(always)]
     fn signed(&mut self, len: u8) -> PgResult<i64> {
-        Ok(self.high_bytes(len)?.cast_signed().unbounded_shr(64 - 8 * u32::from(len)))
+        Ok(self.high_bytes(len)?.cast_signed().wrapping_shr(spare_bits(len)))
     }
 
     #[inline]
     fn unsigned(&mut self, len: u8) -> PgResult<u32> {
-        Ok(self.high_bytes(len)?.unbounded_shr(64 - 8 * u32::from(len)) as u32)
+        Ok(self.high_bytes(len)?.wrapping_shr(spare_bits(len)) as u32)
     }
 
     /// Up to eight bytes as the highest of a word, by one load where the row is long enough.
@@ -433,7 +434,7 @@ impl<'a> Values<'a> {
     fn high_bytes(&mut self, len: u8) -> PgResult<u64> {
         let bytewise = || redoubt_functions::key::leading_word(self.rest).swap_bytes();
         let word = self.rest.first_chunk().map_or_else(bytewise, |bytes| u64::from_le_bytes(*bytes));
-        self.take(usize::from(len)).map(|_| word.unbounded_shl(64 - 8 * u32::from(len)))
+        self.take(usize::from(len)).map(|_| if len == 0 { 0 } else { word.wrapping_shl(spare_bits(len)) })
     }
 
     fn varint(&mut self) -> PgResult<u64> {
@@ -539,6 +540,12 @@ impl<'a> Values<'a> {
         let record = RecordValue { type_oid, desc: TupleDesc::new(attrs), fields: fields.into() };
         Ok(Datum::Record(Arc::new(record)))
     }
+}
+
+/// The bits of a word beyond so many bytes, modulo 64.
+#[inline(always)]
+fn spare_bits(len: u8) -> u32 {
+    (8 * u32::from(len)).wrapping_neg()
 }
 
 fn geometry(bytes: &[u8]) -> PgResult<Datum> {

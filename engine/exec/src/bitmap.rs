@@ -41,13 +41,21 @@ impl Word {
 const LOSSY: u16 = 0;
 /// Bytes that a page takes in memory, roughly.
 const PAGE_BYTES: usize = 96;
+/// Rows that come in no order take a word each until they are settled, so that happens early even with much memory.
+const UNSETTLED_WORDS: usize = 1 << 16;
 const WORD_BITS: u16 = 64;
 
 impl Bitmap {
     /// An empty set that takes about `bytes` of memory before it gets lossy.
     pub(crate) fn new(bytes: usize) -> Self {
         let exact_max = (bytes / PAGE_BYTES).max(16);
-        Bitmap { words: Vec::with_capacity(32), taken: 0, max_words: exact_max, exact_max, exact: 0 }
+        Bitmap {
+            words: Vec::with_capacity(32),
+            taken: 0,
+            max_words: exact_max.min(UNSETTLED_WORDS),
+            exact_max,
+            exact: 0,
+        }
     }
 
     fn pages(&self) -> impl Iterator<Item = &[Word]> {
@@ -100,7 +108,7 @@ impl Bitmap {
             pages.take(self.exact - self.exact_max / 2).for_each(|page| page[0].number = LOSSY);
             self.merge_words();
         }
-        self.max_words = self.exact_max.max(2 * self.words.len());
+        self.max_words = self.exact_max.min(UNSETTLED_WORDS).max(2 * self.words.len());
     }
 
     fn merge_words(&mut self) {

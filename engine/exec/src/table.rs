@@ -5,7 +5,7 @@ use crate::exec::Exec;
 use crate::late_values::read_column;
 use redoubt_access::{PartialTuple, Tid, TupleRef};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Oid, RecordValue, TidValue, TupleDesc};
+use redoubt_functions::{Datum, Oid, ReadAs, RecordValue, TidValue, TupleDesc};
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::scan::ScanColumns;
 use redoubt_plan::{NodeId, NodeKind, Slot};
@@ -24,7 +24,7 @@ pub(crate) struct TableReader {
     pub desc: TupleDesc,
     /// The row delivered last.
     pub last: Cell<Option<TableRow>>,
-    /// A row with so many columns has all that its scan wants, in their present types. [`usize::MAX`] if that is not known.
+    /// A row with so many columns is plain for its scan, as [`deform`] means it. [`usize::MAX`] if that is not known.
     plain_from_natts: usize,
 }
 
@@ -42,7 +42,9 @@ impl TableReader {
     pub(crate) fn for_scan(x: &Exec<'_>, scan: &ScanColumns) -> PgResult<Self> {
         let mut reader = Self::open(x, scan.range)?;
         let mut attrs = scan.columns.iter().map(|(attno, _)| &reader.desc.attrs[*attno as usize - 1]);
-        if attrs.all(|attr| !attr.dropped && attr.read_as.is_none()) {
+        if attrs.all(|attr| {
+            !attr.dropped && matches!(attr.read_as, None | Some(ReadAs::Timestamp | ReadAs::TimestampTz))
+        }) {
             reader.plain_from_natts = scan.columns.last().map_or(0, |(attno, _)| *attno as usize);
         }
         Ok(reader)
@@ -151,7 +153,7 @@ pub(crate) fn deform_into(
     deform::<false>(tuple, desc, columns, frame)
 }
 
-/// `IS_PLAIN`: the row has all these columns, and none of them was dropped or has had another type.
+/// `IS_PLAIN`: the row has all these columns, and none was dropped, and only timestamps may be of an earlier type.
 #[inline(always)]
 fn deform<const IS_PLAIN: bool>(
     tuple: TupleRef<'_>,
@@ -169,14 +171,24 @@ fn deform<const IS_PLAIN: bool>(
                 value.set_copy(attr.missing.as_ref().unwrap_or(&Datum::Null))
             }
             _ => {
-                values.skip_many(attno.saturating_sub(next_attno))?;
+                if attno > next_attno {
+                    values.skip_many(attno - next_attno)?;
+                }
                 next_attno = attno + 1;
                 values.read_into(value)?;
-                attr.map_or(Ok(()), |attr| attr.convert_stored(value))?;
+                let is_timestamp = matches!(value, Datum::Timestamp(_) | Datum::TimestampTz(_));
+                if attr.map_or(is_timestamp, |attr| attr.read_as.is_some()) {
+                    convert_stored(desc, attno, value)?;
+                }
             }
         }
     }
     Ok(())
+}
+
+#[inline(never)]
+fn convert_stored(desc: &TupleDesc, attno: usize, value: &mut Datum) -> PgResult<()> {
+    desc.attrs[attno - 1].convert_stored(value)
 }
 
 /// The value of a system column.

@@ -179,10 +179,10 @@ impl Datum {
     /// As [`Datum::set`] with a clone.
     #[inline(always)]
     pub fn set_copy(&mut self, value: &Datum) {
-        match *value {
-            Datum::Int4(value) => self.set(Datum::Int4(value)),
-            Datum::Int8(value) => self.set(Datum::Int8(value)),
-            _ => self.set_clone(value),
+        match (self, value) {
+            (Datum::Int4(old), Datum::Int4(new)) => *old = *new,
+            (Datum::Int8(old), Datum::Int8(new)) => *old = *new,
+            (old, new) => old.set_clone(new),
         }
     }
 

@@ -70,6 +70,7 @@ impl SlotSet {
     }
 
     /// Whether the slot is in the set.
+    #[inline]
     pub fn contains(&self, slot: Slot) -> bool {
         self.words.get(slot.index() / 64).is_some_and(|word| word & (1 << (slot.index() % 64)) != 0)
     }
@@ -99,11 +100,13 @@ impl SlotSet {
     }
 
     /// Whether the two sets share a slot.
+    #[inline]
     pub fn intersects(&self, other: &SlotSet) -> bool {
         self.words.iter().zip(&other.words).any(|(mine, theirs)| mine & theirs != 0)
     }
 
     /// Whether the set is empty.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.words.iter().all(|word| *word == 0)
     }

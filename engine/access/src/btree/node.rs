@@ -205,10 +205,11 @@ impl<'a> Node<'a> {
 
     /// The first slot whose key is at or above `key`; [`Node::end`] when all are below.
     pub(super) fn lower_bound(self, key: &[u8]) -> u16 {
+        let key = Headed::new(key);
         if self.level() == 0 {
-            self.partition_point(FIRST, |slot| is_below(self.leaf_key(slot), key))
+            self.partition_point(FIRST, |slot| Headed::new(self.leaf_key(slot)).is_below(key))
         } else {
-            self.partition_point(FIRST, |slot| is_below(self.bound(slot), key))
+            self.partition_point(FIRST, |slot| Headed::new(self.bound(slot)).is_below(key))
         }
     }
 
@@ -223,7 +224,7 @@ impl<'a> Node<'a> {
     fn partition_point(self, from: u16, is_before: impl Fn(u16) -> bool) -> u16 {
         let (mut low, mut high) = (from, self.end());
         while low < high {
-            let middle = low.midpoint(high);
+            let middle = ((u32::from(low) + u32::from(high)) / 2) as u16;
             if is_before(middle) {
                 low = middle.wrapping_add(1);
             } else {
@@ -235,7 +236,8 @@ impl<'a> Node<'a> {
 
     /// The slot of the child where `key` is: the last whose bound is at or below it.
     pub(super) fn child_slot(self, key: &[u8]) -> u16 {
-        self.partition_point(FIRST + 1, |slot| !is_below(key, self.bound(slot))) - 1
+        let key = Headed::new(key);
+        self.partition_point(FIRST + 1, |slot| !key.is_below(Headed::new(self.bound(slot)))) - 1
     }
 
     /// The slot of the child where the last key below `key` is, if there is one.
@@ -247,15 +249,30 @@ impl<'a> Node<'a> {
 /// `left < right`, mostly without a call.
 #[inline(always)]
 pub(super) fn is_below(left: &[u8], right: &[u8]) -> bool {
-    let (of_left, of_right) = (leading_word(left), leading_word(right));
-    if of_left != of_right {
-        return of_left < of_right;
+    Headed::new(left).is_below(Headed::new(right))
+}
+
+/// A key with its [`leading_word`].
+#[derive(Clone, Copy)]
+struct Headed<'a>(u64, &'a [u8]);
+
+impl<'a> Headed<'a> {
+    #[inline(always)]
+    fn new(key: &'a [u8]) -> Self {
+        Self(leading_word(key), key)
     }
-    // A `bigint` ends in the ninth byte.
-    match (left.get(8), right.get(8)) {
-        (Some(of_left), Some(of_right)) if of_left != of_right => of_left < of_right,
-        (Some(_), Some(_)) => left < right,
-        _ => left.len() < right.len(),
+
+    #[inline(always)]
+    fn is_below(self, other: Headed<'_>) -> bool {
+        if self.0 != other.0 {
+            return self.0 < other.0;
+        }
+        // A `bigint` ends in the ninth byte.
+        match (self.1.get(8), other.1.get(8)) {
+            (Some(own), Some(others)) if own != others => own < others,
+            (Some(_), Some(_)) => self.1 < other.1,
+            _ => self.1.len() < other.1.len(),
+        }
     }
 }
 

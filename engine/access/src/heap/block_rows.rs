@@ -9,6 +9,9 @@ use crate::heap::fetch::{Chain, FetchBuf, visible_in_chain};
 use crate::heap::partial::{Partial, PartialTuple};
 use crate::tuple::{Tid, TupleRef};
 
+/// The most that is kept of each buffer between runs.
+const KEPT_BYTES: usize = 1024;
+
 /// Copies of the visible versions; reused from block to block.
 #[derive(Default)]
 pub struct BlockRows {
@@ -53,7 +56,7 @@ impl BlockRows {
     }
 
     /// After a missing status, it goes on where it has stopped.
-    #[inline]
+    #[inline(never)]
     fn copy(
         &mut self,
         page: &Page,
@@ -78,10 +81,10 @@ impl BlockRows {
         Ok(())
     }
 
-    /// Never beyond a page, so that the buffer can be kept.
     #[cold]
     fn grow(&mut self, rows: usize, row_bytes: usize) {
-        let wanted = (self.bytes.len() + rows * row_bytes).next_power_of_two().min(redoubt_page::PAGE_BYTES);
+        let wanted = (self.bytes.len() + rows * row_bytes).next_power_of_two();
+        let wanted = if wanted > KEPT_BYTES && rows > 1 { redoubt_page::PAGE_BYTES } else { wanted };
         self.bytes.reserve_exact(wanted.saturating_sub(self.bytes.len()));
     }
 
@@ -104,6 +107,18 @@ impl BlockRows {
     pub fn current(&self) -> Option<PartialTuple<'_>> {
         let &(_, start, end) = self.rows[..self.taken].last()?;
         TupleRef::new(&self.bytes[start as usize..end as usize]).map(Into::into)
+    }
+
+    /// Forgets all, and frees large buffers.
+    #[inline]
+    pub fn reset(&mut self) {
+        self.clear();
+        if self.bytes.capacity() > KEPT_BYTES {
+            self.bytes = Vec::new();
+        }
+        if self.rows.capacity() > KEPT_BYTES / size_of::<(Tid, u32, u32)>() {
+            self.rows = Vec::new();
+        }
     }
 
     /// Forgets the rows that are left.

@@ -4,6 +4,7 @@
 //! have to load status pages, and handing rows out. So a scan never holds a latch between rows, and nobody who
 //! prunes a page has to wait for those who read it.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use redoubt_buffer::{Access, BlockNo};
@@ -13,13 +14,18 @@ use redoubt_txn::{Read, Snapshot, View, ViewCache};
 
 use crate::heap::Heap;
 use crate::heap::ahead::ScanAhead;
-use crate::heap::page::{Item, item};
+use crate::heap::page::{Item, item, items};
 use crate::heap::partial::PartialTuple;
 use crate::heap::pushdown::{Pushdown, Window};
 use crate::heap::stand_ins::StandIns;
 use crate::tuple::{Tid, TupleRef, mask};
 
 const PAGES_PER_INTERRUPT_CHECK: u32 = 16;
+
+thread_local! {
+    /// Memory for the next scan's copy of a page.
+    static SPARE_PAGE: Cell<Option<Page>> = const { Cell::new(None) };
+}
 
 /// Which way to go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +107,7 @@ impl HeapScan {
             first: first.min(end),
             end,
             block: None,
-            page: Page::absent(PageId::new(0)),
+            page: SPARE_PAGE.take().unwrap_or_else(|| Page::absent(PageId::new(0))),
             whole: Vec::new(),
             visible: Vec::new(),
             at: 0,
@@ -133,6 +139,11 @@ impl HeapScan {
         if self.filtered.is_none() {
             self.heap.read_ahead(blocks.into_iter().take(self.heap.most_ahead()), self.access);
         }
+    }
+
+    /// Ends the scan, and leaves its memory to the next one on this thread.
+    pub fn finish(self) {
+        SPARE_PAGE.set(Some(self.page));
     }
 
     /// Starts over, from either end.
@@ -285,8 +296,8 @@ impl HeapScan {
         self.visible.reserve(self.page.slot_count().into());
         let (page, snapshot, cache, visible) =
             (&self.page, &self.snapshot, &mut self.cache, &mut self.visible);
-        for slot in (0..page.slot_count()).map(|index| index + 1) {
-            if let Item::Tuple(tuple) = item(page, slot) {
+        for (slot, item) in items(page) {
+            if let Item::Tuple(tuple) = item {
                 let stamps = tuple.stamps();
                 let is_visible = self.heap.retry(|| snapshot.sees(&stamps, cache))?;
                 if let Some(reader) = reader {

@@ -32,6 +32,16 @@ static STORED_BYTES: [u8; 256] = {
     table
 };
 
+/// Writes only the payload if the variant stays. A whole datum would be put together on the stack, and read back with a stall.
+macro_rules! overwrite {
+    ($to:ident, $variant:ident, $value:expr) => {
+        match ($value, $to) {
+            (new, Datum::$variant(old)) => *old = new,
+            (new, other) => other.set(Datum::$variant(new)),
+        }
+    };
+}
+
 /// The check for UTF-8 takes 16 aligned bytes at a step, and all others singly.
 #[repr(align(16))]
 struct PaddedText([u8; 128]);
@@ -63,13 +73,15 @@ impl Values<'_> {
             return short_text_into(self.take(usize::from(tag - SHORT_TEXT))?, to);
         }
         if let len @ ..=4 = tag.wrapping_sub(INT4) {
-            to.set(Datum::Int4(self.signed(len)? as i32));
+            overwrite!(to, Int4, self.signed(len)? as i32);
         } else if let len @ ..=8 = tag.wrapping_sub(INT8) {
-            to.set(Datum::Int8(self.signed(len)?));
+            overwrite!(to, Int8, self.signed(len)?);
         } else if tag == NULL {
-            to.set(Datum::Null);
+            if !to.is_null() {
+                to.set(Datum::Null);
+            }
         } else {
-            let mut copy = *self;
+            let mut copy = Values { rest: self.rest, depth: self.depth };
             copy.other_into(tag, to)?;
             self.rest = copy.rest;
         }
@@ -79,12 +91,12 @@ impl Values<'_> {
     #[inline(never)]
     fn other_into(&mut self, tag: u8, to: &mut Datum) -> PgResult<()> {
         match tag {
-            FALSE | TRUE => to.set(Datum::Bool(tag == TRUE)),
-            DATE..=0x2c => to.set(Datum::Date(self.signed(tag - DATE)? as i32)),
-            FLOAT8 => to.set(Datum::Float8(f64::from_le_bytes(self.array()?))),
-            TIMESTAMP => to.set(Datum::Timestamp(i64::from_le_bytes(self.array()?))),
-            TIMESTAMPTZ => to.set(Datum::TimestampTz(i64::from_le_bytes(self.array()?))),
-            UUID => to.set(Datum::Uuid(self.array()?)),
+            FALSE | TRUE => overwrite!(to, Bool, tag == TRUE),
+            DATE..=0x2c => overwrite!(to, Date, self.signed(tag - DATE)? as i32),
+            FLOAT8 => overwrite!(to, Float8, f64::from_le_bytes(self.array()?)),
+            TIMESTAMP => overwrite!(to, Timestamp, i64::from_le_bytes(self.array()?)),
+            TIMESTAMPTZ => overwrite!(to, TimestampTz, i64::from_le_bytes(self.array()?)),
+            UUID => overwrite!(to, Uuid, self.array()?),
             NUMERIC => self.numeric_into(to)?,
             _ => to.set(self.read_other(tag)?),
         }

@@ -410,6 +410,7 @@ impl Node for BitmapScanState {
     fn reset(&mut self, _: &Plan) -> bool {
         self.tally.flush();
         self.forget_rows();
+        self.rows.reset();
         self.buf.reset();
         self.lossy_ahead = ReadAhead::default();
         self.search.ranges.reset();

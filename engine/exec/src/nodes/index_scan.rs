@@ -32,7 +32,7 @@ use redoubt_error::PgResult;
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::facts::IndexForm;
 use redoubt_plan::scan::IndexScan;
-use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use redoubt_txn::Isolation;
 
 /// The first visit to a page fetches at most so many rows, since one may be all that is wanted. Each visit that reaches its
@@ -41,7 +41,7 @@ const VISIT_GROWTH: usize = 6;
 /// Entries that are copied beyond those a LIMIT is expected to want, for dead rows and poor estimates.
 const SPARE_ENTRIES: usize = 12;
 /// The most bytes of copied entries, and of ranges, that a scan keeps between runs.
-pub(super) const KEPT_BYTES: usize = 4096;
+pub(super) const KEPT_BYTES: usize = 2048;
 
 pub(crate) struct IndexScanState {
     id: NodeId,
@@ -57,6 +57,8 @@ pub(crate) struct IndexScanState {
     ahead: ReadAhead,
     filter: Vec<ColumnFilter>,
     recheck: Recheck,
+    /// What is decoded of each row under that, before the filter.
+    columns: Vec<(i16, Slot)>,
     started: bool,
     /// The rows of the entries up to the scan's current one.
     rows: BlockRows,
@@ -81,6 +83,7 @@ impl IndexScanState {
             ahead: ReadAhead::default(),
             filter: Vec::new(),
             recheck: Recheck::Needed,
+            columns: Vec::new(),
             started: false,
             rows: BlockRows::default(),
             visit_rows: 1,
@@ -95,6 +98,7 @@ impl IndexScanState {
         if self.table.is_none() {
             self.table = Some(TableReader::for_scan(x, &node.scan)?);
             self.only = IndexOnly::new(node);
+            self.columns = node.scan.before_filter().to_vec();
             self.tally = ScanTally::of(x, node.index.storage)?;
         }
         self.tally.scans += 1;
@@ -111,13 +115,11 @@ impl IndexScanState {
         self.ranges.compute(x, &node.index, &node.conditions)?;
         skip_filter(x, &node.index, &node.conditions, &mut self.ranges, &mut self.filter)?;
         let recheck = Recheck::of(&node.exact, self.ranges.are_exact());
-        if let Some(only) = &mut self.only {
-            only.forget();
-            if recheck != self.recheck {
-                only.choose(node, recheck.columns(&node.scan, &node.exact));
-            }
+        if std::mem::replace(&mut self.recheck, recheck) != recheck {
+            recheck.columns(&node.scan, &node.exact).clone_into(&mut self.columns);
+            self.only.iter_mut().for_each(|only| only.choose(node, &self.columns));
         }
-        self.recheck = recheck;
+        self.only.iter_mut().for_each(IndexOnly::forget);
         // A row that is fetched early would be locked though nobody reads it, or show stamps that have changed since.
         let goes_singly = !self.filter.is_empty()
             || x.ctx.storage.txn.isolation() == Isolation::Serializable
@@ -189,6 +191,9 @@ impl IndexScanState {
                 self.next_range(x, node)?;
                 continue;
             }
+            if let Some(only) = &mut self.only {
+                only.entry_read(scan.leaf_read(), marks);
+            }
             if !self.filter.is_empty()
                 && let skip @ (Skip::Near | Skip::Search) = scan.skip(&self.filter, direction)
             {
@@ -204,7 +209,6 @@ impl IndexScanState {
                 } else {
                     IndexEntry { tid: tids[0], key: &[], payload: &[] }
                 };
-                only.entry_read(scan.leaf_read(), marks);
                 if only.deliver(heap, snapshot, &node.index, &entry, &mut x.frame)? {
                     self.tally.returned += 1;
                     table.last.set(Some((node.scan.relid, entry.tid)));
@@ -234,9 +238,16 @@ impl IndexScanState {
 
     #[inline(always)]
     fn passes<'a>(&self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<bool> {
-        if x.meter.is_some() {
-            self.note(x);
+        if self.recheck == Recheck::Spared && x.meter.is_none() {
+            Ok(true)
+        } else {
+            self.note_and_recheck(x, node)
         }
+    }
+
+    #[inline(never)]
+    fn note_and_recheck<'a>(&self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<bool> {
+        self.note(x);
         self.recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.exact))
     }
 
@@ -272,13 +283,7 @@ impl Node for IndexScanState {
                 continue;
             };
             self.tally.fetched += 1;
-            table.deliver_columns(
-                &node.scan,
-                self.recheck.columns(&node.scan, &node.exact),
-                tid,
-                tuple,
-                x,
-            )?;
+            table.deliver_columns(&node.scan, &self.columns, tid, tuple, x)?;
             if self.passes(x, node)? {
                 return Ok(true);
             }
@@ -305,7 +310,7 @@ impl Node for IndexScanState {
     fn reset(&mut self, _: &Plan) -> bool {
         self.tally.flush();
         (self.started, self.ahead) = (false, ReadAhead::default());
-        self.rows.clear();
+        self.rows.reset();
         self.buf.reset();
         self.ranges.reset();
         self.filter.clear();

@@ -135,7 +135,8 @@ impl Node for SeqScanState {
 
     fn reset(&mut self, _: &Plan) -> bool {
         self.tally.flush();
-        (self.scan, self.pushdown, self.conditions, self.decoded_rows) = (None, None, None, 0);
+        self.scan.take().into_iter().for_each(HeapScan::finish);
+        (self.pushdown, self.conditions, self.decoded_rows) = (None, None, 0);
         (self.sampling, self.sample_seed, self.rows_sample) = (None, None, None);
         self.foreign = Default::default();
         self.table.iter().for_each(|table| table.last.set(None));

@@ -96,6 +96,7 @@ impl<T: Sortable> ExternalSort<T> {
     ///
     /// # Errors
     /// The comparison's; `53400`, `53100` and those of the file system.
+    #[inline]
     pub fn push(&mut self, item: T, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
         self.held.add(item.bytes() + size_of::<T>())?;
         self.items.push(item);
@@ -129,6 +130,7 @@ impl<T: Sortable> ExternalSort<T> {
     ///
     /// # Errors
     /// The comparison's; those of the file system.
+    #[inline]
     pub fn next(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<Option<&T>> {
         let Some(merge) = &mut self.merge else {
             self.next += 1;
@@ -173,6 +175,7 @@ impl<T: Sortable> ExternalSort<T> {
         }
     }
 
+    #[inline(never)]
     fn write_run(&mut self, compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
         self.peak = self.peak.max(self.held.bytes());
         self.sort_run(compare)?;
@@ -242,6 +245,7 @@ impl<T: Sortable> Merge<T> {
     }
 
     /// Puts the top's successor in its place.
+    #[inline(never)]
     fn step(
         &mut self,
         format: &T::Format,

@@ -28,10 +28,15 @@ impl SortedRow {
     /// The current values of these slots.
     #[inline]
     pub(crate) fn of(x: &Exec<'_>, prefix: Prefix, slots: &[Slot]) -> Self {
-        SortedRow { prefix, values: slots.iter().map(|slot| x.get(*slot).clone()).collect() }
+        let mut values = Vec::with_capacity(slots.len());
+        for slot in slots {
+            values.push(x.get(*slot).clone());
+        }
+        SortedRow { prefix, values: values.into() }
     }
 
     /// Writes the row back into its slots.
+    #[inline]
     pub(crate) fn load(&self, x: &mut Exec<'_>, slots: &[Slot]) {
         for (slot, value) in slots.iter().zip(&self.values) {
             x.frame[slot.index()].set_copy(value);
@@ -53,6 +58,8 @@ impl Sortable for SortedRow {
         Ok(SortedRow { prefix: Prefix::UNKNOWN, values: row.into() })
     }
 
+    /// The allocator keeps no header; its rounding is not counted.
+    #[inline]
     fn bytes(&self) -> usize {
         row_bytes(&self.values)
     }

@@ -135,7 +135,7 @@ impl TupleStore {
     /// As [`TupleStore::row`].
     pub(crate) fn load(&mut self, x: &mut Exec<'_>, slots: &[Slot], row: usize) -> PgResult<()> {
         for (slot, value) in slots.iter().zip(self.row(row)?) {
-            x.frame[slot.index()] = value.clone();
+            x.frame[slot.index()].set_copy(value);
         }
         Ok(())
     }

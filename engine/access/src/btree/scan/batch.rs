@@ -57,19 +57,22 @@ impl Batch {
     pub(super) fn fill(
         &mut self,
         node: Node<'_>,
-        slots: impl ExactSizeIterator<Item = u16>,
+        mut slots: impl ExactSizeIterator<Item = u16> + Clone,
         bounds: Bounds<'_>,
         direction: Direction,
         max_entries: usize,
     ) -> Option<u16> {
         self.tids.reserve(slots.len().min(max_entries));
-        for slot in slots {
+        while let Some(slot) = slots.next() {
             if self.tids.len() >= max_entries {
                 return Some(slot);
             }
             let item = node.item(slot);
             match single_tid(item) {
-                Some(tid) if self.omits_keys && !self.tids.is_empty() => self.tids.push(tid),
+                Some(tid) if self.omits_keys && !self.tids.is_empty() => {
+                    self.tids.push(tid);
+                    slots = push_places(&mut self.tids, node, slots, max_entries);
+                }
                 Some(tid) => self.push_single(item, tid),
                 None if node.leaf_key(slot).len() > MAX_ENTRY_BYTES => return Some(slot),
                 None => self.push_list(item, bounds, direction),
@@ -121,4 +124,19 @@ impl Batch {
         let Span { key, payload } = self.spans[at].clone();
         IndexEntry { tid: self.tids[at], key: &self.bytes[key], payload: &self.bytes[payload] }
     }
+}
+
+/// Adds places for as long as the items are single entries, and returns the slots that are left.
+#[inline(never)]
+fn push_places<Slots>(tids: &mut Vec<Tid>, node: Node<'_>, mut slots: Slots, max_entries: usize) -> Slots
+where
+    Slots: Iterator<Item = u16> + Clone,
+{
+    while tids.len() < max_entries.min(tids.capacity())
+        && let Some(tid) = slots.clone().next().and_then(|slot| single_tid(node.item(slot)))
+    {
+        tids.push(tid);
+        slots.next();
+    }
+    slots
 }
