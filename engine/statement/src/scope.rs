@@ -566,7 +566,10 @@ impl Relations for StatementScope<'_> {
     }
 
     fn fire(&self, fired: &Fired<'_>) -> PgResult<Option<Vec<redoubt_functions::Datum>>> {
-        self.tx.fire_trigger(fired)
+        match self.first_catalog().version() {
+            Some(_) => self.tx.fire_trigger_in(self, fired),
+            None => self.tx.fire_trigger(fired),
+        }
     }
 
     fn keys_of_pending_partitions(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {

@@ -41,6 +41,8 @@ type Event = (&'static str, Vec<Vec<Datum>>);
 
 /// A trigger that fires, as its function sees it.
 pub struct Occasion<'a> {
+    /// It sees the catalogs of now. Its snapshot and search path may be older.
+    pub scope: &'a StatementScope<'a>,
     /// The trigger.
     pub trigger: &'a PgTrigger,
     /// The table that it is on.
@@ -67,7 +69,15 @@ impl Transaction<'_> {
     /// # Errors
     /// Those of the function.
     pub fn fire_trigger(self, fired: &Fired<'_>) -> PgResult<Option<Vec<Datum>>> {
-        let scope = StatementScope::current(self)?;
+        self.fire_trigger_in(&StatementScope::current(self)?, fired)
+    }
+
+    /// The same with a scope that sees the catalogs of now.
+    pub(crate) fn fire_trigger_in(
+        self,
+        scope: &StatementScope<'_>,
+        fired: &Fired<'_>,
+    ) -> PgResult<Option<Vec<Datum>>> {
         let trigger = fired.trigger;
         let table = scope.relation(trigger.tgrelid)?;
         let row = |values: Option<&[Datum]>| record(&table, values);
@@ -86,8 +96,8 @@ impl Transaction<'_> {
                 tables.push((name.clone(), ColumnType { type_oid, typmod: -1, collation: 0 }, rows));
             }
         }
-        drop(scope);
         let occasion = Occasion {
+            scope,
             trigger,
             table: &table,
             schema,
@@ -106,7 +116,7 @@ impl Transaction<'_> {
             return Ok(unchanged());
         }
         match result {
-            Datum::Record(record) => Ok(Some(record.fields.to_vec())),
+            Datum::Record(record) => Ok(Some(Arc::unwrap_or_clone(record).fields.into_vec())),
             _ => Ok(None),
         }
     }

@@ -16,11 +16,12 @@ use std::sync::Arc;
 /// # Errors
 /// `0A000` for languages without triggers; those of the function.
 pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Datum> {
-    let scope = redoubt_statement::scope::StatementScope::current(caller.tx)?;
+    let scope = occasion.scope;
     let row = scope.catalog().proc_by_oid(occasion.trigger.tgfoid)?;
     let row = row.ok_or_else(|| PgError::internal("a trigger has a function"))?;
     let language = scope.catalog().language_by_oid(row.prolang)?;
     if language.as_ref().is_none_or(|language| !language.lanispl) {
+        let scope = redoubt_statement::scope::StatementScope::current(caller.tx)?;
         if let Some(result) = crate::routine::builtin_triggers::call(caller, &scope, &row.prosrc, occasion) {
             return result;
         }
