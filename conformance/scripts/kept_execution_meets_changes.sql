@@ -23,7 +23,7 @@ select dblink_send_query('other', $$do 'begin
   while not exists (select from pg_locks where relation = ''item''::regclass and not granted
     and database = (select oid from pg_database where datname = current_database())) loop perform pg_sleep(0.01); end loop;
 end'; commit$$);
-execute got(0);
+execute put(50); execute got(0);
 :warm
 -- Locks are taken again after a savepoint has released them, and READ ONLY is asked each time.
 begin; savepoint s; execute put(4); rollback to s;

@@ -467,8 +467,10 @@ where
 
     /// Handles a message and those of the same statement that have arrived behind it, up to their Sync.
     fn handle_run(&mut self, mut frame: BytesMut) -> PgResult<Next> {
+        let mut is_just_bound = false;
         loop {
-            let next = self.handle(&frame)?;
+            let next = self.handle(&frame, is_just_bound)?;
+            is_just_bound = matches!(*frame, [b'B', _, _, _, _, 0, ..]) || is_just_bound && frame[0] == b'D';
             let goes_on = match (frame[0], self.output.input().bytes.first()) {
                 (b'P' | b'B' | b'D' | b'E', Some(b'S')) => true,
                 (b'P' | b'B' | b'D', Some(_)) => {
@@ -484,7 +486,8 @@ where
         }
     }
 
-    fn handle(&mut self, frame: &[u8]) -> PgResult<Next> {
+    /// `is_just_bound`: only Describe has come since the Bind of the unnamed portal, and nothing was awaited.
+    fn handle(&mut self, frame: &[u8], is_just_bound: bool) -> PgResult<Next> {
         let message = match read_message(frame, self.session.client_encoding()) {
             Ok(message) => message,
             Err(error) if error.fields().severity >= Severity::Fatal => return Err(error),
@@ -516,7 +519,11 @@ where
             Message::Describe { is_statement: true, name } => session.describe_statement(&name, output),
             Message::Describe { is_statement: false, name } => session.describe_portal(&name, output),
             Message::Execute { portal, max_rows } => {
-                session.execute(&portal, u64::try_from(max_rows).unwrap_or(0), output)
+                let limit = u64::try_from(max_rows).unwrap_or(0);
+                match is_just_bound && portal.is_empty() {
+                    true => session.execute_just_bound(limit, output),
+                    false => session.execute(&portal, limit, output),
+                }
             }
             Message::Close { is_statement, name } => session.close(is_statement, &name, output),
         };

@@ -282,7 +282,10 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     }
 
     fn command_complete(&mut self, tag: &str) {
-        self.message(b'C', |buffer| put_cstring(buffer, tag));
+        self.message(b'C', |buffer| {
+            buffer.extend_from_slice(tag.as_bytes());
+            buffer.extend_from_slice(&[0]);
+        });
     }
 
     fn empty_query(&mut self) {

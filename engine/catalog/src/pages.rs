@@ -97,8 +97,19 @@ impl<'a> PageStore<'a> {
     }
 
     /// What was committed up to here is seen.
-    #[inline]
+    #[inline(always)]
     pub fn lsn(&self) -> Lsn {
+        match &self.following {
+            Some(Following { locks, later })
+                if locks.get() != self.txn.relation_locks() || later.borrow().is_some() =>
+            {
+                self.lsn_after_locks()
+            }
+            _ => self.first.lsn(),
+        }
+    }
+
+    fn lsn_after_locks(&self) -> Lsn {
         self.with_snapshot(Snapshot::lsn)
     }
 

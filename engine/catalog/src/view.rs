@@ -112,6 +112,7 @@ impl SessionCatalog {
     }
 
     /// The catalogs as `store` has them; `snapshot` is the LSN of the store's snapshot.
+    #[inline]
     pub fn view_of<'a>(&'a self, store: &'a dyn Store, snapshot: Lsn) -> CatalogView<'a> {
         CatalogView { session: self, store, snapshot }
     }

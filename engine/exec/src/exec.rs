@@ -62,16 +62,14 @@ impl Runtime {
             unread_sources,
         } = self;
         for (slot, first) in frame.iter_mut().zip(&plan.frame) {
-            if !(slot.is_null() && first.is_null()) {
-                slot.clone_from(first);
-            }
+            if first.is_null() { slot.set(Datum::Null) } else { slot.set_copy(first) }
         }
         arrays.fill_with(|| None);
         subplans.iter_mut().flatten().for_each(|subplan| subplan.reset(plan));
         ctes.fill_with(|| None);
         work_tables.fill_with(TupleStore::default);
         (*processed, *meter, *crosscheck) = (0, None, None);
-        if events.end() > 0 {
+        if !events.is_unused() {
             *events = EventQueue::default();
         }
         touched.clear();
@@ -277,7 +275,7 @@ impl Execution {
     pub fn set_params(&mut self, params: &[Datum]) {
         for (slot, value) in self.plan.params.iter().zip(params) {
             if let Some(slot) = slot {
-                self.runtime.frame[slot.index()].clone_from(value);
+                self.runtime.frame[slot.index()].set_copy(value);
             }
         }
     }

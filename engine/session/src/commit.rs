@@ -95,7 +95,10 @@ impl Session {
 
     /// Commits the transaction, and leaves it there, ended.
     pub(crate) fn end_transaction(&self) -> PgResult<Lsn> {
-        let ready = self.finish_deferred_work().and_then(|()| ddl::act_on_commit(self.tx()));
+        let ready = self.finish_deferred_work().and_then(|()| {
+            let has_actions = !self.state.temporary.on_commit.borrow().is_empty();
+            if has_actions { ddl::act_on_commit(self.tx()) } else { Ok(()) }
+        });
         let ready = ready.and_then(|()| self.record_origin_progress());
         let ready = ready.and_then(|()| match self.foreign.are_in_use() {
             true => self.tx().txn().wait_for_observed(),

@@ -2,21 +2,19 @@
 
 use crate::cursor::cannot_be_run;
 use crate::held_rows::HeldRows;
-use crate::portal::{
-    changes_nothing, check_counts, check_types_known, have_formats, pick, read_format, with_formats,
-};
+use crate::portal::{changes_nothing, check_counts, check_types_known, have_formats, with_formats};
 use crate::portals::Portal;
 use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
-use redoubt_functions::{Datum, Oid, io};
+use redoubt_functions::Oid;
 use redoubt_sql::tree::{DmlStatement, Statement, StatementKind};
 use redoubt_statement::analyzed::KeptAnalysis;
 use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::block::State;
 use redoubt_statement::captured::Captured;
-use redoubt_statement::client::{Client, Format, OutputColumn};
+use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::plan_cache::CachedPlan;
 use redoubt_statement::run::{Planned, fetch, tag};
 use redoubt_statement::scope::StatementScope;
@@ -302,7 +300,7 @@ impl Session {
             columns: prepared.columns_in(result_formats)?,
             formats: if prepared.dml.is_some() { Box::default() } else { result_formats.into() },
             planned: None,
-            params: Vec::new(),
+            params: self.portals.take_spare_params(),
             bound_under: None,
             running: None,
             finished: false,
@@ -316,7 +314,7 @@ impl Session {
             self.tx().ensure_transaction()?;
             let mut scope = StatementScope::current(self.tx())?;
             if has_params {
-                bound.params = self.read_params(&scope, &prepared.param_types, formats, values)?;
+                self.read_params(&scope, &prepared.param_types, formats, values, &mut bound.params)?;
             }
             if prepared.dml.is_some() {
                 bound.planned = Some(self.plan_to_bind(&mut scope, prepared, &bound.params)?);
@@ -334,28 +332,6 @@ impl Session {
         }
         self.portals.insert(portal, bound);
         Ok(())
-    }
-
-    fn read_params(
-        &self,
-        scope: &StatementScope<'_>,
-        types: &[Oid],
-        formats: &[i16],
-        values: BindValues<'_, '_>,
-    ) -> PgResult<Vec<Datum>> {
-        let env = scope.env();
-        let mut params = Vec::with_capacity(types.len());
-        for (index, (value, type_oid)) in values.zip(types).enumerate() {
-            let format = read_format(pick(formats, index))?;
-            params.push(match value {
-                None => io::null_input(*type_oid, &env)?,
-                Some(bytes) => match format {
-                    Format::Binary => io::recv(*type_oid, -1, bytes, &env)?,
-                    Format::Text => io::input(*type_oid, -1, &self.client_encoding().decode(bytes)?, &env)?,
-                },
-            });
-        }
-        Ok(params)
     }
 
     /// Describe of a statement.
@@ -404,6 +380,25 @@ impl Session {
     /// As [`Session::parse`].
     pub fn execute(&mut self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<()> {
         self.begin_message();
+        self.execute_portal(name, limit, false, client)
+    }
+
+    /// Execute of the unnamed portal, which has arrived together with its Bind and so begins no new statement.
+    ///
+    /// # Errors
+    /// As [`Session::parse`].
+    pub fn execute_just_bound(&mut self, limit: u64, client: &mut dyn Client) -> PgResult<()> {
+        self.observe_asynchronous_commits();
+        self.execute_portal("", limit, true, client)
+    }
+
+    fn execute_portal(
+        &mut self,
+        name: &str,
+        limit: u64,
+        is_reported: bool,
+        client: &mut dyn Client,
+    ) -> PgResult<()> {
         let mut portal = self.portals.remove(name);
         let (text, for_log) = match &mut portal {
             Some(portal) => (portal.prepared.text.clone(), portal.for_log.take()),
@@ -412,7 +407,9 @@ impl Session {
                 Err(error) => return self.settle_extended(Err(error), "", client),
             },
         };
-        self.report_running(&text);
+        if !is_reported {
+            self.report_running(&text);
+        }
         let limit = if limit == 0 { u64::MAX } else { limit };
         let result = self.logged(&text, for_log.as_ref(), |session| {
             session.start_statement_timer()?;

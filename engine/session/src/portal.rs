@@ -2,7 +2,7 @@
 //! cursors too.
 
 use crate::cursor::Cursor;
-use crate::extended::Prepared;
+use crate::extended::{BindValues, Prepared};
 use crate::session::Session;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
@@ -39,6 +39,30 @@ pub(crate) fn changes_nothing(plan: &Plan) -> bool {
 }
 
 impl Session {
+    /// Appends the values of a Bind to `params`.
+    pub(crate) fn read_params(
+        &self,
+        scope: &StatementScope<'_>,
+        types: &[Oid],
+        formats: &[i16],
+        values: BindValues<'_, '_>,
+        params: &mut Vec<Datum>,
+    ) -> PgResult<()> {
+        let env = scope.env();
+        params.reserve(types.len());
+        for (index, (type_oid, value)) in types.iter().zip(values).enumerate() {
+            let format = read_format(pick(formats, index))?;
+            params.push(match value {
+                None => io::null_input(*type_oid, &env)?,
+                Some(bytes) => match format {
+                    Format::Binary => io::recv(*type_oid, -1, bytes, &env)?,
+                    Format::Text => io::input(*type_oid, -1, &self.client_encoding().decode(bytes)?, &env)?,
+                },
+            });
+        }
+        Ok(())
+    }
+
     /// The types of a utility statement's parameters, of which the client has declared some.
     pub(crate) fn parameters_of_utility(
         &self,
@@ -190,6 +214,7 @@ pub(crate) fn pick(formats: &[i16], index: usize) -> i16 {
     }
 }
 
+#[inline]
 pub(crate) fn read_format(format: i16) -> PgResult<Format> {
     match format {
         0 => Ok(Format::Text),

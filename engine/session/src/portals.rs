@@ -45,6 +45,8 @@ impl Portal {
 pub(crate) struct Portals {
     unnamed: Option<Box<Portal>>,
     named: FxHashMap<String, Box<Portal>>,
+    /// An empty list that the last unnamed portal has left.
+    spare_params: Vec<Datum>,
 }
 
 impl Portals {
@@ -55,6 +57,7 @@ impl Portals {
     #[inline]
     pub(crate) fn insert(&mut self, name: &str, portal: Box<Portal>) {
         if name.is_empty() {
+            self.close_unnamed();
             self.unnamed = Some(portal);
         } else {
             self.named.insert(name.to_string(), portal);
@@ -75,8 +78,22 @@ impl Portals {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.unnamed = None;
+        self.close_unnamed();
         self.named.clear();
+    }
+
+    pub(crate) fn take_spare_params(&mut self) -> Vec<Datum> {
+        std::mem::take(&mut self.spare_params)
+    }
+
+    fn close_unnamed(&mut self) {
+        const MAX_KEPT_PARAMS: usize = 64;
+        if let Some(mut portal) = self.unnamed.take()
+            && portal.params.capacity() <= MAX_KEPT_PARAMS
+        {
+            portal.params.clear();
+            std::mem::swap(&mut self.spare_params, &mut portal.params);
+        }
     }
 
     /// A command may release what Bind has locked: a rollback to a savepoint, or a procedure's commit.

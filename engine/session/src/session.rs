@@ -403,6 +403,9 @@ impl Session {
     /// # Errors
     /// Violations of constraints; those of triggers and of the cursors' queries.
     pub(crate) fn finish_deferred_work(&self) -> PgResult<()> {
+        if self.state.triggers.deferred.borrow().is_unused() && self.cursors.borrow().is_empty() {
+            return Ok(());
+        }
         loop {
             self.tx().fire_deferred(true)?;
             self.keep_held_cursors()?;

@@ -61,8 +61,10 @@ impl StatementScope<'_> {
     /// # Errors
     /// Those of locking and of reading the catalogs.
     pub fn try_open_relation(&self, oid: Oid, mode: LockMode) -> PgResult<Option<LockedRelation>> {
-        self.tx.lock_relation(self, oid, mode)?;
-        self.read_locked(oid)
+        let (seen, relation) = (self.catalog_seen(), self.catalog().relation_by_oid(oid)?);
+        crate::run::RelationLock::on(self, oid, relation.as_deref(), mode).acquire(self.tx.txn())?;
+        let is_unchanged = seen == self.catalog_seen() && self.catalog().state().is_some();
+        if is_unchanged { Ok(relation.map(LockedRelation)) } else { self.read_locked(oid) }
     }
 
     /// As [`StatementScope::try_open_relation`], for one that must be there.

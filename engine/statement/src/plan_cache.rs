@@ -177,30 +177,12 @@ impl StatementScope<'_> {
 impl<'s> Transaction<'s> {
     /// The plan if it is still good, its tables locked.
     pub fn reuse(self, cached: &CachedPlan) -> PgResult<Option<Planned>> {
-        self.reuse_under(cached, || StatementScope::current(self))
-    }
-
-    /// As [`Transaction::reuse`], where the plan is used under another search path or snapshot than the session's own.
-    pub fn reuse_under(
-        self,
-        cached: &CachedPlan,
-        look: impl Fn() -> PgResult<StatementScope<'s>>,
-    ) -> PgResult<Option<Planned>> {
+        let look = || StatementScope::current(self);
         Ok(self.revalidate_in(cached, &mut look()?, look)?.then(|| cached.planned.clone()))
     }
 
-    /// Checks a plan under `scope` and locks its tables; gives the scope to run it in, if it is still good. That is
-    /// a new one only if a lock is new and the log has gone on: whoever held the lock may have changed the table.
-    pub fn revalidate(
-        self,
-        cached: &CachedPlan,
-        mut scope: StatementScope<'s>,
-        look: impl Fn() -> PgResult<StatementScope<'s>>,
-    ) -> PgResult<Option<StatementScope<'s>>> {
-        Ok(self.revalidate_in(cached, &mut scope, look)?.then_some(scope))
-    }
-
-    /// The same in the place of `scope`; says whether the plan is good.
+    /// Checks a plan under `scope` and locks its tables; says whether it is still good. The scope is replaced if a lock is
+    /// new and the log has gone on: whoever held the lock may have changed the table.
     pub fn revalidate_in(
         self,
         cached: &CachedPlan,
@@ -215,6 +197,9 @@ impl<'s> Transaction<'s> {
         }
         if !self.txn().is_latest(&scope.snapshot) {
             *scope = look()?;
+        } else if scope.first_catalog().state().is_some() {
+            // Nobody has changed the catalogs since the check above, or is about to.
+            return Ok(true);
         }
         Ok(cached.is_good(scope))
     }

@@ -50,10 +50,19 @@ pub(crate) struct RelationLock {
 impl RelationLock {
     fn new(scope: &StatementScope<'_>, relid: Oid, mode: LockMode) -> PgResult<RelationLock> {
         let relation = scope.catalog().relation_by_oid(relid)?;
-        let is_temporary = relation.as_ref().is_some_and(|relation| relation.persistence == 't');
+        Ok(RelationLock::on(scope, relid, relation.as_deref(), mode))
+    }
+
+    pub(crate) fn on(
+        scope: &StatementScope<'_>,
+        relid: Oid,
+        relation: Option<&Relation>,
+        mode: LockMode,
+    ) -> RelationLock {
+        let is_temporary = relation.is_some_and(|relation| relation.persistence == 't');
         let shared = relation.is_some_and(|relation| relation.class.relisshared);
         let database = if shared { 0 } else { scope.facts().database };
-        Ok(RelationLock { tag: LockTag::Relation { database, relation: relid }, mode, is_temporary })
+        RelationLock { tag: LockTag::Relation { database, relation: relid }, mode, is_temporary }
     }
 
     /// Takes it until the transaction ends; says whether it is new.

@@ -1,24 +1,18 @@
 //! One statement's way to catalogs and tables: a snapshot, the catalogs under it, the environment.
 
+mod relations;
+
 use crate::env::StatementEnv;
 use crate::facts::{SessionFacts, Users};
-use crate::settings::Parameter;
 use crate::transaction::Transaction;
-use redoubt_analyze::properties::Properties;
-use redoubt_analyze::query::Expr;
 use redoubt_analyze::{AnalyzeContext, Params};
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::{CatalogState, CatalogView, PageStore};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{
-    DeferredEvents, ExecContext, Execution, Fired, ForeignChange, ForeignRead, OpenTable, Relations,
-    RowEvaluator, Storage,
-};
-use redoubt_functions::{Datum, Env, Oid, TupleDesc};
+use redoubt_exec::{ExecContext, Storage};
+use redoubt_functions::{Env, Oid};
 use redoubt_page::Lsn;
-use redoubt_plan::facts::ForeignKey;
-use redoubt_plan::facts::{PgTrigger, TableRules};
-use redoubt_txn::{Isolation, LockMode, Snapshot};
+use redoubt_txn::{Isolation, Snapshot};
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -123,22 +117,47 @@ impl<'a> StatementScope<'a> {
             tx.txn(),
             catalog_snapshot.as_ref().unwrap_or(&snapshot),
         );
-        let mut scope = StatementScope {
+        let catalogs = tx.catalog.view_of(&store, store.lsn()).state();
+        if let Some(known) = &*tx.state.path.borrow()
+            && catalogs.is_some_and(|now| known.made_of.hold(&tx, now))
+        {
+            return Ok(StatementScope::over(
+                tx,
+                snapshot,
+                store,
+                known.path.to_vec(),
+                known.creation,
+                known.temporary_schema,
+            ));
+        }
+        let mut scope = StatementScope::over(tx, snapshot, store, Vec::new(), Creation::Nowhere, None);
+        scope.set_path()?;
+        Ok(scope)
+    }
+
+    #[inline(always)]
+    fn over(
+        tx: Transaction<'a>,
+        snapshot: Snapshot,
+        store: PageStore<'a>,
+        path: Vec<Oid>,
+        creation: Creation,
+        temporary_schema: Option<Oid>,
+    ) -> Self {
+        StatementScope {
             tx,
             store: store.following_locks(),
             first_store: store,
             snapshot,
-            path: Vec::new(),
+            path,
             path_for: (tx.settings.search_path(), tx.facts.user_oid()),
             called: RefCell::default(),
             cache: Default::default(),
-            creation: Creation::Nowhere,
-            temporary_schema: None,
+            creation,
+            temporary_schema,
             for_constraint: false,
             validates: false,
-        };
-        scope.set_path()?;
-        Ok(scope)
+        }
     }
 
     /// What was committed up to here is seen in the catalogs.
@@ -177,6 +196,7 @@ impl<'a> StatementScope<'a> {
     }
 
     /// The catalogs.
+    #[inline]
     pub fn catalog(&self) -> CatalogView<'_> {
         self.tx.catalog.view_of(&self.store, self.store.lsn())
     }
@@ -278,17 +298,11 @@ impl<'a> StatementScope<'a> {
             .any(|(known, role)| *known == function && *role != self.tx.facts.user_oid())
     }
 
-    /// Takes over the session's last search path, or works out a new one.
+    /// Works out the search path, and leaves it for later scopes.
+    #[cold]
     fn set_path(&mut self) -> PgResult<()> {
         let Some(catalogs) = self.first_catalog().state() else { return self.find_schemas() };
         let state = self.tx.state;
-        if let Some(known) =
-            state.path.borrow().as_ref().filter(|known| known.made_of.hold(&self.tx, catalogs))
-        {
-            self.path = known.path.to_vec();
-            (self.creation, self.temporary_schema) = (known.creation, known.temporary_schema);
-            return Ok(());
-        }
         self.find_schemas()?;
         let made_of = PathInputs {
             catalogs,
@@ -438,156 +452,6 @@ impl<'a> StatementScope<'a> {
                 "no schema has been selected to create in",
             )),
         }
-    }
-}
-
-impl Relations for StatementScope<'_> {
-    fn scans(&self) -> redoubt_exec::TransactionScans {
-        self.tx.state.ledger.borrow().scans.clone()
-    }
-
-    fn count_changes(&self, relid: Oid, changes: redoubt_exec::Changes) {
-        self.tx.count_changes(relid, changes);
-    }
-
-    fn log_change(&self, relid: Oid, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<()> {
-        match redoubt_catalog::system_catalog(relid) {
-            Some(catalog) => self.catalog_row_changed(catalog, old, new),
-            None => self.log_row(relid, old, new),
-        }
-    }
-
-    fn open(&self, relid: Oid) -> PgResult<OpenTable> {
-        self.open_table(relid)
-    }
-
-    fn lock_unchanged(&self, table: &Arc<redoubt_catalog::Relation>, mode: LockMode) -> PgResult<bool> {
-        Ok(self.try_open_relation(table.oid, mode)?.is_some_and(|now| Arc::ptr_eq(&now, table)))
-    }
-
-    fn has_old_catalogs(&self) -> bool {
-        self.first_catalog().state().is_none()
-    }
-
-    fn writing_plans(&self) -> &RefCell<Vec<redoubt_exec::WritingPlan>> {
-        &self.tx.state.writing
-    }
-
-    fn with_snapshot(
-        &self,
-        snapshot: Snapshot,
-        run: &mut dyn FnMut(&ExecContext<'_>) -> PgResult<()>,
-    ) -> PgResult<()> {
-        StatementScope::new(self.tx, snapshot)?.with_executor(run)
-    }
-
-    fn may_read(&self, relid: Oid, columns: &[i16]) -> PgResult<bool> {
-        self.tx.may_read(self, relid, columns)
-    }
-
-    fn is_under_policies(&self, relid: Oid) -> PgResult<bool> {
-        redoubt_analyze::is_under_policies(&self.catalog(), self.facts().user_oid(), &*self.relation(relid)?)
-    }
-
-    fn user(&self) -> Oid {
-        self.facts().user_oid()
-    }
-
-    fn as_user(&self, user: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
-        self.tx.as_user(user, run)
-    }
-
-    fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
-        self.tx.as_owner(self.relation(relid)?.owner, run)
-    }
-
-    fn in_next_command(
-        &self,
-        snapshot: &Snapshot,
-        run: &mut dyn FnMut(&ExecContext<'_>) -> PgResult<()>,
-    ) -> PgResult<()> {
-        let txn = self.tx.txn();
-        // Functions may have used later commands even if the one before has written nothing itself.
-        txn.command_for_write();
-        txn.advance_command()?;
-        self.with_snapshot(snapshot.at_command(txn.command()), run)
-    }
-
-    fn change_foreign(&self, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>> {
-        self.tx.host.change_foreign(self, change)
-    }
-
-    fn read_foreign(
-        &self,
-        read: &ForeignRead<'_>,
-        cursor: &mut Option<u64>,
-        take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-    ) -> PgResult<bool> {
-        if self.tx.settings.text(Parameter::RestrictNonsystemRelationKind).contains("foreign-table") {
-            let message = "access to non-system foreign table is restricted";
-            return Err(PgError::new(redoubt_error::code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-        }
-        self.tx.host.read_foreign(self, read, cursor, take)
-    }
-
-    fn rules_of(&self, relid: Oid) -> PgResult<Option<Arc<TableRules>>> {
-        self.tx.current_rules(self, relid)
-    }
-
-    fn compile(&self, expr: &Expr, desc: &TupleDesc) -> PgResult<RowEvaluator> {
-        self.check_may_compute([expr])?;
-        self.tx.with_planner(self, &self.tx.planner_settings(), |planner| {
-            redoubt_plan::plan_row(std::slice::from_ref(expr), desc, planner).map(RowEvaluator::new)
-        })
-    }
-
-    fn deferred(&self) -> &RefCell<DeferredEvents> {
-        &self.tx.state.triggers.deferred
-    }
-
-    fn function_properties(&self, function: Oid) -> PgResult<Option<Properties>> {
-        Ok(self.catalog().proc_by_oid(function)?.map(|row| row.properties()))
-    }
-
-    fn pushdown_mode(&self) -> redoubt_exec::PushdownMode {
-        redoubt_exec::PushdownMode::named(self.tx.settings.borrow().text(Parameter::StoragePushdown))
-    }
-
-    fn is_replica(&self) -> bool {
-        self.tx.settings.borrow().text(Parameter::SessionReplicationRole) == "replica"
-    }
-
-    fn is_enabled(&self, trigger: &PgTrigger) -> bool {
-        trigger.tgenabled == 'A' || trigger.tgenabled == if self.is_replica() { 'R' } else { 'O' }
-    }
-
-    fn condition_holds(&self, fired: &Fired<'_>) -> PgResult<bool> {
-        Ok(fired.trigger.tgqual.is_none() || self.tx.trigger_condition(fired)?)
-    }
-
-    fn fire(&self, fired: &Fired<'_>) -> PgResult<Option<Vec<redoubt_functions::Datum>>> {
-        match self.first_catalog().version() {
-            Some(_) => self.tx.fire_trigger_in(self, fired),
-            None => self.tx.fire_trigger(fired),
-        }
-    }
-
-    fn keys_of_pending_partitions(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
-        StatementScope::latest(self.tx)?.pending_copies_of(key)
-    }
-
-    fn internal_execution(&self, plan: &Arc<redoubt_plan::Plan>, params: &[Datum]) -> Box<Execution> {
-        self.execution_of(plan, params)
-    }
-
-    fn end_internal_execution(&self, execution: Box<Execution>) {
-        self.keep_execution(execution);
-    }
-
-    fn plan_internal(&self, text: &str, param_types: &[Oid]) -> PgResult<Arc<redoubt_plan::Plan>> {
-        let plan = self.tx.internal_plan(text, param_types)?;
-        self.tx.audit_key_action(&plan, text, param_types)?;
-        Ok(plan)
     }
 }
 

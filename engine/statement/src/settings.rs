@@ -377,7 +377,7 @@ impl Settings {
     pub fn bool(&self, parameter: Parameter) -> bool {
         match &self.values[parameter as usize].0 {
             Value::Bool(on) => *on,
-            other => unreachable!("{parameter:?} is not Boolean: {other:?}"),
+            other => of_another_kind(parameter, other),
         }
     }
 
@@ -386,15 +386,16 @@ impl Settings {
     pub fn int(&self, parameter: Parameter) -> i64 {
         match &self.values[parameter as usize].0 {
             Value::Int(number) => *number,
-            other => unreachable!("{parameter:?} is not an integer: {other:?}"),
+            other => of_another_kind(parameter, other),
         }
     }
 
     /// The value of a parameter that is a number with a fraction.
+    #[inline]
     pub fn real(&self, parameter: Parameter) -> f64 {
         match &self.values[parameter as usize].0 {
             Value::Real(number) => *number,
-            other => unreachable!("{parameter:?} is not a real number: {other:?}"),
+            other => of_another_kind(parameter, other),
         }
     }
 
@@ -403,7 +404,7 @@ impl Settings {
     pub fn text(&self, parameter: Parameter) -> &str {
         match &self.values[parameter as usize].0 {
             Value::Text(text) => text,
-            other => unreachable!("{parameter:?} is not text: {other:?}"),
+            other => of_another_kind(parameter, other),
         }
     }
 
@@ -474,6 +475,12 @@ impl Settings {
         self.search_path =
             split_identifiers(self.text(Parameter::SearchPath)).expect("checked when it was set").into();
     }
+}
+
+#[cold]
+#[inline(never)]
+fn of_another_kind(parameter: Parameter, value: &Value) -> ! {
+    unreachable!("{parameter:?} is of another kind: {value:?}")
 }
 
 fn is_custom(name: &str) -> bool {

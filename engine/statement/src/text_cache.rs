@@ -119,7 +119,9 @@ impl<'s> Transaction<'s> {
             plan.cached.note_custom(&custom);
             return Ok(Some((custom, look()?, Vec::new())));
         }
-        let Some(scope) = self.revalidate(&plan.cached, scope, look)? else { return Ok(None) };
+        if !self.revalidate_in(&plan.cached, &mut scope, look)? {
+            return Ok(None);
+        }
         let params = unless_transient(plan.bind(&scope, &literals))?.ok();
         Ok(params.map(|params| (plan.cached.planned.clone(), scope, params)))
     }

@@ -117,11 +117,13 @@ impl Txn {
     }
 
     /// The manager that it belongs to.
+    #[inline]
     pub fn manager(&self) -> &TxnManager {
         &self.txns
     }
 
     /// The connection that runs it.
+    #[inline]
     pub fn backend(&self) -> &Arc<Backend> {
         &self.backend
     }

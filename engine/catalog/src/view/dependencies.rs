@@ -56,6 +56,7 @@ impl Clone for Dependencies {
     }
 }
 
+#[inline]
 fn parts(state: CatalogState) -> [u64; 2] {
     [state.version.get(), state.own_changes]
 }

@@ -65,6 +65,19 @@ impl DeferredEvents {
         self.state.waiting.is_empty()
     }
 
+    /// Whether it is as new, so that the end of a transaction has nothing to do with it.
+    #[inline]
+    pub fn is_unused(&self) -> bool {
+        let DeferredEvents { queue, state: State { waiting, modes }, is_restricted, depth, saved } = self;
+        queue.is_unused()
+            && waiting.is_empty()
+            && modes.all.is_none()
+            && modes.named.is_empty()
+            && !is_restricted
+            && *depth == 0
+            && saved.is_empty()
+    }
+
     /// Whether an event waits that a change of this table has made.
     pub fn concern(&self, table: Oid) -> bool {
         self.state.waiting.values().any(|waiting| waiting.rules.relid == table)

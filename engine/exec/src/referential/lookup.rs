@@ -10,6 +10,9 @@ use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
 use redoubt_plan::facts::ForeignKey;
 use redoubt_txn::{Isolation, LockWait, RowLockMode};
 
+/// Room for a key that then seldom has to grow.
+const USUAL_KEY_BYTES: usize = 64;
+
 impl Firing<'_> {
     /// The referencing row at `tid` must find its key, unless that version of it is gone by now.
     pub(super) fn check_referencing(&mut self, key: &ForeignKey, tid: Tid, values: &[Datum]) -> PgResult<()> {
@@ -103,7 +106,7 @@ impl Firing<'_> {
 
     /// The index key for these values; nothing if no value of the referenced column's type is equal.
     pub(super) fn search_key(&self, key: &ForeignKey, values: &[Datum]) -> PgResult<Option<Vec<u8>>> {
-        let mut search = Vec::new();
+        let mut search = Vec::with_capacity(USUAL_KEY_BYTES);
         for column in &key.index.columns[..key.index.key_columns] {
             let at = key.referenced_columns.iter().position(|attno| *attno == column.attno);
             let at = at.ok_or_else(|| PgError::internal("a foreign key's index has other columns"))?;

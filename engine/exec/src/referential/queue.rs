@@ -48,6 +48,12 @@ const LENGTH_BYTES: u64 = 4;
 const NONE: u16 = u16::MAX;
 
 impl EventQueue {
+    /// Whether no event was ever added.
+    #[inline]
+    pub(crate) fn is_unused(&self) -> bool {
+        self.held.is_none()
+    }
+
     /// The position of the next event to be added.
     pub(crate) fn end(&self) -> Position {
         self.events.len() as u64 + self.spilled.as_ref().map_or(0, |spilled| spilled.end)

@@ -62,6 +62,10 @@ impl KeptExecutions {
     /// Evicts in no order of age: statements that come in turn would then all lose their executions.
     fn insert(&mut self, address: usize, new: Admitted) {
         self.evict(address);
+        if self.nodes + new.nodes > MAX_NODES {
+            let gone = self.by_plan.extract_if(|_, old| old.slot.strong_count() == 0);
+            self.nodes -= gone.map(|(_, old)| old.nodes).sum::<usize>();
+        }
         while self.nodes + new.nodes > MAX_NODES
             && let Some(&other) = self.by_plan.keys().nth(self.evictions % self.by_plan.len())
         {
