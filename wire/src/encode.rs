@@ -141,6 +141,10 @@ impl<D: Drain, R: Receive> Output<D, R> {
         self.pending.lock().buffer.extend_from_slice(&[b'Z', 0, 0, 0, 5, status]);
     }
 
+    fn empty_message(&self, kind: u8) {
+        self.pending.lock().buffer.extend_from_slice(&[kind, 0, 0, 0, 4]);
+    }
+
     fn copy_response(&mut self, kind: u8, format: Format, columns: usize) {
         self.message(kind, |buffer| {
             buffer.put_u8(format as u8);
@@ -267,7 +271,18 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
         let [high, low] = (values.len() as i16).to_be_bytes();
         self.row.extend_from_slice(&[b'D', 0, 0, 0, 0, high, low]);
         for (column, value) in columns.iter().zip(values) {
-            put_value(&mut self.row, column, value, env, self.encoding)?;
+            match value {
+                Datum::Null => self.row.extend_from_slice(&(-1_i32).to_be_bytes()),
+                Datum::Text(text)
+                    if io::is_verbatim(column.type_oid)
+                        && column.format == Format::Text
+                        && !self.encoding.is_converted() =>
+                {
+                    self.row.extend_from_slice(&(text.len() as i32).to_be_bytes());
+                    self.row.extend_from_slice(text.as_bytes());
+                }
+                _ => put_value(&mut self.row, column, value, env, self.encoding)?,
+            }
         }
         let length = i32::try_from(self.row.len() - 1).map_err(|_| {
             PgError::new(redoubt_error::code::PROGRAM_LIMIT_EXCEEDED, "result row is too large")
@@ -289,7 +304,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     }
 
     fn empty_query(&mut self) {
-        self.message(b'I', |_| {});
+        self.empty_message(b'I');
     }
 
     fn report(&mut self, report: &PgError, statement: &str) {
@@ -305,19 +320,19 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     }
 
     fn parse_complete(&mut self) {
-        self.message(b'1', |_| {});
+        self.empty_message(b'1');
     }
 
     fn bind_complete(&mut self) {
-        self.message(b'2', |_| {});
+        self.empty_message(b'2');
     }
 
     fn close_complete(&mut self) {
-        self.message(b'3', |_| {});
+        self.empty_message(b'3');
     }
 
     fn no_data(&mut self) {
-        self.message(b'n', |_| {});
+        self.empty_message(b'n');
     }
 
     fn parameter_description(&mut self, types: &[Oid]) {
@@ -331,7 +346,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     }
 
     fn portal_suspended(&mut self) {
-        self.message(b's', |_| {});
+        self.empty_message(b's');
     }
 
     fn copy_in(&mut self, format: Format, columns: usize) -> PgResult<()> {
@@ -371,7 +386,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     }
 
     fn copy_done(&mut self) {
-        self.message(b'c', |_| {});
+        self.empty_message(b'c');
     }
 
     fn notification(&mut self, process_id: i32, channel: &str, payload: &str) {
@@ -383,7 +398,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn put_value(
     row: &mut Vec<u8>,
     column: &OutputColumn,
@@ -391,10 +406,6 @@ fn put_value(
     env: &dyn Env,
     encoding: Encoding,
 ) -> PgResult<()> {
-    if matches!(value, Datum::Null) {
-        row.extend_from_slice(&(-1_i32).to_be_bytes());
-        return Ok(());
-    }
     let start = row.len();
     row.extend_from_slice(&[0; 4]);
     match column.format {

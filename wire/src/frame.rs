@@ -95,7 +95,7 @@ impl ExactSizeIterator for Values<'_> {}
 /// Reads a frame of [`next_frame`].
 ///
 /// After a fatal error the stream cannot be trusted any more (08P01). Others are about the encoding of a message's text.
-#[inline]
+#[inline(always)]
 pub fn read_message(frame: &[u8], encoding: Encoding) -> PgResult<Message<'_>> {
     let mut cursor = Cursor { body: &frame[5..] };
     Ok(match frame[0] {
@@ -171,7 +171,7 @@ pub fn function_call(frame: &[u8]) -> PgResult<FunctionCall<'_>> {
 }
 
 /// Takes the bytes of the next message off the front of `buf`, if all have arrived.
-#[inline]
+#[inline(always)]
 pub fn next_frame(buf: &mut BytesMut) -> PgResult<Option<BytesMut>> {
     if buf.len() < 5 {
         return Ok(None);

@@ -130,6 +130,7 @@ impl Session {
     ///
     /// # Errors
     /// `XX000` when there can be no thread for timers.
+    #[inline]
     pub(crate) fn start_statement_timer(&mut self) -> PgResult<()> {
         let timeout_ms = self.settings.int(Parameter::StatementTimeout) as u64;
         if timeout_ms > 0 && self.statement_timer.is_none() {
