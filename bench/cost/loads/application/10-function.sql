@@ -1,0 +1,2 @@
+\set i random(1, 2000)
+select quote(:i, 5);
