@@ -244,7 +244,9 @@ impl Engine {
 
     fn close_freed(&self) {
         let exists = |node: &RelNode| matches!(self.space.relation(RelKey::main(*node)), Ok(Some(_)));
-        self.heaps.write().retain(|node, _| exists(node));
+        for (_, heap) in self.heaps.write().extract_if(|node, _| !exists(node)) {
+            heap.is_freed.store(true, std::sync::atomic::Ordering::Relaxed);
+        }
         self.btrees.write().retain(|node, _| exists(node));
         self.gists.write().retain(|node, _| exists(node));
     }

@@ -76,6 +76,7 @@ pub struct Heap {
     /// Whether this is such a fork itself.
     is_overflow: bool,
     is_temporary: AtomicBool,
+    pub(crate) is_freed: AtomicBool,
     targets: [AtomicU32; TARGETS],
     /// How many blocks scans have had filtered in storage.
     filtered_blocks: AtomicU32,
@@ -88,6 +89,11 @@ pub struct Heap {
 impl Heap {
     pub(crate) fn open(space: Arc<Space>, txns: TxnManager, node: RelNode, table: TableId) -> PgResult<Self> {
         Self::open_fork(space, txns, RelKey::main(node), table)
+    }
+
+    /// Whether its storage has been freed. Idle sessions may hold the handle long after that.
+    pub fn is_freed(&self) -> bool {
+        self.is_freed.load(Ordering::Relaxed)
     }
 
     fn open_fork(space: Arc<Space>, txns: TxnManager, key: RelKey, table: TableId) -> PgResult<Self> {
@@ -106,6 +112,7 @@ impl Heap {
             overflow,
             is_overflow,
             is_temporary: false.into(),
+            is_freed: AtomicBool::new(false),
             targets,
             filtered_blocks: 0.into(),
             pieces_ahead: Mutex::default(),

@@ -257,7 +257,7 @@ impl Cache {
                 let has_room = room == Room::Memory || room == Room::File && entry.stretch.columns.is_empty();
                 has_room || now - entry.read_at < IDLE
             });
-            table.heap.strong_count() > 0
+            table.heap.upgrade().is_some_and(|heap| !heap.is_freed())
         });
         self.bytes = self
             .tables
@@ -292,5 +292,5 @@ pub fn tables_in_use() -> Vec<TableId> {
     let cache = CACHE.lock();
     let in_use =
         cache.tables.values().filter(|table| table.scanned_at.is_some_and(|at| at.elapsed() < IN_USE));
-    in_use.filter_map(|table| Some(table.heap.upgrade()?.table())).collect()
+    in_use.filter_map(|table| Some(table.heap.upgrade().filter(|heap| !heap.is_freed())?.table())).collect()
 }
