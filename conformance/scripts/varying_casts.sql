@@ -10,11 +10,14 @@ ALTER TABLE stamped ALTER later TYPE timestamptz, ALTER zoned TYPE timestamp;
 INSERT INTO stamped VALUES ('2021-01-02 03:00');
 TABLE stamped;
 ALTER TABLE stamped ADD written timestamptz GENERATED ALWAYS AS (at::timestamptz) STORED;
--- Its index follows it, also if an UPDATE of another column gives it a new value.
+-- Under other settings it keeps its value until a column that it reads is assigned, or ON CONFLICT updates the row.
 ALTER TABLE stamped ADD note text;
 CREATE INDEX ON stamped (later);
+CREATE UNIQUE INDEX ON stamped (at);
 SET TimeZone = 'UTC';
-UPDATE stamped SET note = 'moved';
+UPDATE stamped SET note = 'kept' RETURNING later;
+INSERT INTO stamped VALUES ('2020-01-02 03:00') ON CONFLICT (at) DO UPDATE SET note = 'kept' RETURNING later;
+UPDATE stamped SET at = at WHERE at > '2021-01-01' RETURNING later;
 SET enable_seqscan = off;
 SELECT note, (SELECT count(*) FROM stamped WHERE later = s.later) FROM stamped s;
 RESET enable_seqscan;

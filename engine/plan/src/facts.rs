@@ -366,6 +366,8 @@ pub struct TableRules {
     pub partition: Vec<Expr>,
     /// Stored generated columns, over range-table entry 0.
     pub generated: Vec<(i16, Expr)>,
+    /// Those of them whose values depend on settings, each with the columns that it reads.
+    pub mutable_generated: Vec<(i16, Vec<i16>)>,
     /// Foreign keys of this table.
     pub foreign_keys: Vec<Arc<ForeignKey>>,
     /// Foreign keys of other tables (or this one) that refer to it.

@@ -2,7 +2,9 @@
 
 use super::CatalogFacts;
 use crate::facts::TableRules;
-use redoubt_analyze::{VirtualColumns, analyze_check, analyze_generated};
+use redoubt_analyze::{
+    VirtualColumns, analyze_check, analyze_generated, ends_in_mutable_cast, references_of,
+};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
@@ -18,6 +20,7 @@ impl CatalogFacts<'_> {
             checks: Vec::new(),
             partition: self.partition_conditions(relation)?,
             generated: Vec::new(),
+            mutable_generated: Vec::new(),
             foreign_keys: Vec::new(),
             referenced_by: Vec::new(),
             triggers: relation.triggers.iter().filter(|trigger| trigger.fires()).cloned().collect(),
@@ -42,7 +45,11 @@ impl CatalogFacts<'_> {
                 PgError::internal(format!("generated column {} has no expression", attribute.name))
             })?;
             let raw = redoubt_sql::parse_expression(&default.expression)?;
-            rules.generated.push((attno, analyze_generated(&raw, attribute, &shape, self.analysis())?));
+            let expr = analyze_generated(&raw, attribute, &shape, self.analysis())?;
+            if !attribute.is_virtual() && ends_in_mutable_cast(&expr) {
+                rules.mutable_generated.push((attno, references_of(&expr).columns));
+            }
+            rules.generated.push((attno, expr));
         }
         for constraint in relation.foreign_keys().filter(|row| row.conenforced) {
             rules.foreign_keys.push(Arc::new(self.foreign_key(constraint)?));

@@ -217,7 +217,7 @@ impl ModifyTableState {
         if !x.before_row(node, TriggerEvent::Update, tid)? {
             return Ok(false);
         }
-        x.run(&node.generated)?;
+        regenerate(x, node)?;
         Ok(true)
     }
 
@@ -352,6 +352,22 @@ fn crosscheck(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()> {
         }
         _ => Ok(()),
     }
+}
+
+/// Computes an updated row's generated columns. One that depends on settings keeps its value unless what it reads may have changed.
+#[inline]
+fn regenerate<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<()> {
+    x.run(&node.generated)?;
+    for (attno, inputs) in &node.rules.mutable_generated {
+        if let Some(old) = node.old_row
+            && !node.assigned.iter().any(|(column, _)| inputs.contains(column))
+            && !node.rules.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Update))
+        {
+            let value = x.get(old.plus(*attno as usize - 1)).clone();
+            x.set(node.new_row.plus(*attno as usize - 1), value);
+        }
+    }
+    Ok(())
 }
 
 /// How strongly a row is locked before its new values are known: as if every assigned column changed.
