@@ -31,6 +31,8 @@ pub const BLOCK_PAYLOAD_BYTES: usize = 16 * 1024 - HEADER_BYTES;
 pub const MIN_CHUNK_BYTES: usize = 1024 * 1024;
 /// Chunks that are read in together by who has to look into many: on a busy machine each read waits for its turn.
 pub const CHUNKS_AT_ONCE: usize = 8;
+/// The most elements that a vector keeps room for from one write to the next.
+pub(crate) const KEPT_CAPACITY: usize = 1024;
 
 /// While writes are this long on average, new files are not filled with zeroes first. The file system then has to note each
 /// write, which costs less than writing everything twice.
@@ -193,7 +195,9 @@ impl<S: Storage> Log<S> {
                 records_at += group.body.len();
             }
         }
-        self.layout.set(layout);
+        if groups.len() <= KEPT_CAPACITY {
+            self.layout.set(layout);
+        }
         Ok(count)
     }
 

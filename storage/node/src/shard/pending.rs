@@ -8,7 +8,7 @@ use redoubt_protocol::{ControlToken, PersistToken, Positions, RecordBatch, Segme
 use crate::log::block::{BlockKind, MAX_NODES};
 use crate::log::entry::CopySet;
 use crate::log::packing::Packer;
-use crate::log::ring::Group;
+use crate::log::ring::{Group, KEPT_CAPACITY};
 
 /// How far back an intent looks for an equal one of another node.
 const LOOK_BACK: usize = 8;
@@ -225,6 +225,8 @@ impl Pending {
     pub fn carry(&mut self, load: Load) {
         assert!(self.carried.groups.is_empty(), "what was carried before was taken first");
         self.carried = load;
+        self.carried.groups.shrink_to(KEPT_CAPACITY);
+        self.carried.completes.shrink_to(KEPT_CAPACITY);
     }
 }
 

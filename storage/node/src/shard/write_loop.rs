@@ -16,10 +16,8 @@ use super::taking::Arrival;
 use super::{PEERS, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::inbox::Changes;
+use crate::log::ring::KEPT_CAPACITY;
 use crate::state::{put_history, put_segment};
-
-/// Room for more messages than this is given back after a turn.
-const KEPT_MESSAGES: usize = 1024;
 
 /// A segment whose first state is on its way to the log.
 pub(super) struct Creation {
@@ -107,7 +105,8 @@ impl<S: Storage> Shard<S> {
             }
         }
         changes.origins.clear();
-        changes.messages.shrink_to(KEPT_MESSAGES);
+        changes.messages.shrink_to(KEPT_CAPACITY);
+        changes.origins.shrink_to(KEPT_CAPACITY);
     }
 
     /// `woken` is the group that was woken last in this turn: the copies of a batch come one after another.
@@ -364,6 +363,7 @@ impl<S: Storage> Shard<S> {
             self.take_outputs(slot, core);
         }
         completed.clear();
+        completed.shrink_to(KEPT_CAPACITY);
     }
 
     /// Begins a new lap, unless only what is urgent may have the chunks that are left. Returns whether there is
