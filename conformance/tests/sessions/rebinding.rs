@@ -128,3 +128,13 @@ fn idle_statements_of_a_thousand_sessions_stay_small() {
     println!("{each_bytes} bytes for each idle statement");
     assert!(each_bytes < CEILING_BYTES, "{each_bytes} bytes for each idle statement");
 }
+
+#[test]
+fn a_bound_change_needs_the_privileges_of_the_role_that_executes_it() {
+    let (_server, mut client) = prepared("bound_role", "UPDATE t SET word = '' WHERE id = $1");
+    ask(&mut client, "BEGIN; CREATE ROLE visitor");
+    sync(&mut client, &[bind("p", "s", "2", &[])]);
+    ask(&mut client, "SET ROLE visitor");
+    let answer = gist(&sync(&mut client, &[execute("p", 0)]));
+    assert!(answer.contains("42501"), "{answer}");
+}

@@ -488,6 +488,10 @@ impl Session {
             (None, Some(earlier)) => StatementScope::renewed(self.tx(), earlier),
             (None, None) => StatementScope::current(self.tx()),
         }?;
+        if !is_locked && suspended.is_none() && !changes_nothing(&planned.plan) {
+            // A command since Bind may have changed the role or its privileges.
+            self.tx().check_privileges(&scope, planned)?;
+        }
         let mut execution = suspended.unwrap_or_else(|| {
             let (plan, params) = (&planned.plan, &portal.params);
             let mut execution = match limit == u64::MAX || changes_nothing(plan) {
