@@ -9,6 +9,7 @@ mod agg;
 mod agg_call;
 mod analyzer;
 mod assign;
+mod attribute_kind;
 mod body;
 mod candidate;
 mod coerce;

@@ -8,6 +8,7 @@ use redoubt_error::PgError;
 use redoubt_functions::{Oid, TupleDesc};
 use std::sync::Arc;
 
+pub use crate::attribute_kind::AttributeKind;
 pub use crate::conflict::ConflictTarget;
 pub use crate::query_expr::*;
 pub use crate::returning::Returned;

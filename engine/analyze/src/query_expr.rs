@@ -299,7 +299,7 @@ pub struct Var {
     /// Index into the range table of the query `levels_up` levels up.
     pub rt: usize,
     /// 1-based column; 0 is the whole row; negative are system columns (-1 ctid, -2 xmin,
-    /// -3 cmin, -4 xmax, -5 cmax, -6 tableoid).
+    /// -3 cmin, -4 xmax, -5 cmax, -6 tableoid) and the planner's presence. [`Var::kind`] tells them apart.
     pub attno: i16,
     /// `pg_type.oid`.
     pub type_oid: Oid,

@@ -7,7 +7,7 @@ use crate::node::{NodeId, Plan};
 use crate::program::Program;
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::Slot;
-use redoubt_analyze::query::{CommandType, Expr};
+use redoubt_analyze::query::{AttributeKind, CommandType, Expr};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::TupleDesc;
 
@@ -58,7 +58,7 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         program.append(step);
         outputs.push(slot);
     }
-    if builder.columns.keys().any(|(_, attno)| *attno < 0) {
+    if builder.columns.keys().any(|(_, attno)| AttributeKind::of(*attno) == AttributeKind::System) {
         return Err(PgError::unsupported("system columns in expressions over a table's rows"));
     }
     if !builder.subplans.is_empty() {

@@ -7,10 +7,9 @@
 use super::ExplainContext;
 use super::names::Names;
 use crate::node::{NodeKind, Plan};
-use crate::planner::prep::placeholder;
 use crate::range::RangeKind;
 use crate::subplan::{SubPlanId, SubPlanKind};
-use redoubt_analyze::query::{CallForm, Expr, Var};
+use redoubt_analyze::query::{AttributeKind, CallForm, Expr, Var};
 use redoubt_analyze::visit;
 use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
 use redoubt_error::PgResult;
@@ -185,7 +184,7 @@ impl Printer<'_> {
         }
         let column = match var.attno {
             0 => return Ok(format!("{}.*", quote_identifier(self.names.qualifier(var.rt)))),
-            placeholder::PRESENCE => return Ok("true".to_owned()),
+            _ if var.kind() == AttributeKind::Presence => return Ok("true".to_owned()),
             -1 => "ctid".to_owned(),
             -2 => "xmin".to_owned(),
             -3 => "cmin".to_owned(),

@@ -7,7 +7,7 @@ use crate::explain::range_of;
 use crate::node::{NodeKind, PlanNode};
 use crate::planner::children;
 use crate::range::RangeKind;
-use redoubt_analyze::query::{ColumnType, Expr};
+use redoubt_analyze::query::{AttributeKind, ColumnType, Expr};
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::types;
@@ -33,7 +33,7 @@ impl Explainer<'_> {
             exprs.extend(
                 self.live_columns(node)
                     .into_iter()
-                    .filter(|column| matches!(column, Expr::Var(var) if var.attno < 0)),
+                    .filter(|column| matches!(column, Expr::Var(var) if var.kind() == AttributeKind::System)),
             );
         }
         let texts: Vec<String> = exprs.into_iter().map(print).collect::<PgResult<_>>()?;

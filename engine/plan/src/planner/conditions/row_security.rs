@@ -12,7 +12,7 @@ use crate::planner::prep::common_conjuncts::canonical_conjuncts;
 use crate::planner::relset::RelSet;
 use crate::slot::RowSlots;
 use redoubt_analyze::properties;
-use redoubt_analyze::query::{CheckedRow, CommandType, Expr, PolicyCheck};
+use redoubt_analyze::query::{AttributeKind, CheckedRow, CommandType, Expr, PolicyCheck};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use std::rc::Rc;
@@ -132,7 +132,7 @@ impl Builder<'_> {
         }
         let mut result = Ok(());
         inspect::replace_vars(condition, &mut |var| {
-            if var.rt != target.range || var.attno >= 0 {
+            if var.rt != target.range || var.kind() != AttributeKind::System {
                 return None;
             }
             if var.attno != TABLEOID {

@@ -393,7 +393,7 @@ impl Builder<'_> {
         let mut found: Vec<(i16, Slot)> = self
             .columns
             .iter()
-            .filter(|((of, attno), _)| *of == range && *attno < 0)
+            .filter(|((of, attno), _)| *of == range && AttributeKind::of(*attno) == AttributeKind::System)
             .map(|((_, attno), slot)| (*attno, *slot))
             .collect();
         found.sort_unstable();

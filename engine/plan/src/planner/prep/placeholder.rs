@@ -6,7 +6,7 @@
 //!
 //! The value is computed at each use, so it must not be volatile.
 
-use crate::builder::{Builder, column_var};
+use crate::builder::Builder;
 use crate::join::JoinType;
 use crate::node::NodeId;
 use crate::planner::level::{JoinTree, Level, LevelPlanner};
@@ -18,8 +18,6 @@ use redoubt_analyze::visit;
 use redoubt_functions::Datum;
 use std::collections::BTreeMap;
 
-/// The attribute number of the presence column.
-pub(crate) const PRESENCE: i16 = -100;
 /// A placeholder is computed wherever it is used, for each joined row. It may cost so many operators, which is less than
 /// a subquery or a call of a user's function does.
 const MAX_OPERATORS: f64 = 50.0;
@@ -28,7 +26,7 @@ const MAX_COPIES: usize = 16;
 
 /// The presence column of a relation.
 pub(crate) fn presence(witness: usize) -> Expr {
-    column_var(witness, PRESENCE, BOOL_TYPE)
+    Expr::Var(Var::presence(witness))
 }
 
 /// A value that is NULL where the witness has no row.
@@ -134,8 +132,10 @@ impl Builder<'_> {
         if let Some(witness) =
             path.relids.singleton().filter(|range| level.witnesses.contains(*range) && !passes_on)
         {
-            let step =
-                Step::Copy { from: self.constant(Datum::Bool(true)), to: self.column(witness, PRESENCE) };
+            let step = Step::Copy {
+                from: self.constant(Datum::Bool(true)),
+                to: self.column(witness, Var::presence(witness).attno),
+            };
             self.node_mut(node).project.append(Program { steps: [step].into() });
         }
     }

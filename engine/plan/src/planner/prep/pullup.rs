@@ -8,7 +8,7 @@
 //! Their columns must not be volatile. As in PostgreSQL, columns and conditions may be able to fail.
 
 use super::common_conjuncts::canonical_conjuncts;
-use super::placeholder::{self, PRESENCE};
+use super::placeholder;
 use super::prepare::join_tree;
 use crate::facts::Rewrite;
 use crate::join::JoinType;
@@ -346,21 +346,22 @@ impl LevelPlanner<'_, '_> {
         let names = &self.builder.ranges[range].column_names;
         let witnesses = &mut self.witnesses;
         let mut replace = |var: &Var| {
-            let value = match var.attno {
+            let value = match var.kind() {
                 _ if var.rt != range => return None,
-                PRESENCE => super::fold::bool_const(true),
-                0 => {
+                AttributeKind::System => return None,
+                AttributeKind::Presence => super::fold::bool_const(true),
+                AttributeKind::WholeRow => {
                     let ty = ColumnType { type_oid: var.type_oid, typmod: -1, collation: 0 };
                     Expr::Row { fields: values.clone(), ty, names: names.clone() }
                 }
-                attno => values[usize::try_from(attno - 1).ok()?].clone(),
+                AttributeKind::Column(at) => values[at].clone(),
             };
-            let Some(witness) = witness.filter(|_| var.attno <= 0 || !is_column[var.attno as usize - 1])
-            else {
+            let is_plain = || matches!(var.kind(), AttributeKind::Column(at) if is_column[at]);
+            let Some(witness) = witness.filter(|_| !is_plain()) else {
                 return Some(value);
             };
             witnesses.insert(witness);
-            Some(if var.attno == PRESENCE {
+            Some(if var.kind() == AttributeKind::Presence {
                 placeholder::presence(witness)
             } else {
                 placeholder::new(witness, value)

@@ -5,7 +5,6 @@ use crate::builder::Builder;
 use crate::node::{NodeId, NodeKind, SetCall};
 use crate::planner::level::Level;
 use crate::planner::path::{Path, PathKind};
-use crate::planner::prep::placeholder::PRESENCE;
 use crate::program::CallSite;
 use crate::range::RangeKind;
 use crate::scan::*;
@@ -338,8 +337,13 @@ impl Builder<'_> {
     /// Fills in which columns the table scans deliver, once every expression is compiled.
     pub(crate) fn fill_scans(&mut self) {
         let mut by_range = ColumnsByRange::new();
-        for (&(range, attno), &slot) in self.columns.iter().filter(|((_, attno), _)| *attno != PRESENCE) {
-            by_range.entry(range).or_default().push((attno, slot));
+        for (&(range, attno), &slot) in &self.columns {
+            match AttributeKind::of(attno) {
+                AttributeKind::Presence => {}
+                AttributeKind::Column(_) | AttributeKind::WholeRow | AttributeKind::System => {
+                    by_range.entry(range).or_default().push((attno, slot));
+                }
+            }
         }
         for columns in by_range.values_mut() {
             columns.sort_unstable();
@@ -365,7 +369,11 @@ impl Builder<'_> {
                 },
             };
             scan.columns = columns.iter().filter(|(attno, _)| *attno > 0).copied().collect();
-            scan.system = columns.iter().filter(|(attno, _)| *attno < 0).copied().collect();
+            scan.system = columns
+                .iter()
+                .filter(|(attno, _)| AttributeKind::of(*attno) == AttributeKind::System)
+                .copied()
+                .collect();
             scan.whole_row = columns.iter().find(|(attno, _)| *attno == 0).map(|(_, slot)| *slot);
             let item = self.ranges[scan.range].parent.unwrap_or(scan.range);
             scan.row_type = self.row_types.get(&item).copied().unwrap_or(types::RECORD);

@@ -1,0 +1,46 @@
+//! What the attribute number of a [`Var`] stands for.
+
+use crate::query::{Position, Var};
+
+/// What an attribute number stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AttributeKind {
+    /// The column at this place, from 0.
+    Column(usize),
+    /// All columns, as one value.
+    WholeRow,
+    /// A system column, which a scan of a table delivers.
+    System,
+    /// True in every row of its relation, and NULL where an outer join lacks the row. No scan delivers it, and only an
+    /// `Expr::Placeholder` reads it.
+    Presence,
+}
+
+const PRESENCE_ATTNO: i16 = i16::MIN / 2;
+
+impl AttributeKind {
+    /// The kind of an attribute number.
+    #[inline]
+    pub fn of(attno: i16) -> AttributeKind {
+        match attno {
+            1.. => AttributeKind::Column(attno as usize - 1),
+            0 => AttributeKind::WholeRow,
+            PRESENCE_ATTNO => AttributeKind::Presence,
+            _ => AttributeKind::System,
+        }
+    }
+}
+
+impl Var {
+    /// The [presence](AttributeKind::Presence) of a range-table entry.
+    pub fn presence(rt: usize) -> Var {
+        let (type_oid, position) = (redoubt_functions::types::BOOL, Position::default());
+        Var { rt, attno: PRESENCE_ATTNO, type_oid, typmod: -1, collation: 0, levels_up: 0, position }
+    }
+
+    /// What it stands for.
+    #[inline]
+    pub fn kind(&self) -> AttributeKind {
+        AttributeKind::of(self.attno)
+    }
+}
