@@ -2,6 +2,7 @@
 //!
 //! pgwire writes its messages. [`Fields`] reads the server's, because pgwire's decoders panic on a short one.
 
+mod connect;
 mod conninfo;
 mod login;
 mod results;
@@ -30,7 +31,8 @@ const SET_UP: &str = "SET search_path = pg_catalog; SET timezone = 'UTC'; SET da
 /// A session on another server.
 pub struct Remote {
     stream: Box<dyn Stream>,
-    address: Address,
+    /// Where cancel requests go.
+    address: socket2::SockAddr,
     input: Vec<u8>,
     /// How much of `input` has been handed out.
     taken: usize,
@@ -98,9 +100,10 @@ impl Remote {
         let (address, deadline) =
             (Address::of(info)?, info.duration_s("connect_timeout")?.map(|time| Instant::now() + time));
         let open = || {
+            let stream = transport::open(&address, info, deadline)?;
             let mut remote = Remote {
-                stream: transport::open(&address, info, deadline)?,
-                address: address.clone(),
+                address: stream.socket().peer_addr().map_err(failure)?,
+                stream,
                 input: Vec::new(),
                 taken: 0,
                 cancel_key: Vec::new(),
@@ -116,7 +119,8 @@ impl Remote {
             Ok(remote)
         };
         open().map_err(|error: PgError| match error.code() {
-            found if found == code::ADMIN_SHUTDOWN || redoubt_txn::Interrupt::has_canceled(&error) => error,
+            code::ADMIN_SHUTDOWN | code::OUT_OF_MEMORY => error,
+            _ if redoubt_txn::Interrupt::has_canceled(&error) => error,
             _ => failure(format!("connection to server {address} failed: {}", error.message())),
         })
     }

@@ -1,5 +1,6 @@
 //! Sockets to other servers, and TLS over them.
 
+use super::connect::connect;
 use super::{CLEARING_UP, ConnectionInfo, attempt, failure, violation};
 use redoubt_error::PgResult;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -9,13 +10,13 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme, StreamOwned,
 };
-use socket2::{Socket, TcpKeepalive};
-use std::io::{self, ErrorKind, Read, Write};
-use std::sync::{Arc, mpsc};
+use socket2::{SockAddr, Socket, TcpKeepalive, Type};
+use std::io::{self, Read, Write};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long an interrupt may go unnoticed.
-const LOOK: Duration = Duration::from_millis(100);
+pub(super) const LOOK: Duration = Duration::from_millis(100);
 const TLS_REQUEST: u32 = 80_877_103;
 const CANCEL_REQUEST: u32 = 80_877_102;
 
@@ -53,13 +54,6 @@ impl Address {
             host => Address::Tcp(host.unwrap_or("localhost").into(), port),
         })
     }
-
-    fn connect(&self) -> io::Result<Socket> {
-        Ok(match self {
-            Address::Tcp(host, port) => std::net::TcpStream::connect((host.as_str(), *port))?.into(),
-            Address::Unix(path) => std::os::unix::net::UnixStream::connect(path)?.into(),
-        })
-    }
 }
 
 impl std::fmt::Display for Address {
@@ -80,10 +74,7 @@ pub(super) fn open(
     if !["disable", "allow", "prefer", "require", "verify-ca", "verify-full"].contains(&mode) {
         return Err(failure(format!("invalid sslmode value: \"{mode}\"")));
     }
-    let target = address.clone();
-    let connected = aside(move || target.connect()).map_err(failure)?;
-    let mut socket =
-        until_done(deadline, || connected.recv_timeout(LOOK).unwrap_or(Err(ErrorKind::WouldBlock.into())))?;
+    let mut socket = connect(address, deadline)?;
     socket.set_read_timeout(Some(LOOK)).and(socket.set_write_timeout(Some(LOOK))).map_err(failure)?;
     let Address::Tcp(host, _) = address else { return Ok(Box::new(socket)) };
     tune(&socket, info)?;
@@ -106,27 +97,25 @@ pub(super) fn open(
 }
 
 /// Asks the server to cancel a session's statement, and waits until it has taken the request.
-pub(super) fn cancel(address: &Address, key: &[u8]) {
-    let (address, request) =
-        (address.clone(), [[16, CANCEL_REQUEST].map(u32::to_be_bytes).as_flattened(), key].concat());
-    let sent = aside(move || {
-        let mut socket = address.connect()?;
-        socket.set_read_timeout(Some(CLEARING_UP))?;
+pub(super) fn cancel(server: &SockAddr, key: &[u8]) {
+    let request = [[16, CANCEL_REQUEST].map(u32::to_be_bytes).as_flattened(), key].concat();
+    let send = || {
+        let mut socket = Socket::new(server.domain(), Type::STREAM, None)?;
+        // The limit on writes holds for connecting too.
+        socket.set_write_timeout(Some(CLEARING_UP / 2))?;
+        socket.set_read_timeout(Some(CLEARING_UP / 2))?;
+        socket.connect(server)?;
         socket.write_all(&request)?;
         socket.read(&mut [0])
-    });
+    };
     // If it has failed, the statement's answer will be late, which the caller sees.
-    let _outcome = sent.map(|sent| redoubt_buffer::blocking(|| sent.recv_timeout(CLEARING_UP)));
+    let _outcome = redoubt_buffer::blocking(send);
 }
 
-/// Resolving a name and connecting cannot be interrupted, so another thread does them.
-fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<mpsc::Receiver<T>> {
-    let (sender, receiver) = mpsc::channel();
-    std::thread::Builder::new().name("connect".into()).spawn(move || sender.send(work()).is_ok())?;
-    Ok(receiver)
-}
-
-fn until_done<T>(deadline: Option<Instant>, mut call: impl FnMut() -> io::Result<T>) -> PgResult<T> {
+pub(super) fn until_done<T>(
+    deadline: Option<Instant>,
+    mut call: impl FnMut() -> io::Result<T>,
+) -> PgResult<T> {
     loop {
         if let Some(done) = attempt(deadline, &mut call)? {
             return Ok(done);

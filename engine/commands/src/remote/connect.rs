@@ -1,0 +1,91 @@
+//! Reaching another server, so that an attempt that is given up leaves no socket and no thread for long.
+
+use super::transport::{Address, LOOK, until_done};
+use super::{check_patience, failure};
+use redoubt_error::PgResult;
+use socket2::{SockAddr, Socket, Type};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc;
+use std::time::Instant;
+
+/// The C library's resolver cannot be interrupted, so each look-up has a thread until it ends. Further ones wait.
+const MAX_RESOLVERS: usize = 8;
+/// What Linux says when a connection is not made within the socket's timeout, at first and when asked again.
+const EINPROGRESS: i32 = 115;
+const EALREADY: i32 = 114;
+
+static RESOLVERS: AtomicUsize = AtomicUsize::new(0);
+
+/// A socket to the first of the server's addresses that accepts.
+pub(super) fn connect(address: &Address, deadline: Option<Instant>) -> PgResult<Socket> {
+    let candidates = match address {
+        Address::Unix(path) => vec![SockAddr::unix(path).map_err(failure)?],
+        Address::Tcp(host, port) => resolve(host, *port, deadline)?.into_iter().map(SockAddr::from).collect(),
+    };
+    let mut last_error = io::Error::other("the host has no address");
+    for candidate in &candidates {
+        match connect_to(candidate, deadline)? {
+            Ok(socket) => return Ok(socket),
+            Err(error) => last_error = error,
+        }
+    }
+    Err(failure(last_error))
+}
+
+/// The outer error is an interrupt or the deadline, after which no other address is tried.
+fn connect_to(server: &SockAddr, deadline: Option<Instant>) -> PgResult<io::Result<Socket>> {
+    let opened = Socket::new(server.domain(), Type::STREAM, None);
+    // The limit on writes holds for connecting too.
+    let socket = match opened.and_then(|socket| socket.set_write_timeout(Some(LOOK)).map(|()| socket)) {
+        Ok(socket) => socket,
+        failed => return Ok(failed),
+    };
+    let is_pending = |error: &io::Error| {
+        matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
+            || matches!(error.raw_os_error(), Some(EINPROGRESS | EALREADY))
+    };
+    loop {
+        match redoubt_buffer::blocking(|| socket.connect(server)) {
+            Err(error) if is_pending(&error) => check_patience(deadline)?,
+            result => return Ok(result.map(|()| socket)),
+        }
+    }
+}
+
+fn resolve(host: &str, port: u16, deadline: Option<Instant>) -> PgResult<Vec<SocketAddr>> {
+    if let Ok(address) = host.parse::<IpAddr>() {
+        return Ok(vec![SocketAddr::new(address, port)]);
+    }
+    let (sender, resolved) = mpsc::channel();
+    let resolver = until_done(deadline, || {
+        Resolver::take().ok_or_else(|| {
+            let _nothing_is_sent = resolved.recv_timeout(LOOK / 10);
+            ErrorKind::WouldBlock.into()
+        })
+    })?;
+    let name = (host.to_owned(), port);
+    let look_up = move || {
+        let _resolver = resolver;
+        sender.send(name.to_socket_addrs().map(Vec::from_iter)).is_ok()
+    };
+    std::thread::Builder::new().name("resolve".into()).spawn(look_up).map_err(failure)?;
+    until_done(deadline, || resolved.recv_timeout(LOOK).unwrap_or(Err(ErrorKind::WouldBlock.into())))
+}
+
+/// One of the [`MAX_RESOLVERS`].
+struct Resolver;
+
+impl Resolver {
+    fn take() -> Option<Resolver> {
+        let one_more = |taken| (taken < MAX_RESOLVERS).then_some(taken + 1);
+        RESOLVERS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok().map(|_| Resolver)
+    }
+}
+
+impl Drop for Resolver {
+    fn drop(&mut self) {
+        RESOLVERS.fetch_sub(1, Ordering::Relaxed);
+    }
+}
