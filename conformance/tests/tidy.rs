@@ -22,10 +22,11 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("sim", &["crypto", "page", "protocol", "io", "node"]),
     ("version", &[]),
     ("error", &[]),
-    ("functions", &["error", "version"]),
-    ("sql", &["error", "version"]),
-    ("buffer", &["crypto", "page", "client", "error", "version"]),
-    ("txn", &["page", "buffer", "error", "version"]),
+    ("interrupts", &["error"]),
+    ("functions", &["interrupts", "error", "version"]),
+    ("sql", &["interrupts", "error", "version"]),
+    ("buffer", &["crypto", "page", "client", "interrupts", "error", "version"]),
+    ("txn", &["page", "buffer", "interrupts", "error", "version"]),
     ("access", &["page", "buffer", "txn", "functions", "error"]),
     ("catalog", &["page", "buffer", "txn", "access", "functions", "error", "version"]),
     ("analyze", &["sql", "catalog", "functions", "error", "version"]),
@@ -428,6 +429,14 @@ fn heaps_are_opened_in_one_place() {
         ALLOWED.map(PathBuf::from),
         "use open_relation"
     );
+}
+
+/// In the planner a negative attribute number need not be a system column.
+#[test]
+fn the_planner_asks_an_attribute_for_its_kind() {
+    let compares = |path: &PathBuf| ["attno < 0", "attno >= 0"].iter().any(|form| read(path).contains(form));
+    let found = Vec::from_iter(tracked("engine/plan/src/*.rs").into_iter().filter(compares));
+    assert!(found.is_empty(), "match on AttributeKind: {found:?}");
 }
 
 /// Private answers to these questions have drifted apart, and given wrong results.

@@ -41,8 +41,9 @@ const TOP: &str = "
 const SESSIONS: &str = "
     SELECT pid, usename AS role, datname AS database, application_name, state, query, query_start::text,
         wait_event_type || ':' || wait_event AS wait, extract(epoch FROM now() - xact_start) AS transaction_s,
-        CASE WHEN wait_event_type = 'Lock' THEN pg_blocking_pids(pid) ELSE '{}' END AS blockers
-    FROM pg_stat_activity WHERE pid <> pg_backend_pid() ORDER BY xact_start, pid";
+        CASE WHEN wait_event_type = 'Lock' THEN pg_blocking_pids(pid) ELSE '{}' END AS blockers, session_bytes
+    FROM pg_stat_activity LEFT JOIN redoubt_session_memory() USING (pid)
+    WHERE pid <> pg_backend_pid() ORDER BY xact_start, pid";
 
 /// The session may have gone on to another statement while the user was asked.
 const CANCEL: &str =

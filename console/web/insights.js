@@ -103,6 +103,7 @@ export function sessionsPage({ sessions }) {
       waiters.has(row.pid) && chip('bad', `blocks ${counted(waiters.get(row.pid).length, 'session')}`),
     ],
     'Transaction': row => row.transaction_s != null && `${Math.max(0, row.transaction_s).toFixed(1)} s`,
+    'Memory': row => row.session_bytes != null && `${(row.session_bytes / 2 ** 20).toFixed(1)} MB`,
     'Statement': row => code(row.query),
     '': stopButton,
   }))];

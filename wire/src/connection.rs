@@ -5,9 +5,10 @@
 //! durable up to what the answers tell of, for the socket to take them, for a dependency of
 //! the next statement, and for the admission of a transaction.
 
-use crate::encode::{Drain, Output, Receive};
-use crate::frame::{Message, function_call, next_copy_data, next_frame, read_message, violation};
+use crate::encode::{Drain, Output};
+use crate::frame::{Message, function_call, next_frame, read_message, violation};
 use crate::handover::{Luggage, Ticket};
+use crate::incoming::Incoming;
 use crate::socket::Socket;
 use crate::startup::connection_lost;
 use crate::wakeup::Wakeup;
@@ -15,13 +16,13 @@ use crate::workers::{admission, wait_for};
 use bytes::{BufMut, BytesMut};
 use pgwire::messages::PgWireFrontendMessage;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_session::{Client, CopyData, Hold, Instance, Lifeline, Session, Wait};
+use redoubt_session::{Client, Hold, Instance, Lifeline, Session, Wait};
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, WriteHalf};
 
 /// Buffers that one large message or result has grown are given back above this size.
 const KEEP_BYTES: usize = 64 * 1024;
@@ -34,8 +35,6 @@ const SEND_BUFFER_BYTES: usize = 8192;
 
 /// How often a write that waits looks whether its session has been terminated.
 const LOOK_AROUND: Duration = Duration::from_millis(50);
-/// How often a COPY that waits for its client looks whether its thread is wanted.
-const READ_LOOK_AROUND: Duration = Duration::from_secs(1);
 
 /// The stream's half for answers, through which long results and notices leave early.
 struct Outgoing<S> {
@@ -137,39 +136,6 @@ fn is_provisional(mut answers: &[u8]) -> bool {
     answers == b"Z\0\0\0\x05T"
 }
 
-/// The stream's other half, and what has been read and not been carried out.
-struct Incoming<S> {
-    half: ReadHalf<S>,
-    bytes: BytesMut,
-    woken: Arc<Wakeup>,
-}
-
-impl<S: AsyncRead + Send> Receive for Incoming<S> {
-    fn receive(&mut self, data: &mut Vec<u8>, patience: Option<Duration>) -> PgResult<CopyData> {
-        loop {
-            if let Some(found) = next_copy_data(&mut self.bytes, data)? {
-                return Ok(found);
-            }
-            let Incoming { half, bytes, woken } = self;
-            let read = Wait::ClientRead.during(|| {
-                wait_for(async {
-                    tokio::select! {
-                        biased;
-                        read = half.read_buf(bytes) => Some(read),
-                        () = woken.wait() => None,
-                        () = tokio::time::sleep(patience.unwrap_or(READ_LOOK_AROUND)) => None,
-                    }
-                })
-            });
-            match read {
-                None => return Ok(CopyData::Interrupted),
-                Some(Ok(0)) => return Err(connection_lost(std::io::ErrorKind::UnexpectedEof.into())),
-                Some(read) => read.map_err(connection_lost)?,
-            };
-        }
-    }
-}
-
 /// One client's connection.
 pub struct Connection<S> {
     output: Output<Outgoing<S>, Incoming<S>>,
@@ -228,7 +194,7 @@ where
             lifeline: session.lifeline(),
             instance: instance.clone(),
         };
-        let incoming = Incoming { half: reader, bytes: input, woken };
+        let incoming = Incoming::new(reader, input, woken);
         Connection {
             output: Output::new(outgoing, incoming),
             session,
@@ -241,8 +207,13 @@ where
 
     /// Serves it until it ends. `movable` is its socket, unless that is encrypted.
     pub async fn run(mut self, movable: Option<&Socket>) {
+        let account = self.session.lifeline().memory().clone();
         loop {
-            match self.round().await {
+            let result = {
+                let mut round = pin!(self.round());
+                poll_fn(|context| account.charge(|| round.as_mut().poll(context))).await
+            };
+            match result {
                 Ok(Next::Continue | Next::Answer) => {}
                 Ok(Next::Close) => break,
                 Ok(Next::Move) => break Box::pin(self.leave(movable)).await,
@@ -324,8 +295,33 @@ where
         if self.has_to_move() {
             return Ok(Next::Move);
         }
-        self.read().await?;
+        match self.output.input().claim_rest() {
+            Ok(()) => self.read().await?,
+            Err(error) => Box::pin(self.refuse_long_message(error)).await?,
+        }
         Ok(Next::Continue)
+    }
+
+    /// Reads past the message under way, for which there is no memory, and fails it.
+    async fn refuse_long_message(&mut self, error: PgError) -> PgResult<()> {
+        let input = self.output.input();
+        let (kind, mut left) = (input.bytes[0], input.message_bytes());
+        loop {
+            left = self.output.input().discard(left);
+            if left == 0 {
+                break;
+            }
+            // Half a message cannot move to another writer.
+            if self.has_to_move() {
+                return Err(error);
+            }
+            self.read().await?;
+        }
+        // The data of a COPY that has failed mean nothing.
+        if kind != b'd' && !self.skip_to_sync {
+            self.refuse(error, matches!(kind, b'Q' | b'F'))?;
+        }
+        self.flush().await
     }
 
     /// Fails a message without carrying it out.
@@ -374,7 +370,7 @@ where
         // Interrupts come before bytes only once, so that neither can keep the other waiting.
         let mut is_first = true;
         loop {
-            let Incoming { half, bytes, woken } = self.output.input();
+            let Incoming { half, bytes, woken, .. } = self.output.input();
             let event = poll_fn(|context| {
                 if std::mem::take(&mut is_first) && woken.take() {
                     Poll::Ready(Event::Interrupt)

@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, Severity};
-use redoubt_functions::{Datum, Encoding, Env, Oid, io};
+use redoubt_functions::{Datum, Encoding, Env, Oid, io, memory};
 use redoubt_session::{Client, CopyData, Format, OutputColumn};
 use std::sync::Arc;
 use std::time::Duration;
@@ -139,6 +139,18 @@ impl<D: Drain, R: Receive> Output<D, R> {
     /// Appends ReadyForQuery.
     pub fn ready_for_query(&self, status: u8) {
         self.pending.lock().buffer.extend_from_slice(&[b'Z', 0, 0, 0, 5, status]);
+    }
+
+    /// For its copy among the pending answers. Many columns can be one long value.
+    #[cold]
+    fn claim_long_row(&mut self) -> PgResult<()> {
+        let claimed = match i32::try_from(self.row.len()) {
+            Ok(_) => memory::claim(self.row.len()),
+            Err(_) => {
+                Err(PgError::new(redoubt_error::code::PROGRAM_LIMIT_EXCEEDED, "result row is too large"))
+            }
+        };
+        claimed.inspect_err(|_| self.row = Vec::new())
     }
 
     fn empty_message(&self, kind: u8) {
@@ -283,10 +295,11 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
                 }
                 _ => put_value(&mut self.row, column, value, env, self.encoding)?,
             }
+            if self.row.len() >= memory::STEP_BYTES {
+                self.claim_long_row()?;
+            }
         }
-        let length = i32::try_from(self.row.len() - 1).map_err(|_| {
-            PgError::new(redoubt_error::code::PROGRAM_LIMIT_EXCEEDED, "result row is too large")
-        })?;
+        let length = (self.row.len() - 1) as i32;
         self.row[1..5].copy_from_slice(&length.to_be_bytes());
         let mut pending = self.pending.lock();
         pending.buffer.extend_from_slice(&self.row);
@@ -379,6 +392,9 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
         if data.len() > MAX_BYTES {
             let message = "a row of COPY data is too large";
             return Err(PgError::new(redoubt_error::code::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        if data.len() >= memory::STEP_BYTES {
+            memory::claim(data.len())?;
         }
         let mut pending = self.pending.lock();
         message(&mut pending.buffer, b'd', |buffer| buffer.put_slice(data));

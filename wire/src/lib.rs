@@ -17,6 +17,7 @@ mod hba;
 mod http;
 mod ident;
 mod includes;
+mod incoming;
 mod ldap;
 mod listener;
 mod proof;

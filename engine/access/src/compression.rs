@@ -31,6 +31,11 @@ pub(crate) fn method_of(stored: &[u8]) -> Option<&'static str> {
     }
 }
 
+/// Before a long value is read: its bytes, and the copy that its datum takes.
+pub(crate) fn claim_value(len: usize) -> PgResult<()> {
+    redoubt_functions::memory::claim(len.saturating_mul(2))
+}
+
 /// The value in stored bytes, compressed or not.
 pub(crate) fn expand(stored: Vec<u8>) -> PgResult<Vec<u8>> {
     let Some((header @ [TAG, method, ..], bytes)) = stored.split_first_chunk::<HEADER_BYTES>() else {
@@ -39,8 +44,8 @@ pub(crate) fn expand(stored: Vec<u8>) -> PgResult<Vec<u8>> {
     let len = u32_at(header, 2) as usize;
     let value = match method {
         _ if len > bytes.len() * MAX_RATIO => None,
-        b'l' => lz4_flex::block::decompress(bytes, len).ok(),
-        _ => pglz_decompress(bytes, len, true),
+        b'l' => claim_value(len).map(|()| lz4_flex::block::decompress(bytes, len).ok())?,
+        _ => claim_value(len).map(|()| pglz_decompress(bytes, len, true))?,
     };
     value
         .filter(|value| value.len() == len)

@@ -323,7 +323,7 @@ impl<'a> Values<'a> {
             BYTEA => Datum::Bytea(self.long()?.into()),
             BIT => self.nested()?.bits()?,
             JSONB => match JsonbValue::from_bytes(self.long()?) {
-                Some(value) => Datum::Jsonb(Arc::new(value)),
+                Some(value) => value.claim_decoding().map(|()| Datum::Jsonb(Arc::new(value)))?,
                 None => return Err(damaged("a jsonb")),
             },
             JSONPATH => {

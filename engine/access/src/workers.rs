@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::interrupts::{self, Interruptible};
+use redoubt_functions::interrupts::{self, Delegation, Interruptible};
 
 /// As deep as a session's: operator classes recurse into values.
 const STACK_BYTES: usize = 16 << 20;
@@ -40,6 +40,7 @@ impl Workers {
         let threads = self.0.min(tasks.len().saturating_sub(1));
         let (tasks, results) = (Mutex::new(tasks.enumerate()), Mutex::new(Vec::new()));
         let failure = Arc::new(Failure::default());
+        let delegation = Delegation::new(failure.clone());
         let run = || loop {
             let Some((at, task)) = tasks.lock().next() else { break };
             match failure.check().and_then(|()| interrupts::check()).and_then(|()| work(task)) {
@@ -53,7 +54,7 @@ impl Workers {
                 let thread = std::thread::Builder::new().name("maintenance".into()).stack_size(STACK_BYTES);
                 // The others do the work of a thread that cannot be started.
                 let _ = thread.spawn_scoped(scope, || {
-                    interrupts::heeding(failure.clone(), run);
+                    delegation.run(run);
                     drop(running);
                 });
             }
@@ -120,7 +121,7 @@ impl Interruptible for Failure {
     fn check(&self) -> PgResult<()> {
         match self.is_set.load(Ordering::Acquire) {
             true => Err(PgError::new(code::QUERY_CANCELED, "another worker has failed")),
-            false => Ok(()),
+            false => interrupts::memory::check(),
         }
     }
 }

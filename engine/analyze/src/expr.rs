@@ -41,6 +41,7 @@ impl Analyzer<'_> {
     /// The children of AND and OR come flat, and deep trees are refused by the statement layer, so
     /// that recursion stays within a session's stack.
     fn transform(&mut self, expr: &ast::Expr) -> PgResult<Expr> {
+        redoubt_functions::interrupts::check_if_large()?;
         match expr {
             ast::Expr::Column(column) => self.resolve_column(column),
             ast::Expr::Param { number, pos } => {

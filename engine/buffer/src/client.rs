@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use redoubt_client::{Filtering, StartedRead, Volume, VolumeError};
 use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_interrupts::memory::uncharged;
 use redoubt_page::{Lsn, Page, PageId};
 
 use crate::blocking::{blocking, check_interrupts};
@@ -24,7 +25,7 @@ impl PageVolume for Volume {
 
     fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {
         loop {
-            match self.reserve_while_moving(records, bytes).map_err(report)? {
+            match uncharged(|| self.reserve_while_moving(records, bytes)).map_err(report)? {
                 None => check_interrupts()?,
                 reservation => return Ok(Budget { records, bytes, reservation }),
             }
@@ -43,7 +44,7 @@ impl PageVolume for Volume {
         stamp: &mut dyn FnMut(usize, Lsn),
     ) -> Appended {
         let reservation = budget.reservation.expect("the budget was reserved from this volume");
-        let appended = Volume::append(self, reservation, changes, stamp);
+        let appended = uncharged(|| Volume::append(self, reservation, changes, stamp));
         Appended { first: appended.first, cpl: appended.cpl }
     }
 
@@ -56,7 +57,7 @@ impl PageVolume for Volume {
     }
 
     fn set_read_floor(&self, lsn: Lsn) {
-        Volume::set_read_floor(self, lsn);
+        uncharged(|| Volume::set_read_floor(self, lsn));
     }
 
     fn reserve_pages(&self, up_to: PageId) -> PgResult<()> {

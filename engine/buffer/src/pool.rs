@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Condvar, Mutex, RwLock, RwLockWriteGuard};
 use redoubt_error::PgResult;
+use redoubt_interrupts::memory::uncharged;
 use redoubt_page::{Lsn, Page, PageId};
 use rustc_hash::FxHashMap;
 
@@ -231,7 +232,7 @@ impl BufferPool {
         if self.vdl() >= lsn {
             return Ok(());
         }
-        Wait::QuorumCommit.blocking(|| self.inner.volume.wait_durable_blocking(lsn))
+        Wait::QuorumCommit.blocking(|| uncharged(|| self.inner.volume.wait_durable_blocking(lsn)))
     }
 
     /// Pins a page, fetching it if it is not here. May block, so no latch may be held when it is not known
@@ -252,7 +253,7 @@ impl BufferPool {
     pub fn pin_for(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         match self.pin_cached(id, access) {
             Some(page) => Ok(page),
-            None => self.pin_missing(id, access),
+            None => uncharged(|| self.pin_missing(id, access)),
         }
     }
 
@@ -289,9 +290,15 @@ impl BufferPool {
             drop(table);
             return self.pin(id);
         }
-        let frame = new_frame(Page::absent(id));
-        self.install(table, id, frame.clone(), Access::Normal, false);
-        Ok(PinnedPage::new(id, frame))
+        Ok(self.install_absent(table, id, Access::Normal))
+    }
+
+    fn install_absent(&self, table: RwLockWriteGuard<'_, Table>, id: PageId, access: Access) -> PinnedPage {
+        uncharged(|| {
+            let frame = new_frame(Page::absent(id));
+            self.install(table, id, frame.clone(), access, false);
+            PinnedPage::new(id, frame)
+        })
     }
 
     /// Starts a mini-transaction that may change up to `max_records` pages with up to `max_bytes` of operations.

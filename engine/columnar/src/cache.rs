@@ -146,7 +146,8 @@ pub(crate) fn keep(heap: &Arc<Heap>, first: BlockNo, mut stretch: Stretch, limit
     let mut cache = CACHE.lock();
     if cache.remove(heap, first) < limit_bytes {
         let entry = Entry { bytes: stretch.bytes(), stretch: Arc::new(stretch), read_at: Instant::now() };
-        cache.bytes += entry.bytes;
+        let bytes = cache.bytes + entry.bytes;
+        cache.set_bytes(bytes);
         cache.table(heap).stretches.insert(first, entry);
     }
 }
@@ -240,8 +241,14 @@ impl Cache {
 
     /// Returns the memory that is in use without the stretch.
     fn remove(&mut self, heap: &Arc<Heap>, first: BlockNo) -> usize {
-        self.bytes -= self.table(heap).stretches.remove(&first).map_or(0, |old| old.bytes);
+        let removed_bytes = self.table(heap).stretches.remove(&first).map_or(0, |old| old.bytes);
+        self.set_bytes(self.bytes - removed_bytes);
         self.bytes
+    }
+
+    /// What the cache gains is no longer the session's, and what the session frees for it never was.
+    fn set_bytes(&mut self, bytes: usize) {
+        redoubt_functions::memory::adjust(std::mem::replace(&mut self.bytes, bytes) as i64 - bytes as i64);
     }
 
     fn table(&mut self, heap: &Arc<Heap>) -> &mut Table {
@@ -259,12 +266,8 @@ impl Cache {
             });
             table.heap.upgrade().is_some_and(|heap| !heap.is_freed())
         });
-        self.bytes = self
-            .tables
-            .values()
-            .flat_map(|table| table.stretches.values())
-            .map(|stretch| stretch.bytes)
-            .sum();
+        let stretches = self.tables.values().flat_map(|table| table.stretches.values());
+        self.set_bytes(stretches.map(|stretch| stretch.bytes).sum());
     }
 }
 

@@ -130,7 +130,7 @@ impl Decoder {
                 collector.push_stored(&mut values)?;
             }
         }
-        redoubt_functions::memory::keep(bytes)?;
+        redoubt_functions::memory::check()?;
         Ok((rows, collectors.into_iter().map(Collector::finish).collect()))
     }
 }

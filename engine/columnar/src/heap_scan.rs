@@ -286,10 +286,13 @@ impl Batches {
 
 /// Fails if the session was asked to stop. The interrupt stays: the session's own thread reports it.
 pub(crate) fn check_pending(backend: &Backend) -> PgResult<()> {
-    if backend.interrupts().is_pending() {
-        return Err(PgError::new(code::QUERY_CANCELED, "canceling statement due to user request"));
+    if !backend.interrupts().is_pending() {
+        return redoubt_functions::memory::check();
     }
-    Ok(())
+    Err(match backend.interrupts().is_raised(redoubt_txn::Interrupt::OutOfMemory) {
+        true => redoubt_functions::memory::out_of_memory(),
+        false => PgError::new(code::QUERY_CANCELED, "canceling statement due to user request"),
+    })
 }
 
 impl Iterator for Batches {

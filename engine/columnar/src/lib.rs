@@ -42,6 +42,7 @@ mod steps;
 mod stretches;
 mod subquery;
 mod supplied;
+mod tasks;
 mod text_kernels;
 mod time_kernels;
 mod transition;

@@ -13,6 +13,7 @@ use crate::memory::Pool;
 use crate::repr::{Reader, Repr};
 use crate::spill::SpillFiles;
 use crate::subquery::{Answer, Reading, is_read_in_part};
+use crate::tasks;
 use crate::translate::{Refusal, Translator};
 use arrow::array::RecordBatch;
 use datafusion_common::DataFusionError;
@@ -80,6 +81,7 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
     if let Some(runtime) = RUNTIME.get() {
         return Ok(runtime);
     }
+    tasks::install_tracer();
     // Tokio panics when the system refuses its first thread. The next statement tries again.
     let made = std::panic::catch_unwind(|| {
         Builder::new_multi_thread()
@@ -171,11 +173,15 @@ impl DataFusion {
         let cut = team.zip(cut.map_err(|error| from_datafusion(&error))?);
         let ((sender, batches), context) = (mpsc::channel(WAITING_BATCHES), self.task_context()?);
         translator.supplied.values().try_for_each(|rows| rows.fill(supplier, &context))?;
+        let delegation = tasks::delegation(backend.clone());
         let task = match &cut {
-            None => runtime()?.spawn(run(ready(Ok((built.exec, Arc::new(context)))), sender)),
+            None => {
+                runtime()?.spawn(delegation.task(run(ready(Ok((built.exec, Arc::new(context)))), sender)))
+            }
             Some((team, exec)) => {
                 let snapshot = (ctx.storage.snapshot.clone(), Hold::new(&holders));
-                runtime()?.spawn(run(team.prepare((exec.clone(), &context), self, around, snapshot), sender))
+                let prepared = team.prepare((exec.clone(), &context), self, around, snapshot);
+                runtime()?.spawn(delegation.task(run(prepared, sender)))
             }
         };
         metrics::counter!("redoubt_datafusion_subtrees_total").increment(1);

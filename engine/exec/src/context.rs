@@ -311,7 +311,7 @@ impl<'a> ExecContext<'a> {
         })
     }
 
-    /// Fails if the session was asked to stop. One load when it was not.
+    /// Fails if the session was asked to stop.
     ///
     /// # Errors
     /// `57014` and the like.

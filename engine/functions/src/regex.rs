@@ -511,7 +511,7 @@ impl Division<'_> {
             if tree.preference(node) == Preference::Short {
                 ends.reverse();
             }
-            crate::memory::keep(size_of::<(usize, Vec<usize>)>() + size_of_val(ends.as_slice()))?;
+            crate::memory::check()?;
             PgResult::Ok((start, ends))
         };
         let mut begun = vec![begin(start)?];

@@ -16,12 +16,13 @@ use parking_lot::{Condvar, Mutex, RwLock};
 use redoubt_access::Engine;
 use redoubt_catalog::Catalog;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_functions::Oid;
+use redoubt_functions::{Oid, memory};
 use redoubt_page::Lsn;
 use redoubt_statement::facts::Shared;
 use redoubt_statement::settings::{Parameter, Settings};
 use redoubt_txn::{Interrupt, Interrupts};
 use rustc_hash::FxHashMap;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -91,7 +92,7 @@ type ReadFiles = Box<dyn Fn() -> ConfigurationFiles + Send + Sync>;
 type Reload = Box<dyn Fn(&Instance) + Send + Sync>;
 
 /// What to call when a session is interrupted while it waits for its client, once there is something.
-type SharedWaker = Arc<Mutex<Option<Box<dyn Fn() + Send + Sync>>>>;
+pub(crate) type SharedWaker = Arc<Mutex<Option<Box<dyn Fn() + Send + Sync>>>>;
 
 /// A session as others see it.
 struct Registered {
@@ -159,7 +160,7 @@ impl Instance {
         redoubt_statement::work::clean(&settings);
         redoubt_statement::executor::cache_columns_in_file(&settings);
         redoubt_functions::text_search::set_directory(settings.text(Parameter::TsearchData));
-        redoubt_functions::memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);
+        memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);
         engine.txns().limit_change_log(crate::replication::retention_bytes(&settings));
         Arc::new(Instance {
             statement_statistics: crate::statement_statistics::if_loaded(&settings),
@@ -282,14 +283,17 @@ impl Instance {
         }
         let _shown = session.wait_sign().show(crate::Wait::QuorumCommit);
         let began = Instant::now();
-        let result = self.durability.wait(lsn).await;
+        // A lone client's thread does storage's work here.
+        let mut durable = memory::uncharged(|| self.durability.wait(lsn));
+        let result = poll_fn(|context| memory::uncharged(|| durable.as_mut().poll(context))).await;
+        memory::uncharged(|| drop(durable));
         self.shared.measures.waited(began.elapsed());
         result
     }
 
     /// See [`Durability::hasten`].
     pub fn hasten(&self, lsn: Lsn) {
-        self.durability.hasten(lsn);
+        memory::uncharged(|| self.durability.hasten(lsn));
     }
 
     /// Whether [`Instance::wait_durable`] would return at once.
@@ -419,6 +423,15 @@ impl Instance {
         counts
     }
 
+    /// The process id, user and memory of each session.
+    pub(crate) fn memory_usage(&self) -> Vec<(i32, Oid, memory::AccountUsage)> {
+        let sessions = self.sessions.lock();
+        let usage = |(pid, session): (&i32, &Registered)| {
+            (*pid, session.activity.lock().user, session.lifeline.memory().usage())
+        };
+        sessions.iter().map(usage).collect()
+    }
+
     /// How many sessions there are.
     pub fn session_count(&self) -> usize {
         self.sessions.lock().len()
@@ -460,7 +473,7 @@ impl Instance {
         let (process_id, secret) = cancel_key.unwrap_or((process_id, CancelSecret::random_short()?));
         let waker = Arc::default();
         let activity = SharedActivity::default();
-        let lifeline = Lifeline::new(backend(process_id));
+        let lifeline = Lifeline::new(backend(process_id), Arc::clone(&waker));
         let registered = Registered {
             is_worker,
             secret,

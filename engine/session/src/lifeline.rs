@@ -1,10 +1,12 @@
 //! What a connection and its session know of each other's end while a statement runs.
 
+use crate::instance::SharedWaker;
 use crate::instance::statistics::Total;
 use parking_lot::Mutex;
 use redoubt_buffer::{Usage, Wait, WaitSign};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts::Interruptible;
+use redoubt_functions::memory::{Account, Owner};
 use redoubt_txn::{Interrupt, Interrupts};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,6 +24,38 @@ struct Shared {
     wait: WaitSign,
     used: Mutex<Usage>,
     total: Mutex<Total>,
+    memory: Arc<Account>,
+}
+
+/// How the memory limit reaches a session.
+struct MemoryOwner {
+    interrupts: Arc<Interrupts>,
+    waker: SharedWaker,
+}
+
+impl MemoryOwner {
+    fn raise(&self, interrupt: Interrupt) {
+        self.interrupts.raise(interrupt);
+        self.waker.lock().iter().for_each(|wake| wake());
+    }
+}
+
+impl Owner for MemoryOwner {
+    fn interrupt(&self) {
+        self.raise(Interrupt::OutOfMemory);
+    }
+
+    fn withdraw_interrupt(&self) {
+        self.interrupts.clear(Interrupt::OutOfMemory);
+    }
+
+    fn terminate(&self) {
+        self.raise(Interrupt::KeepsTooMuchMemory);
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.interrupts.is_pending()
+    }
 }
 
 impl Interruptible for Shared {
@@ -31,8 +65,9 @@ impl Interruptible for Shared {
 }
 
 impl Lifeline {
-    pub(crate) fn new(interrupts: Arc<Interrupts>) -> Lifeline {
+    pub(crate) fn new(interrupts: Arc<Interrupts>, waker: SharedWaker) -> Lifeline {
         Lifeline(Arc::new(Shared {
+            memory: Account::new(Box::new(MemoryOwner { interrupts: interrupts.clone(), waker })),
             interrupts,
             check_after: Mutex::default(),
             terminated: AtomicBool::new(false),
@@ -55,12 +90,18 @@ impl Lifeline {
         self.0.interrupts.raise(interrupt);
     }
 
-    /// Runs a piece of the session's work, so that its interrupts reach into functions.
+    /// Runs a piece of the session's work, so that its interrupts reach into functions and its memory is counted.
     pub fn attend<T>(self, run: impl FnOnce() -> T) -> T {
         let before = Usage::so_far();
-        let result = self.0.wait.attend(|| redoubt_functions::interrupts::heeding(self.0.clone(), run));
+        let heeded = || redoubt_functions::interrupts::heeding(self.0.clone(), run);
+        let result = self.0.memory.run_statement(|| self.0.wait.attend(heeded));
         self.0.used.lock().add_since(&before);
         result
+    }
+
+    /// What the session's memory is charged to.
+    pub fn memory(&self) -> &Arc<Account> {
+        &self.0.memory
     }
 
     /// Where the session shows what it waits for.

@@ -324,6 +324,10 @@ impl Session {
         let interrupts = self.facts.backend.interrupts();
         interrupts.clear(Interrupt::Cancel);
         interrupts.clear(Interrupt::OutOfThreads);
+        interrupts.clear(Interrupt::OutOfMemory);
+        if !interrupts.is_pending() {
+            return Ok(());
+        }
         interrupts.check()
     }
 

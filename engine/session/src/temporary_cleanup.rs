@@ -19,6 +19,8 @@ impl Session {
         let all = [
             Interrupt::Cancel,
             Interrupt::OutOfThreads,
+            Interrupt::OutOfMemory,
+            Interrupt::KeepsTooMuchMemory,
             Interrupt::StatementTimeout,
             Interrupt::Terminate,
             Interrupt::IdleInTransactionTimeout,

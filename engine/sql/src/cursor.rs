@@ -1,7 +1,7 @@
 //! A place in the token stream, with the small questions that every grammar rule asks of it.
 
 use crate::keywords::{self, Category};
-use crate::lexer::{Lexed, bare_word, byte_range, lex};
+use crate::lexer::{Lexed, bare_word, byte_range, is_interruptible, lex_to_parse};
 use crate::tree::{Ident, ObjectName};
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
@@ -47,7 +47,7 @@ pub(crate) struct Cursor<'t> {
 impl<'t> Cursor<'t> {
     /// Lexes the text and stands before its first token.
     pub(crate) fn new(text: &'t str) -> Self {
-        Self::from_lexed(text, lex(text))
+        Self::from_lexed(text, lex_to_parse(text))
     }
 
     pub(crate) fn from_lexed(text: &'t str, lexed: Lexed) -> Self {
@@ -76,10 +76,16 @@ impl<'t> Cursor<'t> {
         if self.depth >= MAX_NESTING {
             return Err(too_deep());
         }
+        self.check_interrupts()?;
         self.depth += 1;
         let result = f(self);
         self.depth -= 1;
         result
+    }
+
+    #[inline]
+    pub(crate) fn check_interrupts(&self) -> PgResult<()> {
+        if is_interruptible(self.text) { redoubt_interrupts::check() } else { Ok(()) }
     }
 
     // Looking.

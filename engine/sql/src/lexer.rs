@@ -48,8 +48,27 @@ pub(crate) fn nothing_at(at: usize, token: Token) -> TokenWithSpan {
 
 /// Splits a query string into tokens.
 pub fn lex(text: &str) -> Lexed {
+    lex_with(text, false)
+}
+
+/// The same for the grammar. An interrupt stops it as an error of the scanner does.
+pub(crate) fn lex_to_parse(text: &str) -> Lexed {
+    let mut lexed = lex_with(text, is_interruptible(text));
+    // No syntax error may come before it.
+    if lexed.error.as_ref().is_some_and(PgError::is_transient) {
+        lexed.tokens = Vec::new();
+    }
+    lexed
+}
+
+/// Whether parsing a text looks for interrupts. A shorter one takes milliseconds and a few megabytes.
+pub(crate) fn is_interruptible(text: &str) -> bool {
+    text.len() > 64 << 10
+}
+
+fn lex_with(text: &str, checks_interrupts: bool) -> Lexed {
     let mut lexer = Lexer { text, bytes: text.as_bytes(), at: 0, tokens: Vec::new(), notices: Vec::new() };
-    let error = lexer.run().err();
+    let error = lexer.run(checks_interrupts).err();
     Lexed { tokens: lexer.tokens, notices: lexer.notices, error }
 }
 
@@ -78,8 +97,14 @@ fn is_blank(b: u8) -> bool {
 }
 
 impl Lexer<'_> {
-    fn run(&mut self) -> PgResult<()> {
+    fn run(&mut self, checks_interrupts: bool) -> PgResult<()> {
         while self.skip_blank()? {
+            if checks_interrupts {
+                redoubt_interrupts::check()?;
+                if self.tokens.len() == self.tokens.capacity() {
+                    redoubt_interrupts::memory::claim(size_of_val(self.tokens.as_slice()))?;
+                }
+            }
             self.token()?;
         }
         Ok(())

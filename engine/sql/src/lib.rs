@@ -34,7 +34,7 @@ pub const MAX_TEXT_BYTES: usize = 1 << 30;
 /// Nothing is executed before all of it has been parsed, so a syntax error in the last statement
 /// is reported alone. Errors are PostgreSQL's (42601 and others), with byte positions.
 pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
-    let mut lexed = lexer::lex(text);
+    let mut lexed = lexer::lex_to_parse(text);
     let mut notices = std::mem::take(&mut lexed.notices);
     let mut cursor = Cursor::from_lexed(text, lexed);
     let mut statements = Vec::new();
@@ -44,6 +44,7 @@ pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
             cursor.expect_end()?;
             break;
         }
+        cursor.check_interrupts()?;
         statements.push(cursor.statement()?);
         if !cursor.at_end() && *cursor.peek() != Token::SemiColon {
             return cursor.unexpected();

@@ -14,7 +14,7 @@ pub mod tree;
 pub use fragment::{parse_value, words};
 
 use crate::cursor::Cursor;
-use crate::lexer::lex;
+use crate::lexer::lex_to_parse;
 use redoubt_error::{PgError, PgResult};
 use tree::Body;
 
@@ -23,7 +23,7 @@ use tree::Body;
 /// # Errors
 /// PostgreSQL's errors of syntax, with positions in the body, and the line that was being read.
 pub fn parse_body(text: &str) -> Result<Body, (PgError, u32)> {
-    let mut lexed = lex(text);
+    let mut lexed = lex_to_parse(text);
     let notices = std::mem::take(&mut lexed.notices);
     let mut cursor = Cursor::from_lexed(text, lexed);
     read_body(&mut cursor, notices).map_err(|error| (error, cursor.line_of(cursor.pos())))

@@ -131,7 +131,7 @@ impl Backend {
         &self.interrupts
     }
 
-    /// Returns the error that a pending interrupt demands. One load when there is none.
+    /// Returns the error that a pending interrupt demands.
     ///
     /// # Errors
     /// See [`Interrupts::check`].

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
 use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_interrupts::memory;
 
 /// A reason to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +31,10 @@ pub enum Interrupt {
     TransactionTimeout = 256,
     /// The server can start no thread, and other sessions need this one.
     OutOfThreads = 512,
+    /// The server is at its memory limit, and this statement holds most.
+    OutOfMemory = 1024,
+    /// The session has gone on keeping more between its statements while the server was beyond that limit.
+    KeepsTooMuchMemory = 2048,
 }
 
 const OUT_OF_THREADS: &str = "canceling statement because the server cannot start another thread";
@@ -81,13 +86,24 @@ impl Interrupts {
         self.pending.load(Ordering::Relaxed) != 0
     }
 
-    /// One load when nothing is pending. What ends only the statement is consumed by being reported.
+    /// Whether this one is pending.
+    pub fn is_raised(&self, interrupt: Interrupt) -> bool {
+        self.pending.load(Ordering::SeqCst) & interrupt as u32 != 0
+    }
+
+    /// Looks at the interrupts and at the thread's memory. What ends only the statement is consumed by being reported.
     ///
     /// # Errors
-    /// `57P01` and its kin, `FATAL`, when the connection must end; `57014` when the statement must.
+    /// `57P01` and its kin, `FATAL`, when the connection must end; `57014` or `53200` when the statement must.
     #[inline]
     pub fn check(&self) -> PgResult<()> {
-        if self.is_pending() { self.report() } else { Ok(()) }
+        if self.is_pending() { self.report() } else { memory::check().map_err(|error| self.report_or(error)) }
+    }
+
+    /// A wait for memory also ends at an interrupt.
+    #[cold]
+    fn report_or(&self, error: PgError) -> PgError {
+        self.report().err().unwrap_or(error)
     }
 
     #[cold]
@@ -122,6 +138,11 @@ impl Interrupts {
         if is(Interrupt::IdleSessionTimeout) {
             return fatal(code::IDLE_SESSION_TIMEOUT, "terminating connection due to idle-session timeout");
         }
+        if is(Interrupt::KeepsTooMuchMemory) {
+            let message = "terminating connection because it keeps too much memory between statements";
+            return Err(PgError::report(Severity::Fatal, code::OUT_OF_MEMORY, message)
+                .hint("Close cursors and prepared statements, or raise \"redoubt.memory_limit\"."));
+        }
         if is(Interrupt::OutOfThreads) {
             self.clear(Interrupt::OutOfThreads);
             return Err(PgError::new(code::INSUFFICIENT_RESOURCES, OUT_OF_THREADS)
@@ -135,6 +156,10 @@ impl Interrupts {
                 self.clear(interrupt);
                 return Err(PgError::new(code::QUERY_CANCELED, message));
             }
+        }
+        if is(Interrupt::OutOfMemory) {
+            self.clear(Interrupt::OutOfMemory);
+            return Err(memory::fail());
         }
         Ok(())
     }
@@ -177,6 +202,8 @@ mod tests {
         for (interrupt, code, again) in [
             (Interrupt::Cancel, "57014", false),
             (Interrupt::StatementTimeout, "57014", false),
+            (Interrupt::OutOfMemory, "53200", false),
+            (Interrupt::KeepsTooMuchMemory, "53200", true),
             (Interrupt::Terminate, "57P01", true),
             (Interrupt::IdleInTransactionTimeout, "25P03", true),
             (Interrupt::IdleSessionTimeout, "57P05", true),

@@ -122,7 +122,7 @@ impl BTree {
             // The place may be another row's by now.
             if let Some(key) = self.long_key_of(tid)?.filter(|key| key.starts_with(head) && wanted(key, tid))
             {
-                memory::keep(key.len())?;
+                memory::check()?;
                 keys.entry(key).or_default().push(tid);
             }
         }

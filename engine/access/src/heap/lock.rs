@@ -9,9 +9,6 @@ use crate::heap::modify::{RowQueue, Stop, TmResult, check, check_end, no_such_ro
 use crate::heap::page::tuple;
 use crate::tuple::{Tid, mask};
 
-/// About what one row lock takes in memory.
-const ROW_LOCK_BYTES: usize = 160;
-
 /// What came of locking a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LockedRow {
@@ -54,7 +51,7 @@ impl Heap {
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<TmResult> {
-        redoubt_functions::memory::keep(ROW_LOCK_BYTES)?;
+        redoubt_functions::memory::check()?;
         let RowQueue { txn, tid, mode, .. } = *queue;
         let xid = self.xid_of(txn)?;
         let outcome = self.drive(queue, wait, || {

@@ -269,6 +269,7 @@ impl Heap {
     /// Puts a value's pieces together.
     pub(super) fn load(&self, reference: Reference) -> PgResult<Vec<u8>> {
         let overflow = self.overflow()?.ok_or_else(missing_piece)?;
+        compression::claim_value(reference.len)?;
         let mut value = Vec::with_capacity(reference.len.min(1 << 20));
         let mut at = reference.first;
         while at.is_valid() {

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use redoubt_error::PgResult;
+use redoubt_interrupts::memory::uncharged;
 use redoubt_page::{Page, PageId};
 
 use super::{BufferPool, HITS, spread};
@@ -62,7 +63,7 @@ impl CopySlot {
             return None;
         }
         let copy = || PageCopy { key, page: page.clone(), is_current: true.into(), is_used: false.into() };
-        Some(self.copy.get_or_init(|| Arc::new(copy())))
+        Some(self.copy.get_or_init(|| uncharged(|| Arc::new(copy()))))
     }
 }
 
@@ -131,7 +132,7 @@ impl BufferPool {
         let pin = relation.reads.pinning(|| self.pin(id))?;
         let page = pin.read();
         if let Some(copy) = page.copy_slot().after_read((self.inner.number, id), &page) {
-            KNOWN.with_borrow_mut(|known| known.add(copy));
+            uncharged(|| KNOWN.with_borrow_mut(|known| known.add(copy)));
         }
         read(&page)
     }

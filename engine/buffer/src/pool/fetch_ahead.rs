@@ -7,6 +7,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
+use redoubt_interrupts::memory::uncharged;
 use redoubt_page::PageId;
 
 use super::{Access, BufferPool, Fetching, Loading, ReadPoint};
@@ -32,17 +33,19 @@ impl BufferPool {
     /// Fetches pages together, but for those that are here or on their way. Whoever pins a page that could not be fetched
     /// learns why. May block.
     pub fn fetch_ahead(&self, ids: &[PageId], access: Access) {
-        self.start_batches(ids, access).iter().for_each(|loading| self.await_loading(loading));
+        uncharged(|| self.start_batches(ids, access).iter().for_each(|loading| self.await_loading(loading)));
     }
 
     /// The same, but it returns once they are asked for. No latch may be held.
     pub fn start_fetch(&self, ids: &[PageId], access: Access) {
-        for loading in self.start_batches(ids, access) {
-            let finisher = self.inner.finisher.get_or_init(|| self.start_finisher());
-            if finisher.as_ref().is_none_or(|finisher| finisher.send(loading.clone()).is_err()) {
-                self.await_loading(&loading);
+        uncharged(|| {
+            for loading in self.start_batches(ids, access) {
+                let finisher = self.inner.finisher.get_or_init(|| self.start_finisher());
+                if finisher.as_ref().is_none_or(|finisher| finisher.send(loading.clone()).is_err()) {
+                    self.await_loading(&loading);
+                }
             }
-        }
+        });
     }
 
     /// Pins a page that is cached or on its way, to see what to fetch next. That does not count as a use. May block.
@@ -61,7 +64,7 @@ impl BufferPool {
 
     /// Returns when a fetch has ended.
     pub(super) fn await_loading(&self, loading: &Loading) {
-        if !self.finish(loading) {
+        if !uncharged(|| self.finish(loading)) {
             loading.event.blocking(|| loading.wait());
         }
     }

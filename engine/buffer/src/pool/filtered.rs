@@ -1,7 +1,8 @@
 //! Pages that storage has filtered. They go past the pool.
 
 use redoubt_error::PgResult;
-use redoubt_page::{Page, PageId};
+use redoubt_interrupts::memory;
+use redoubt_page::{PAGE_BYTES, Page, PageId};
 
 use super::BufferPool;
 use crate::blocking::check_interrupts;
@@ -19,8 +20,9 @@ impl BufferPool {
         if !missing.is_empty() {
             // Taken after the look: a page that was not here has no earlier change above this point.
             let point = self.begin_read();
-            pages =
-                Wait::PageFetch.blocking(|| self.inner.volume.read_filtered(&missing, point.at, filtering));
+            let read = || self.inner.volume.read_filtered(&missing, point.at, filtering);
+            pages = Wait::PageFetch.blocking(|| memory::uncharged(read));
+            memory::adjust((pages.len() * PAGE_BYTES + pages.capacity() * size_of::<Page>()) as i64);
             self.end_read(point, pages.len());
             Count::BlocksRead.note(pages.len() as u64);
         }

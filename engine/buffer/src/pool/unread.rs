@@ -1,8 +1,9 @@
 //! Pages whose contents are about to be discarded, and so need not be fetched.
 
-use redoubt_page::{Page, PageId};
+use redoubt_interrupts::memory::uncharged;
+use redoubt_page::PageId;
 
-use super::{Access, BufferPool, new_frame};
+use super::{Access, BufferPool};
 use crate::latch::PinnedPage;
 use crate::mtr::Mtr;
 
@@ -16,9 +17,7 @@ impl BufferPool {
                 return table.slots[place].pin();
             }
             let Some(loading) = table.loading.get(&id).cloned() else {
-                let frame = new_frame(Page::absent(id));
-                self.install(table, id, frame.clone(), access, false);
-                return PinnedPage::new(id, frame);
+                return self.install_absent(table, id, access);
             };
             drop(table);
             self.await_loading(&loading);
@@ -33,8 +32,10 @@ impl BufferPool {
             let Some(&place) = table.places.get(id) else { continue };
             let slot = &table.slots[place];
             if slot.is_droppable(vdl) && slot.frame.try_read().is_some_and(|page| page.is_blank()) {
-                let leaving = self.see_off(table.remove(place));
-                self.write_to_file(table, leaving.into_iter().collect());
+                uncharged(|| {
+                    let leaving = self.see_off(table.remove(place));
+                    self.write_to_file(table, leaving.into_iter().collect());
+                });
             }
         }
     }

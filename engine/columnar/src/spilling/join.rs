@@ -9,6 +9,7 @@ mod table;
 
 use super::buckets::{Batches, Buckets, Division};
 use super::{Exec, Run, holding};
+use datafusion::common::runtime::JoinSet;
 use datafusion_common::{DataFusionError, Result, internal_datafusion_err};
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion_physical_plan::joins::HashJoinExec;
@@ -17,7 +18,6 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use table::{Size, Table, keys_of};
-use tokio::task::JoinSet;
 
 /// Buckets for an input of unknown size.
 const FIRST_BUCKETS: usize = 32;

@@ -113,7 +113,7 @@ impl Upload {
                 self.send_buffer(Self::put_part)?;
             }
             let (now, later) = data.split_at(data.len().min(PART_BYTES - self.buffer.len()));
-            memory::keep(now.len())?;
+            memory::check()?;
             self.buffer.extend_from_slice(now);
             data = later;
         }

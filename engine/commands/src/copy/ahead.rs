@@ -107,6 +107,7 @@ impl Ahead {
                 // These are not about the data, and must not wait behind rows that may wait for a lock.
                 Err(error)
                     if redoubt_txn::Interrupt::has_canceled(&error)
+                        || error.code() == redoubt_error::code::OUT_OF_MEMORY
                         || error.fields().severity != Severity::Error =>
                 {
                     return Err(error);
@@ -158,7 +159,9 @@ impl Worker {
         let ((chunks, given), (done, formed)) = (channel::<Chunk>(), channel());
         let worker = Worker { chunks, formed };
         let thread = std::thread::Builder::new().name("redoubt-copy".into()).stack_size(STACK_BYTES);
-        thread.spawn(move || given.iter().all(|chunk| done.send(chunk.formed(&former)).is_ok())).ok()?;
+        let delegation = redoubt_functions::interrupts::Delegation::without_interrupts();
+        let form = move |chunk: Chunk| delegation.run(|| chunk.formed(&former));
+        thread.spawn(move || given.iter().all(|chunk| done.send(form(chunk)).is_ok())).ok()?;
         Some(worker)
     }
 }

@@ -94,6 +94,7 @@ impl<'a> BinaryRows<'a> {
             let message = format!("out of memory: a field of {left} bytes is too long");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
+        redoubt_functions::memory::claim(2 * left)?;
         while left > 0 {
             let window = self.input.window();
             let step = left.min(window.len());

@@ -1,7 +1,7 @@
 //! The bytes that COPY FROM reads: a window over the client's messages or a file.
 
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::Encoding;
+use redoubt_functions::{Encoding, interrupts, memory};
 use redoubt_statement::client::{Client, CopyData};
 use redoubt_statement::facts::SessionFacts;
 use redoubt_txn::progress::{Param, Progress};
@@ -12,6 +12,8 @@ use std::io::Read;
 const FILE_CHUNK_BYTES: u64 = 64 * 1024;
 /// Consumed bytes are given up when there are this many of them.
 const COMPACT_BYTES: usize = 64 * 1024;
+/// The longest line, as in PostgreSQL.
+const MAX_LINE_BYTES: usize = (1 << 30) - 1;
 
 /// Where the bytes are.
 pub(super) enum Source<'a> {
@@ -33,6 +35,8 @@ pub(super) struct Input<'a> {
     encoding: Encoding,
     /// What has been read and not converted: the beginning of a character, or from a bad one on.
     unconverted: Vec<u8>,
+    /// The window's length at the last read, in steps of the memory limit.
+    claimed_steps: usize,
     /// Counts the bytes that are read.
     pub progress: Option<&'a Progress>,
 }
@@ -46,6 +50,7 @@ impl<'a> Input<'a> {
             ended: false,
             encoding: Encoding::UTF8,
             unconverted: Vec::new(),
+            claimed_steps: 0,
             progress: None,
         }
     }
@@ -69,8 +74,9 @@ impl<'a> Input<'a> {
     ///
     /// # Errors
     /// `57014` when the client gives up or the statement is canceled; those of the file; fatal ones
-    /// of the connection.
+    /// of the connection. `54000` or `53200` when the window, which is one line by then, is too long.
     pub(super) fn fill(&mut self) -> PgResult<bool> {
+        self.check_long_line()?;
         if !self.encoding.is_converted() {
             return self.read();
         }
@@ -91,6 +97,20 @@ impl<'a> Input<'a> {
             self.read()?;
             self.unconverted.extend(self.bytes.drain(self.at + known..));
         }
+    }
+
+    /// A line is copied into its fields and those into values, so each step of its growth claims room for all of that.
+    fn check_long_line(&mut self) -> PgResult<()> {
+        let line_bytes = self.window().len();
+        if line_bytes > MAX_LINE_BYTES {
+            let message = format!("a line of COPY data is longer than {MAX_LINE_BYTES} bytes");
+            return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        let steps = line_bytes / memory::STEP_BYTES;
+        if steps > std::mem::replace(&mut self.claimed_steps, steps) {
+            memory::claim(2 * line_bytes)?;
+        }
+        interrupts::check()
     }
 
     /// Appends the source's next bytes as they are.
@@ -149,6 +169,7 @@ impl<'a> Input<'a> {
     pub(super) fn finish(&mut self) -> PgResult<()> {
         self.unconverted.clear();
         while self.read()? {
+            interrupts::check()?;
             self.at = self.bytes.len();
         }
         Ok(())

@@ -120,7 +120,7 @@ impl Remote {
             self.stream.socket().set_nonblocking(false).map_err(failure).and(read)?;
             match self.input.len() - before {
                 0 => return Ok(self.is_busy),
-                bytes => memory::keep(bytes)?,
+                _ => memory::check()?,
             }
         }
     }

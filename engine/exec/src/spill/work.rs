@@ -179,7 +179,7 @@ impl Reservation {
         let held = self.account.held.fetch_add(change, Ordering::Relaxed) + change;
         self.account.peak.fetch_max(held, Ordering::Relaxed);
         self.reported = self.bytes;
-        redoubt_functions::memory::keep(change.max(0) as usize)?;
+        redoubt_functions::memory::check()?;
         if held.max(0) as u64 > self.limit {
             let detail = format!(
                 "The statement would hold more than {} kB that cannot be written to temporary files.",

@@ -104,7 +104,7 @@ fn json_object_agg<const UNIQUE: bool, const STRICT: bool>(
     write_json(value, ctx.arg_type(1)?, ctx.env, false, &mut member)?;
     let written = state.get_or_make(|_| Ok(Written("{ ".to_owned(), SeenKeys::default())))?;
     if UNIQUE {
-        memory::keep(key.len())?;
+        memory::check()?;
         written.1.add(&key, true)?;
     }
     if STRICT && value.is_null() {
@@ -126,7 +126,7 @@ fn jsonb_agg<const STRICT: bool>(
     args: &[Datum],
 ) -> PgResult<()> {
     let item = to_jsonb(ctx, args)?;
-    memory::keep(item.memory_bytes())?;
+    memory::check()?;
     let items = state.get_or_make(|_| Ok(Items(Vec::new())))?;
     if !(STRICT && args[0].is_null()) {
         items.0.push(item);
@@ -151,7 +151,7 @@ fn jsonb_object_agg<const UNIQUE: bool, const STRICT: bool>(
     }
     let key = key_text(key, ctx.arg_type(0)?, ctx.env)?;
     let value = make_jsonb(value, ctx.arg_type(1)?, ctx.env)?;
-    memory::keep(key.len() + value.memory_bytes())?;
+    memory::check()?;
     let members = state.get_or_make(|_| Ok(Members(Vec::new(), SeenKeys::default())))?;
     if UNIQUE {
         members.1.add(&key, false)?;

@@ -167,7 +167,7 @@ impl<'a> Parser<'a> {
         if depth > MAX_DEPTH {
             return Err(too_deep());
         }
-        crate::memory::keep(size_of::<Node>() + self.string.len())?;
+        crate::memory::check()?;
         let start = self.start;
         let kind = match self.token {
             Token::ObjectStart => return self.object(start, depth),

@@ -43,6 +43,19 @@ impl JsonbValue {
         Some(JsonbValue { stored: Some(bytes.into()), decoded: OnceLock::new() })
     }
 
+    /// For a value that was just read: decoding it cannot fail, so the memory for that is claimed now.
+    ///
+    /// # Errors
+    /// As [`crate::memory::claim`].
+    #[inline]
+    pub fn claim_decoding(&self) -> PgResult<()> {
+        const SHORT_BYTES: usize = 256 << 10;
+        match self.root().filter(|root| root.bytes.len() > SHORT_BYTES) {
+            Some(root) => crate::memory::claim(root.bytes.len() + root.count_parts() * size_of::<Jsonb>()),
+            None => Ok(()),
+        }
+    }
+
     /// The stored form.
     ///
     /// # Errors
@@ -207,6 +220,12 @@ impl<'a> Stored<'a> {
             out.push(b']');
         }
         Some(())
+    }
+
+    /// Itself and all keys and values below it.
+    fn count_parts(self) -> usize {
+        let below = |container: Container<'_>| container.parts(0).flatten().map(Stored::count_parts).sum();
+        1 + self.container().map_or(0, below)
     }
 
     fn decode(self) -> Option<Jsonb> {

@@ -71,7 +71,7 @@ impl Machine<'_> {
         };
         let array = Arc::make_mut(array);
         reserve_elements(&mut array.elems, 1)?;
-        redoubt_functions::memory::keep(element.payload_bytes())?;
+        redoubt_functions::memory::check()?;
         array.elems.push(element);
         array.dims[0].len += 1;
         Ok(true)

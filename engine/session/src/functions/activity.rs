@@ -35,6 +35,7 @@ pub(super) const SETS: SetFamily = session_sets! {
     "pg_stat_get_progress_info": progress;
     "pg_get_wait_events": wait_events;
     "pg_lock_status": locks;
+    "redoubt_session_memory": session_memory;
 };
 
 type Env<'a> = StatementEnv<'a>;
@@ -223,6 +224,25 @@ fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Ro
         rows.push(row(&desc, fields));
     }
     super::declared_rows(env, context, rows)
+}
+
+fn session_memory(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = columns(&[
+        ("pid", types::INT4),
+        ("session_bytes", types::INT8),
+        ("statement_bytes", types::INT8),
+        ("peak_statement_bytes", types::INT8),
+    ]);
+    let mut sessions = Session::of(env.tx).instance.memory_usage();
+    sessions.sort_unstable_by_key(|(pid, ..)| *pid);
+    let mut rows = Vec::new();
+    for (pid, user, usage) in sessions {
+        let is_shown = may_see(env, user)?;
+        let figures = [usage.session_bytes, usage.statement_bytes, usage.peak_statement_bytes]
+            .map(|bytes| if is_shown { Datum::Int8(bytes as i64) } else { Datum::Null });
+        rows.push(row(&desc, [Datum::Int4(pid)].into_iter().chain(figures).collect()));
+    }
+    Ok(all_rows(rows))
 }
 
 pub(super) fn serial_number(bytes: &[u8]) -> PgResult<Datum> {

@@ -80,9 +80,10 @@ fn expression(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     }
     let printer = printer(env, pretty(args, 2));
     // So are the defaults of a built-in function, in one list.
-    if redoubt_sql::parse_expression(text).is_err()
-        && redoubt_sql::parse_expression(&format!("ROW({text})")).is_ok()
-    {
+    let is_expression = |text: &str| {
+        redoubt_error::unless_transient(redoubt_sql::parse_expression(text)).map(|parsed| parsed.is_ok())
+    };
+    if !is_expression(text)? && is_expression(&format!("ROW({text})"))? {
         return Ok(Datum::text(text));
     }
     let parts: PgResult<Vec<String>> = split_expressions(text)

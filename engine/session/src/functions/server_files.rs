@@ -92,9 +92,8 @@ fn read_bytes(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
             .map_err(|error| file_error(&format!("seek in file \"{name}\""), &error))?;
         let (mut rest, mut bytes) = (file.take(length), Vec::new());
         let failed = |error| file_error(&format!("read file \"{name}\""), &error);
-        while let count @ 1.. = rest.by_ref().take(CHUNK_BYTES).read_to_end(&mut bytes).map_err(failed)? {
+        while rest.by_ref().take(CHUNK_BYTES).read_to_end(&mut bytes).map_err(failed)? > 0 {
             env.facts.backend.check_for_interrupts()?;
-            memory::keep(count)?;
             if bytes.len() > MAX_VALUE_BYTES {
                 return Err(invalid("requested length too large"));
             }

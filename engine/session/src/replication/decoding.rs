@@ -188,7 +188,7 @@ impl Sink for Concatenated {
             )
             .hint("Use the option write-in-chunks, or format-version 2."));
         }
-        memory::keep(data.len())?;
+        memory::check()?;
         self.0.extend(data);
         Ok(())
     }

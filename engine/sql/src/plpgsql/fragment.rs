@@ -2,7 +2,7 @@
 
 use super::tree::{Fragment, VariableRef};
 use crate::cursor::Cursor;
-use crate::lexer::{bare_word, byte_range, lex, nothing_at};
+use crate::lexer::{bare_word, byte_range, lex, lex_to_parse, nothing_at};
 use crate::tree::{Ident, Statement};
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::{Token, Word};
@@ -12,7 +12,7 @@ use sqlparser::tokenizer::{Token, Word};
 /// # Errors
 /// Those of syntax, with positions in the text.
 pub fn parse_value(text: &str, from: usize) -> PgResult<Statement> {
-    let mut lexed = lex(text);
+    let mut lexed = lex_to_parse(text);
     lexed.tokens.retain(|token| byte_range(token.span).start >= from);
     lexed.tokens.insert(0, nothing_at(from, crate::lexer::word("select".into(), None)));
     let mut cursor = Cursor::from_lexed(text, lexed);

@@ -59,7 +59,7 @@ impl BTreeScan {
                 && position.is_none_or(|position| if is_forward { full > position } else { full < position })
         };
         for (key, tids) in self.tree.long_keys(head, wanted)? {
-            memory::keep(key.len())?;
+            memory::check()?;
             self.batch.tids.extend(tids);
             self.batch.extend_spans(self.batch.tids.len(), &key, &[]);
         }

@@ -119,7 +119,7 @@ impl IndexScanState {
             }
             let (Some(distance), Some(state)) = (distance, &mut self.search) else { return Ok(true) };
             let exact = exact(x.value(&distance.exact)?);
-            redoubt_functions::memory::keep(size_of::<(Exact, GistEntry)>() + entry.payload.len())?;
+            redoubt_functions::memory::check()?;
             state.held.push(Reverse((exact, GistEntry { rank: exact.0, ..entry })));
         }
         self.note(x);

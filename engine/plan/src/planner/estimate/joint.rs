@@ -148,7 +148,8 @@ impl LevelPlanner<'_, '_> {
         let (mut listed, mut base) = (0.0, 0.0);
         for item in &object.common {
             self.builder.ctx.env.check_interrupts()?;
-            if conditions.iter().all(|expr| self.holds_for(object, &item.values, expr) == all) == all {
+            let agrees = |expr: &&Expr| Ok(self.holds_for(object, &item.values, expr)? == all);
+            if redoubt_functions::interrupts::all(conditions, agrees)? == all {
                 listed += item.frequency;
                 base += item.base_frequency;
             }
@@ -157,14 +158,15 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Only built-in code runs, and its errors are not shown: the user may have no right to see the values.
-    fn holds_for(&self, object: &JointStats, values: &[Datum], condition: &Expr) -> bool {
+    fn holds_for(&self, object: &JointStats, values: &[Datum], condition: &Expr) -> PgResult<bool> {
         let mut condition = condition.clone();
         visit::rewrite(&mut condition, 0, &mut |node, _| {
             let Some(at) = place(object, node) else { return true };
             *node = Expr::Const { value: values[at].clone(), ty: node.ty() };
             false
         });
-        self.builder.fold(&mut condition).is_ok() && inspect::constant_bool(&condition) == Some(Some(true))
+        let folded = redoubt_error::unless_transient(self.builder.fold(&mut condition))?;
+        Ok(folded.is_ok() && inspect::constant_bool(&condition) == Some(Some(true)))
     }
 
     /// Takes the equalities out of `open`, and returns the share of rows that meet them.

@@ -133,8 +133,5 @@ fn fails_at_once(call: &Call, value: &mut Expr, ctx: &PlannerContext<'_>) -> PgR
     if !call.args.iter().all(is_constant) {
         return Ok(false);
     }
-    match Builder::new(ctx).fold(value) {
-        Err(error) if error.code() == redoubt_error::code::QUERY_CANCELED => Err(error),
-        folded => Ok(folded.is_err()),
-    }
+    Ok(redoubt_error::unless_transient(Builder::new(ctx).fold(value))?.is_err())
 }

@@ -80,6 +80,7 @@ impl Builder<'_> {
     /// # Errors
     /// Those of the calls that are made.
     pub(crate) fn fold(&self, expr: &mut Expr) -> PgResult<()> {
+        redoubt_functions::interrupts::check_if_large()?;
         let collation = expr.ty().collation;
         self.fold_sql_value(expr)?;
         self.fold_node(expr)?;

@@ -1,0 +1,90 @@
+//! What jemalloc knows of a thread, and making it return freed memory. The only `unsafe` of the engine.
+
+#![allow(unsafe_code)]
+
+use std::ptr;
+
+static NOTHING: u64 = 0;
+
+/// The bytes that one thread has ever allocated and freed. The pointers make it neither `Send` nor `Sync`.
+#[derive(Clone, Copy)]
+pub(super) struct Counters {
+    allocated: *const u64,
+    freed: *const u64,
+}
+
+impl Counters {
+    /// Counters that stay at zero.
+    pub(super) const NONE: Counters = Counters { allocated: &raw const NOTHING, freed: &raw const NOTHING };
+
+    /// Those of the calling thread. They stay at zero in a program with another allocator.
+    pub(super) fn of_this_thread() -> Counters {
+        // SAFETY: jemalloc's manual gives both names the type `uint64_t *`.
+        let [allocated, freed] = [&b"thread.allocatedp\0"[..], b"thread.deallocatedp\0"]
+            .map(|name| unsafe { tikv_jemalloc_ctl::raw::read::<*const u64>(name) });
+        let expect = "jemalloc counts for each thread";
+        Counters { allocated: allocated.expect(expect), freed: freed.expect(expect) }
+    }
+
+    #[inline]
+    pub(super) fn is_none(self) -> bool {
+        ptr::eq(self.allocated, &raw const NOTHING)
+    }
+
+    /// Allocated less freed.
+    #[inline]
+    pub(super) fn net_bytes(self) -> i64 {
+        let (allocated, freed) = self.read();
+        allocated.wrapping_sub(freed).cast_signed()
+    }
+
+    /// Allocated and freed. It never falls.
+    #[inline]
+    pub(super) fn moved_bytes(self) -> u64 {
+        let (allocated, freed) = self.read();
+        allocated.wrapping_add(freed)
+    }
+
+    #[inline]
+    fn read(self) -> (u64, u64) {
+        // SAFETY: Each points to `NOTHING`, or into the thread-local storage of the thread that made `self`, which `self`
+        // cannot leave or outlive. Only that thread writes there, inside the allocator, so never during this read. The
+        // reads are volatile because the compiler assumes that allocating changes no memory that Rust can see.
+        unsafe { (self.allocated.read_volatile(), self.freed.read_volatile()) }
+    }
+}
+
+/// Returns freed pages to the system. Otherwise they stay resident for ten seconds or more.
+pub(super) fn purge() {
+    // 4096 is `MALLCTL_ARENAS_ALL`.
+    let name = c"arena.4096.purge";
+    // SAFETY: The name ends with a zero byte. The command takes and gives no value, for which all others must be null.
+    let status = unsafe {
+        tikv_jemalloc_sys::mallctl(name.as_ptr(), ptr::null_mut(), ptr::null_mut(), ptr::null_mut(), 0)
+    };
+    assert_eq!(status, 0, "jemalloc purges all arenas");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::hint::black_box;
+
+    #[test]
+    fn counters_follow_their_own_thread_only() {
+        const BYTES: usize = 1 << 20;
+        let counters = Counters::of_this_thread();
+        let (net, moved) = (counters.net_bytes(), counters.moved_bytes());
+        let block = black_box(vec![1_u8; BYTES]);
+        assert_eq!(counters.net_bytes() - net, BYTES as i64);
+        drop(block);
+        assert_eq!((counters.net_bytes(), counters.moved_bytes() - moved), (net, 2 * BYTES as u64));
+        let others = std::thread::spawn(|| vec![1_u8; BYTES]).join().unwrap();
+        assert!(counters.net_bytes() - net < others.len() as i64 / 2);
+        assert_eq!(
+            (Counters::NONE.moved_bytes(), Counters::NONE.is_none(), counters.is_none()),
+            (0, true, false)
+        );
+        purge();
+    }
+}
