@@ -13,6 +13,7 @@ use crate::cluster::{self, standby};
 use crate::datadir::directory::Mode;
 use crate::datadir::joining::{Joining, Part};
 use crate::datadir::options::Start;
+use crate::datadir::staging;
 use crate::datadir::topology::Topology;
 use crate::error::Result;
 use redoubt_quic::MemberName;
@@ -20,6 +21,7 @@ use redoubt_quic::MemberName;
 /// Runs all that a directory holds, or `only` one member of a cluster of processes, until it is told to stop.
 pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) -> Result<()> {
     init::leave_process_1()?;
+    staging::refuse_start(&start.directory)?;
     owner::run(start, |start| {
         waiting::for_metadata(joining, &start.directory, Part::Instance)?;
         match (Topology::to_start(&start.directory, start.mode)?, only) {

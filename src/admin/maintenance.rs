@@ -12,6 +12,7 @@ use crate::datadir::owner::{self, Description, MAINTENANCE_FILE, Request};
 use crate::datadir::settings;
 use crate::datadir::topology::Topology;
 use crate::error::{Class, Context, Result};
+use crate::progress;
 use redoubt_archive::{CatalogSource, Stop};
 use redoubt_session::settings::Settings;
 use std::fs::{self, File};
@@ -30,7 +31,7 @@ pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[Strin
     archiving::open(place, CatalogSource::SavedListing)?;
     let check = || {
         backups::flush(place);
-        backtrack::rehearse(place, target)
+        backtrack::rehearse(place, target, cluster.topology.mode())
     };
     let run = |stop| backtrack::run(place, target, cluster.topology.mode(), &cluster.settings, stop);
     let done = cluster.while_stopped(dir, Purpose::Backtrack, check, run)?;
@@ -120,6 +121,7 @@ fn while_reserved<T>(dir: &Path, purpose: Purpose, work: impl FnOnce() -> T) -> 
     while begun.elapsed() < 3 * reservation::POLL || owner::is_there(dir) {
         std::thread::park_timeout(LOOK);
     }
+    progress::step("cluster-stopped");
     let done = work();
     reservation.release(&*metadata)?;
     Ok(done)
@@ -137,6 +139,7 @@ fn while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
     let lock = File::create(directory.join(MAINTENANCE_FILE))?;
     lock.try_lock().map_err(|_| "another backtrack or upgrade is under way")?;
     owner::ask::<()>(directory, &Request::Suspend)?;
+    progress::step("cluster-stopped");
     Ok(work())
 }
 

@@ -14,14 +14,18 @@ use crate::error::{Context, Error, Result};
 use crate::instance::catalog_copy::{self, CatalogCopy};
 use crate::instance::rehearsal;
 use crate::instance::server::open_engine;
-use redoubt_archive::{CatalogSource, Request, Stop};
+use crate::progress;
+use redoubt_archive::{CatalogSource, Position, Request, Stop};
 use redoubt_client::Volume;
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
 use redoubt_session::Instance;
-use redoubt_session::settings::Settings;
+use redoubt_session::settings::{Parameter, Settings};
 use redoubt_version::PostgresVersion;
 use std::path::Path;
+
+/// The least that is taken to be written to the catalogs, compressed.
+const CATALOG_BYTES: u64 = 4 << 20;
 
 /// What an upgrade or a check has found.
 pub(crate) struct Outcome {
@@ -63,23 +67,44 @@ pub(crate) fn run(
             return Ok(outcome);
         }
     }
-    let is_archived = location::last_folder(dir).is_some()
-        && archiving::open(place, CatalogSource::Store)?.departure().is_none();
+    let (mode, is_archiving_off) =
+        (cluster.topology.mode(), cluster.settings.text(Parameter::ArchiveMode) == "off");
+    let check_room = |is_archived| offline::check_room(dir, mode, CATALOG_BYTES, is_archived);
+    let check = || check_room(!is_archiving_off && has_archive(place, false)?);
     let work = |stop: Stop| {
-        offline::with_volume(dir, cluster.topology.mode(), None, &cluster.settings, |volume| {
+        offline::with_volume(dir, mode, None, &cluster.settings, |volume| {
+            let is_archived = !location::is_left(volume)? && has_archive(place, is_archiving_off)?;
+            check_room(is_archived)?;
             directory::upgrade(dir)?;
             volume.inherit(&cloning::opener(dir))?;
             if !is_archived {
                 return upgrade(volume, to);
             }
             let archiver = archiving::resume(volume, dir)?;
-            let before = Some(archiver.wait_for(Request::Flush)?);
+            let before = archiver.wait_for(Request::Flush)?;
+            tracing::info!("upgrading from LSN {}", Position(before));
             let outcome = upgrade(volume, to);
             archiver.stop(stop);
-            Ok(Outcome { before, ..outcome? })
+            Ok(Outcome { before: Some(before), ..outcome? })
         })
     };
-    cluster.while_stopped(dir, Purpose::Upgrade, || Ok(()), work)
+    cluster.while_stopped(dir, Purpose::Upgrade, check, work)
+}
+
+/// Whether the cluster's last archive can take the upgrade. One that does not answer may have standbys, so that is an error.
+fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
+    let dir = Path::new(place);
+    if location::last_folder(dir).is_none() {
+        return Ok(false);
+    }
+    if is_archiving_off && location::is_deleted(dir) {
+        tracing::warn!("the cluster's archive is gone, so no backtrack can undo the upgrade");
+        return Ok(false);
+    }
+    let archive = archiving::open(place, CatalogSource::Store);
+    let archive =
+        archive.context("the archive is needed until the cluster has run with archive_mode = off")?;
+    Ok(archive.departure().is_none())
 }
 
 fn copy_of_stopped(dir: &Path, cluster: &Maintenance) -> Result<CatalogCopy> {
@@ -101,6 +126,7 @@ fn copy_of_stopped(dir: &Path, cluster: &Maintenance) -> Result<CatalogCopy> {
 
 fn upgrade(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
     let outcome = upgrade_catalogs(volume, to)?;
+    progress::step("upgrade-committed");
     branch::open(volume, Source::Same).map(|()| outcome)
 }
 
@@ -114,6 +140,7 @@ fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
             step(&instance)?;
             volume.wait_durable_blocking(engine.txns().last_commit())?;
         }
+        progress::step("upgrade-prepared");
         Ok(instance.upgrade_catalogs(to)?)
     })
 }

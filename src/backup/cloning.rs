@@ -11,7 +11,7 @@ use crate::datadir::config;
 use crate::datadir::copies;
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::{Joining, Machine};
-use crate::datadir::shared_config;
+use crate::datadir::{room, shared_config};
 use crate::error::{Error, Result};
 use crate::progress;
 use redoubt_archive::{Archive, CatalogSource, Origin, Plan};
@@ -105,7 +105,7 @@ pub(crate) fn run(
     let source = CatalogSource::SavedListing;
     restore::make_directory(from, source, target, directory, mode, joining, |archive, plan, dir, mode| {
         copies::choose(dir, copies)?;
-        let origin = begin(archive, plan, reading, dir)?;
+        let origin = begin(archive, plan, reading, dir, room::of_new_volume(dir, mode, 0)?)?;
         if !shared_config::is_declared(dir)? {
             // Its first base backup would take the space that it has saved.
             config::alter_system(dir, &SystemChange::Set("archive_mode", "off"))?;
@@ -128,8 +128,17 @@ pub(crate) fn describe(origin: &Origin) -> AsOf {
     AsOf::new(origin.lsn(), origin.last_commit())
 }
 
-/// Gives a new directory its configuration files and an origin.
-pub(crate) fn begin(archive: &Archive, plan: &Plan, reading: Reading, dir: &Path) -> Result<Origin> {
+/// Gives a new directory its configuration files and an origin, if it has room for `other_bytes` too.
+pub(crate) fn begin(
+    archive: &Archive,
+    plan: &Plan,
+    reading: Reading,
+    dir: &Path,
+    other_bytes: u64,
+) -> Result<Origin> {
+    let is_linked = archive.location().directory().is_some_and(|folder| room::is_same_disk(folder, dir));
+    let copied_bytes = if is_linked || reading == Reading::OnDemand { 0 } else { archive.base_bytes(plan) };
+    room::check(&[(dir, copied_bytes + other_bytes)])?;
     restore::write_files(dir, &archive.files(plan)?)?;
     let origin = progress::show("reading", |progress| {
         let create = if reading == Reading::Verified { Origin::create_verified } else { Origin::create };
@@ -137,6 +146,7 @@ pub(crate) fn begin(archive: &Archive, plan: &Plan, reading: Reading, dir: &Path
         create(archive, &plan, restore::commit_time, &dir.join(ORIGIN), progress)
     })?;
     restore::check(&origin.manifest(), &origin.page(PageId::new(0))?)?;
+    progress::step("origin-made");
     Ok(origin)
 }
 
@@ -152,6 +162,7 @@ pub(crate) fn make_volume(
     let page_count = pages_in_use(&origin.page(PageId::new(0))?);
     offline::with_volume(dir, mode, Some(new), settings, |volume| {
         origin.bequeath(volume, page_count)?;
+        progress::step("volume-filled");
         volume.inherit(&opener(dir))?;
         branch::open(volume, source)
     })

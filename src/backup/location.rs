@@ -51,6 +51,20 @@ pub(crate) fn in_metadata(metadata: &dyn MetadataStore) -> Option<String> {
     update(metadata, |_| ()).ok()?.folder
 }
 
+/// Whether a writer has run without the last folder since.
+pub(crate) fn is_left(volume: &Volume) -> Result<bool> {
+    Ok(update_of(volume, |_| ())?.is_left)
+}
+
+/// Whether the last folder is a directory that does not exist.
+pub(crate) fn is_deleted(dir: &Path) -> bool {
+    let location = last_folder(dir).and_then(|folder| Location::parse(&folder, dir).ok());
+    location
+        .as_ref()
+        .and_then(Location::directory)
+        .is_some_and(|folder| matches!(folder.try_exists(), Ok(false)))
+}
+
 /// The writer archives in this folder.
 pub(super) fn note(volume: &Volume, dir: &Path, folder: &str) -> Result<(), MetadataError> {
     write_file(dir, folder);

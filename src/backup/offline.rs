@@ -1,14 +1,15 @@
 //! The volume of a cluster that does not run, with no engine. On one machine its storage nodes run in this process.
 
-use crate::backup::{archiving, cloning};
+use crate::backup::{archiving, cloning, location};
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
-use crate::datadir::{copies, encryption, settings};
+use crate::datadir::{copies, encryption, room, settings};
 use crate::error::Result;
 use crate::instance::node;
 use crate::instance::storage::Nodes;
-use redoubt_archive::Stop;
+use crate::progress;
+use redoubt_archive::{Location, Stop};
 use redoubt_client::Volume;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, OnFailure};
 use redoubt_io::DirectoryLock;
@@ -31,6 +32,10 @@ pub(crate) fn with_volume<T>(
     settings: &Settings,
     work: impl FnOnce(&Volume) -> Result<T>,
 ) -> Result<T> {
+    let work = |volume: &Volume| {
+        progress::step(if new.is_some() { "volume-made" } else { "volume-opened" });
+        work(volume)
+    };
     let (segment_pages, base_lsn) =
         (new.map(|new| new.segment_pages), new.map_or(Lsn::ZERO, |new| new.base_lsn));
     if mode == Mode::Embedded {
@@ -66,6 +71,16 @@ pub(crate) fn with_volume<T>(
     (storage.stop)()?;
     nodes.into_iter().try_for_each(|node| node.shards.stop())?;
     Ok(done)
+}
+
+/// Refuses unless there is room to write pages that compress to `packed_bytes`, and perhaps to archive them.
+pub(crate) fn check_room(dir: &Path, mode: Mode, packed_bytes: u64, is_archived: bool) -> Result<()> {
+    let folder = location::last_folder(dir).filter(|_| is_archived);
+    let archive = folder.map(|folder| Location::parse(&folder, dir)).transpose()?;
+    let mut needs = vec![(dir, room::of_pages(dir, mode, packed_bytes)?)];
+    // Once in its log, and once in its head.
+    needs.extend(archive.as_ref().and_then(Location::directory).map(|folder| (folder, 2 * packed_bytes)));
+    room::check(&needs)
 }
 
 /// For a cluster that was stopped during a pause, when it had no writer to tell its standbys.

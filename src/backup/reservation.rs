@@ -60,7 +60,7 @@ impl Reservation {
     }
 
     /// The LSN of which an interrupted restore or clone has left pages on the nodes.
-    pub(super) fn begun_at(&self, metadata: &dyn MetadataStore) -> Result<Option<Lsn>> {
+    pub(crate) fn begun_at(&self, metadata: &dyn MetadataStore) -> Result<Option<Lsn>> {
         let has_pages = Placement::exists(metadata)?;
         Ok(self.source.as_ref().filter(|_| has_pages).map(|(_, lsn)| Lsn::new(*lsn)))
     }

@@ -1,6 +1,4 @@
 //! `redoubt restore`: a new data directory from an archive.
-//!
-//! It is made in a folder of the target and moved up when it is whole, so that no server takes half of one for a cluster.
 
 use crate::backup::archiving::{self, ENGINE_EPOCH};
 use crate::backup::branch::{self, Source};
@@ -11,7 +9,8 @@ use crate::datadir::directory::{self, Mode};
 use crate::datadir::join_token::Token;
 use crate::datadir::joining::{Joining, Machine, Part};
 use crate::datadir::members::Cluster;
-use crate::datadir::shared_config;
+use crate::datadir::staging::{self, DOWNLOADS, Staging};
+use crate::datadir::{room, shared_config};
 use crate::error::{Class, Context, Result};
 use crate::progress;
 use redoubt_archive::{
@@ -23,10 +22,6 @@ use redoubt_session::settings::Settings;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::Path;
-
-const UNFINISHED: &str = "unfinished-restore";
-/// What was fetched from a bucket, for the next attempt.
-const DOWNLOADS: &str = "restore-downloads";
 
 /// The moment that a restore, a clone or a backtrack goes to.
 pub(crate) enum RecoveryTarget {
@@ -89,7 +84,7 @@ pub(crate) fn make_directory<T>(
     joining: Option<&Joining>,
     make: impl FnOnce(&Archive, &Plan, &Path, Mode) -> Result<T>,
 ) -> Result<T> {
-    check_empty(dir)?;
+    staging::check_empty(dir)?;
     let (mut archive, plan) = target.plan(from, source)?;
     archive.keep_downloads_in(&dir.join(DOWNLOADS));
     if let Some(metadata) = joining.map(metadata_of).transpose()?
@@ -121,25 +116,23 @@ pub(crate) fn remaining(
             (target, _) => target,
         }));
     }
+    let _absent = fs::remove_dir_all(dir.join(DOWNLOADS));
     // An attempt may have ended between the volume and the directory.
-    if check_empty(dir).is_ok() {
-        let mut left =
-            [UNFINISHED, DOWNLOADS].into_iter().map(|name| dir.join(name)).filter(|path| path.exists());
-        left.try_for_each(fs::remove_dir_all)?;
-    } else if Mode::of(&dir.join(UNFINISHED)).is_some() {
-        directory::move_up(&dir.join(UNFINISHED), dir)?;
+    if staging::is_there(dir) {
+        Staging::lock(dir)?.finish_or_discard()?;
+        joining.enter(dir, Part::Instance)?;
     }
     Ok(None)
 }
 
-/// What an interrupted attempt has left does not count.
-pub(crate) fn check_empty(dir: &Path) -> Result<()> {
-    let is_left_over =
-        |entry: fs::DirEntry| [UNFINISHED, DOWNLOADS].iter().any(|name| entry.file_name() == *name);
-    if fs::read_dir(dir).is_ok_and(|mut entries| !entries.all(|entry| entry.is_ok_and(is_left_over))) {
-        return Err(format!("directory \"{}\" is not empty", dir.display()).into());
+/// Whether an attempt in `dir` was interrupted when its cluster had the whole volume already.
+pub(crate) fn lacks_only_directory(dir: &Path, joining: &Joining) -> Result<bool> {
+    if !staging::is_there(dir) {
+        return Ok(false);
     }
-    Ok(())
+    let metadata = metadata_of(joining)?;
+    let reservation = Reservation::read(&*metadata)?;
+    Ok(reservation.begun_at(&*metadata)?.is_some() && reservation.has_data(&*metadata)?)
 }
 
 /// Has `fill` work in a folder of an empty directory, and moves the result up.
@@ -149,33 +142,21 @@ pub(crate) fn make_whole<T>(
     joining: Option<&Joining>,
     fill: impl FnOnce(&Path) -> Result<T>,
 ) -> Result<T> {
-    let unfinished = dir.join(UNFINISHED);
     let failed = format!("could not make directory \"{}\"", dir.display());
-    let lock =
-        crate::datadir::permissions::create(dir).and_then(|()| fs::File::open(dir)).context(&failed)?;
-    match lock.try_lock() {
-        Err(fs::TryLockError::WouldBlock) => {
-            return Err(format!("{failed}: another command is making it").into());
-        }
-        // Without locks, a folder that is there may be in use.
-        Err(fs::TryLockError::Error(_)) => {}
-        Ok(()) => drop(check_empty(dir).map(|()| fs::remove_dir_all(&unfinished))?),
-    }
-    fs::create_dir(&unfinished).context(&failed)?;
-    let report = begin(&unfinished, joining).and_then(|()| fill(&unfinished));
-    if report.as_ref().is_err_and(|error| error.class() == Class::Unavailable) && dir.join(DOWNLOADS).exists()
-    {
+    let staging = Staging::lock(dir).context(&failed)?;
+    let folder = staging.begin()?;
+    let report = begin(&folder, joining).and_then(|()| fill(&folder)).and_then(|report| match joining {
+        Some(_) => Ok(report),
+        None => directory::finish(&folder, mode).context(&failed).map(|()| report),
+    });
+    let downloads = dir.join(DOWNLOADS);
+    if report.as_ref().is_err_and(|error| error.class() == Class::Unavailable) && downloads.exists() {
         tracing::info!("what was fetched stays in \"{}\"; repeat the command to go on", dir.display());
     } else {
-        let _absent = fs::remove_dir_all(dir.join(DOWNLOADS));
+        let _absent = fs::remove_dir_all(downloads);
     }
-    let report = report.inspect_err(|_| {
-        let _in_vain = fs::remove_dir_all(&unfinished);
-    })?;
-    if joining.is_none() {
-        directory::finish(&unfinished, mode).context(&failed)?;
-    }
-    directory::move_up(&unfinished, dir).context(&failed)?;
+    let report = report.inspect_err(|_| drop(staging.discard()))?;
+    staging.move_up().context(&failed)?;
     Ok(report)
 }
 
@@ -193,10 +174,15 @@ fn begin(dir: &Path, joining: Option<&Joining>) -> Result<()> {
 /// Fills a data directory, and says of which moment it is.
 pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &Path, mode: Mode) -> Result<AsOf> {
     write_files(dir, &archive.files(plan)?)?;
+    // The pages take at least as much while they are put together. What the volume takes is known only afterwards.
+    room::check(&[(dir, archive.base_bytes(plan) + room::of_new_volume(dir, mode, 0)?)])?;
     let past = read(archive, plan, dir)?;
+    room::check_new_volume(dir, mode, past.packed_bytes()?)?;
+    progress::step("pages-read");
     let new = NewVolume { segment_pages: past.manifest.segment_pages, base_lsn: past.lsn };
     let fill = |volume: &redoubt_client::Volume| {
         progress::show("writing", |progress| past.fill(volume, progress))?;
+        progress::step("volume-filled");
         branch::open(volume, Source::at(archive, past.lsn))
     };
     match Machine::read(dir)? {

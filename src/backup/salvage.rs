@@ -7,12 +7,11 @@ use crate::backup::branch::{self, Source};
 use crate::backup::cloning::ORIGIN;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::restore::{self, AsOf};
-use crate::datadir::copies;
 use crate::datadir::directory::{self, Mode};
-use crate::datadir::encryption;
+use crate::datadir::{copies, encryption, room, staging};
 use crate::error::{Context, Error, Result};
 use crate::progress;
-use redoubt_archive::{Manifest, Position, Time, fill_volume};
+use redoubt_archive::{Manifest, Position, Time, fill_volume, packed_bytes};
 use redoubt_buffer::pages_in_use;
 use redoubt_io::portable::{PortableOptions, PortableStorage};
 use redoubt_io::{DirectoryLock, Within, block_on};
@@ -58,7 +57,7 @@ pub(crate) fn run(
     mode: Mode,
     copies: Option<Copies>,
 ) -> Result<Report> {
-    restore::check_empty(directory)?;
+    staging::check_empty(directory)?;
     let (mut locks, mut shards) = (Vec::new(), Vec::new());
     for source in sources {
         shards.extend(open_nodes(source, &mut locks)?);
@@ -108,6 +107,9 @@ fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Remai
 }
 
 fn write_volume(salvage: &Salvage<Files>, page_count: u64, dir: &Path, mode: Mode) -> Result<Report> {
+    let sample =
+        |at| Ok(block_on(salvage.page(PageId::new(at))).unwrap_or_else(|| Page::absent(PageId::new(at))));
+    room::check_new_volume(dir, mode, packed_bytes(page_count, sample)?)?;
     let (point, last_page) = (salvage.point, PageId::new(page_count.saturating_sub(1)));
     let describe = |pg: PgId| GroupReport {
         pg: pg.get(),
@@ -134,6 +136,7 @@ fn write_volume(salvage: &Salvage<Files>, page_count: u64, dir: &Path, mode: Mod
     offline::with_volume(dir, mode, Some(new), &Settings::default(), |volume| {
         progress::show("writing", |progress| fill_volume(volume, page_count, page, progress))?;
         volume.reserve_pages(last_page)?;
+        progress::step("volume-filled");
         branch::open(volume, Source::MayHaveGoneOn)
     })?;
     let groups = groups.into_inner();

@@ -156,7 +156,8 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         Some(_) if processes => return Err("--processes cannot be used with --join".into()),
         joining => joining,
     };
-    let Some(target) = prepare(&from, target, &directory, joining.as_ref().filter(|_| if_missing))? else {
+    let Some(target) = prepare(&from, target, &directory, joining.as_ref().filter(|_| !standby), if_missing)?
+    else {
         return output::print(NOT_MISSING);
     };
     let make = if standby { standby::make } else { restore::make };
@@ -174,17 +175,20 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     branch::check_files(&directory)
 }
 
-/// Before the archive at `from` is read. Nothing if the cluster of `if_missing` has its volume.
+/// Before the archive at `from` is read. Nothing if the cluster to be joined has its volume, and that is no mistake.
 fn prepare(
     from: &str,
     target: TargetArguments,
     dir: &Path,
-    if_missing: Option<&Joining>,
+    joining: Option<&Joining>,
+    if_missing: bool,
 ) -> Result<Option<RecoveryTarget>> {
     redoubt_archive::outlast_outages();
-    let target = match if_missing {
-        Some(joining) => restore::remaining(target.into(), dir, joining)?,
-        None => Some(target.into()),
+    let target = match joining {
+        Some(joining) if if_missing || restore::lacks_only_directory(dir, joining)? => {
+            restore::remaining(target.into(), dir, joining)?
+        }
+        _ => Some(target.into()),
     };
     let has_answered = target.is_some() && backups::flush(from);
     // These mean the newest of their kind. Other targets are in a stale archive, or refused.
@@ -218,7 +222,7 @@ pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
         json,
     } = arguments;
     let joining = join.is_some().then_some(Joining { join, advertise });
-    let Some(target) = prepare(&from, target, &directory, joining.as_ref().filter(|_| if_missing))? else {
+    let Some(target) = prepare(&from, target, &directory, joining.as_ref(), if_missing)? else {
         return output::either(json, &json!({}), NOT_MISSING);
     };
     let at = cloning::run(

@@ -11,16 +11,18 @@ use crate::backup::restore::{self, AsOf};
 use crate::backup::{cloning, reservation};
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::Machine;
+use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
 use crate::datadir::requests::{self, Call};
 use crate::datadir::topology::PRIMARY_FILE;
 use crate::error::{Context, Error, Result};
 use crate::instance::server::{Front, Services};
-use crate::{program, signals};
+use crate::{program, progress, signals};
 use following::{End, Following};
 use redoubt_archive::{Archive, Location, Mirror, Origin, Plan, Time};
+use redoubt_buffer::backtrack_origin;
 use redoubt_io::DirectoryLock;
-use redoubt_page::PageId;
+use redoubt_page::{Page, PageId};
 use redoubt_session::settings::{Parameter, Settings};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -71,7 +73,7 @@ pub(crate) struct Promoted {
 
 /// Fills an empty directory, and says of which moment it is.
 pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &Path, _: Mode) -> Result<AsOf> {
-    let origin = cloning::begin(archive, plan, cloning::Reading::Verified, dir)?;
+    let origin = cloning::begin(archive, plan, cloning::Reading::Verified, dir, 0)?;
     check_branch(dir, archive.location())?;
     directory::write_durably(&dir.join(PRIMARY_FILE), &format!("{}\n", archive.location().absolute()))?;
     Ok(cloning::describe(&origin))
@@ -137,8 +139,10 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
     check_branch(dir, &source)?;
     directory::upgrade(dir)?;
     let origin = Arc::new(Origin::open(&folder)?);
-    let mirror = Mirror::open(origin.clone(), source.clone())?;
-    let following = Following::start(dir, origin, mirror, source, settings.int(Parameter::Port) as u16)?;
+    let is_backtracking = |control: &Page| matches!(backtrack_origin(control), Ok(Some(_)));
+    let mirror = Mirror::open(origin.clone(), source.clone(), is_backtracking)?;
+    let following =
+        Following::start(dir, mode, origin, mirror, source, settings.int(Parameter::Port) as u16)?;
     let is_upgraded = Arc::new(AtomicBool::new(false));
     let (asked, upgrade) = (following.clone(), is_upgraded.clone());
     requests::serve(dir, SOCKET, move |request, call| match request {
@@ -167,13 +171,18 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
     });
     replay.join().map_err(|_| "replay has panicked")??;
     let _absent = fs::remove_file(dir.join(SOCKET));
+    let save = || {
+        if let Err(error) = following.origin.save() {
+            tracing::warn!(%error, "the origin is not saved; the next start replays its log again");
+        }
+    };
     match following.take_end() {
         End::Stop => {
-            following.origin.save()?;
+            save();
             let Some(((listeners, _socket_files), sessions)) = kept else { return Ok(()) };
             return restart::start_again_with(listeners, sessions);
         }
-        End::Restart => following.origin.save()?,
+        End::Restart => save(),
         End::Promote { stopped_at, is_verified, call } => {
             let report = become_primary(&following, stopped_at, is_verified, dir, mode, &settings);
             if let Err(error) = &report {
@@ -197,9 +206,11 @@ fn become_primary(
     settings: &Settings,
 ) -> Result<Promoted> {
     let origin = &following.origin;
+    progress::step("promotion-sessions-ended");
     following.catch_up()?;
     restore::check(&origin.manifest(), &origin.page(PageId::new(0))?)?;
     origin.save()?;
+    progress::step("promotion-origin-saved");
     let source = if stopped_at.is_some() { Source::Replaced(origin.lsn()) } else { Source::MayHaveGoneOn };
     let has_joined = Machine::read(dir)?.is_some();
     if has_joined {
@@ -208,18 +219,20 @@ fn become_primary(
         let page_count = redoubt_buffer::pages_in_use(&origin.page(PageId::new(0))?);
         reservation::fill_cluster(dir, &following.source.to_string(), new, |volume| {
             origin.fill(volume, page_count, &mut |_, _| ())?;
+            progress::step("volume-filled");
             branch::open(volume, source)
         })?;
     } else {
-        // Left by an attempt that did not finish.
-        if directory::volume_dir(dir).exists() {
-            fs::remove_dir_all(directory::volume_dir(dir))?;
-        }
-        cloning::make_volume(origin, dir, mode, settings, source)?;
-        cloning::wish_detached(dir)?;
+        remove_volume(dir, mode)?;
+        let made = cloning::make_volume(origin, dir, mode, settings, source)
+            .and_then(|()| cloning::wish_detached(dir));
+        // The standby goes on, and may need the room.
+        made.inspect_err(|_| drop(remove_volume(dir, mode)))?;
     }
+    progress::step("promotion-volume-made");
     fs::remove_file(dir.join(PRIMARY_FILE))?;
     File::open(dir)?.sync_all()?;
+    progress::step("promotion-done");
     if has_joined && let Err(error) = fs::remove_dir_all(dir.join(cloning::ORIGIN)) {
         tracing::warn!(%error, "the folder \"{}\" is no longer needed, but was not removed", cloning::ORIGIN);
     }
@@ -231,7 +244,9 @@ fn become_primary(
         Some(time) => format!("nothing is lost up to the primary's clean stop at {time}"),
         None => "later commits of the old primary are lost".into(),
     };
-    let message = format!("promoted at {}; {verdict}{doubt}", cloning::describe(origin));
+    let left_out =
+        if following.mirror.ends_in_backtrack() { "; an unfinished backtrack is left out" } else { "" };
+    let message = format!("promoted at {}; {verdict}{left_out}{doubt}", cloning::describe(origin));
     tracing::info!("{message}");
     Ok(Promoted {
         at: cloning::describe(origin),
@@ -240,4 +255,12 @@ fn become_primary(
         message,
         pid: std::process::id(),
     })
+}
+
+/// What a promotion that did not finish has made.
+fn remove_volume(dir: &Path, mode: Mode) -> Result<()> {
+    if directory::volume_dir(dir).exists() {
+        fs::remove_dir_all(directory::volume_dir(dir))?;
+    }
+    if mode == Mode::Processes { Cluster::remove_members(dir) } else { Ok(()) }
 }

@@ -16,9 +16,11 @@
 //!
 //! What a cluster of processes keeps beside these is in `members`.
 
-use crate::datadir::encryption;
+use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
+use crate::datadir::{copies, encryption, room};
 use crate::error::{Context, Error, Result};
+use crate::progress;
 use redoubt_io::{DirectoryLock, LockError};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -167,7 +169,7 @@ pub fn begin(dir: &Path) -> Result<DirectoryLock> {
     if matches!(making.try_lock(), Err(fs::TryLockError::WouldBlock)) || is_finished() {
         return Err(Error::InUse(dir.into()));
     }
-    // The caller's own sockets may be there by now. In this order, because `finish` removes the mark last.
+    // The caller's own sockets may be there by now. In this order, because `finish` makes the one file of the other.
     if !dir.join(UNFINISHED_FILE).exists() && !is_finished() {
         File::create(dir.join(UNFINISHED_FILE)).and_then(|_| making.sync_all()).context(&failed)?;
     }
@@ -175,6 +177,7 @@ pub fn begin(dir: &Path) -> Result<DirectoryLock> {
     if is_finished() {
         return Err(Error::InUse(dir.into()));
     }
+    progress::step("directory-marked");
     initialise(dir).context(&failed)?;
     Ok(lock)
 }
@@ -199,7 +202,7 @@ fn initialise(dir: &Path) -> io::Result<()> {
 const ARCHIVE_LINE: &str = "archive_mode = on\n";
 
 /// As [`begin`], for a server that makes its own directory.
-pub(crate) fn begin_for(start: &Start) -> Result<DirectoryLock> {
+pub(crate) fn begin_for(start: &Start, mode: Mode) -> Result<DirectoryLock> {
     let lock = begin(&start.directory)?;
     if start.init_archive {
         write_durably(
@@ -207,6 +210,12 @@ pub(crate) fn begin_for(start: &Start) -> Result<DirectoryLock> {
             &[DEFAULT_CONFIGURATION, ARCHIVE_LINE].concat(),
         )?;
     }
+    copies::choose(&start.directory, start.copies)?;
+    if mode == Mode::Processes {
+        Cluster::remove_members(&start.directory)?;
+    }
+    room::check_new_volume(&start.directory, mode, 0)?;
+    progress::step("directory-configured");
     Ok(lock)
 }
 
@@ -217,23 +226,13 @@ pub(crate) fn begins_with_archive(start: &Start) -> bool {
             .is_ok_and(|text| text.ends_with(ARCHIVE_LINE))
 }
 
-/// Marks the directory as a finished cluster.
+/// Marks the directory as a finished cluster. It is never both: a mark that stayed would have the volume removed if the
+/// version were ever lost.
 pub fn finish(dir: &Path, mode: Mode) -> io::Result<()> {
-    write_durably(&dir.join(VERSION_FILE), &version_text(mode))?;
-    fs::remove_file(dir.join(UNFINISHED_FILE))?;
+    progress::step("directory-filled");
+    write_durably(&dir.join(UNFINISHED_FILE), &version_text(mode))?;
+    fs::rename(dir.join(UNFINISHED_FILE), dir.join(VERSION_FILE))?;
     File::open(dir)?.sync_all()
-}
-
-/// Moves a finished cluster from a folder of `dir` into `dir`, which is one from the last step on.
-pub fn move_up(folder: &Path, dir: &Path) -> io::Result<()> {
-    let mut names =
-        fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
-    names.sort_by_key(|name| name == VERSION_FILE);
-    for name in names {
-        fs::rename(folder.join(&name), dir.join(&name))?;
-        File::open(dir)?.sync_all()?;
-    }
-    fs::remove_dir(folder)
 }
 
 /// Marks a cluster of an older format as one of this, before anything is written that an older server would overlook.
@@ -276,6 +275,11 @@ fn version_text(mode: Mode) -> String {
 /// Where storage keeps its files.
 pub fn volume_dir(dir: &Path) -> PathBuf {
     dir.join("volume")
+}
+
+/// Whether there are storage nodes' files in a directory, in either mode.
+pub(crate) fn has_volume(dir: &Path) -> bool {
+    volume_dir(dir).exists() || dir.join("node-1").exists()
 }
 
 /// Replaces a file so that after a power loss it has its old content or its new one.

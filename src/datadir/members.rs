@@ -78,6 +78,18 @@ impl Cluster {
             nodes: nodes_for(copies::chosen(directory)?),
             machine: None,
         };
+        Self::remove_members(directory)?;
+        let mut members = vec![MemberName::Writer];
+        members.extend(cluster.nodes.iter().map(|node| MemberName::Node(node.node())));
+        tls::issue(&cluster.tls_dir(), &members)?;
+        let text = serde_json::to_string_pretty(&cluster.nodes).expect("a list of nodes is JSON");
+        directory::write_durably(&directory.join(CLUSTER_FILE), &(text + "\n"))
+            .context(format!("could not write \"{}\"", directory.join(CLUSTER_FILE).display()))?;
+        Ok(cluster)
+    }
+
+    /// Removes what [`Cluster::make`] and the members have put into a directory.
+    pub(crate) fn remove_members(directory: &Path) -> Result<()> {
         let left = ["tls".into(), STORE_FOLDER.into(), COPY_FOLDER.into(), "writer".into()];
         for name in
             left.into_iter().chain(nodes_for(Copies::Six).iter().map(|node| format!("node-{}", node.id)))
@@ -87,13 +99,7 @@ impl Cluster {
                 fs::remove_dir_all(&path).context(format!("\"{}\"", path.display()))?;
             }
         }
-        let mut members = vec![MemberName::Writer];
-        members.extend(cluster.nodes.iter().map(|node| MemberName::Node(node.node())));
-        tls::issue(&cluster.tls_dir(), &members)?;
-        let text = serde_json::to_string_pretty(&cluster.nodes).expect("a list of nodes is JSON");
-        directory::write_durably(&directory.join(CLUSTER_FILE), &(text + "\n"))
-            .context(format!("could not write \"{}\"", directory.join(CLUSTER_FILE).display()))?;
-        Ok(cluster)
+        Ok(())
     }
 
     /// Reads the description.

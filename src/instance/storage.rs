@@ -1,6 +1,6 @@
 //! An instance's volume: over storage nodes in this process, or over nodes that are reached by QUIC.
 
-use crate::datadir::directory::{self, Found};
+use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
 use crate::datadir::registry::Registry;
@@ -40,12 +40,11 @@ pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -
     let device = settings::device(settings)?;
     let mut options = settings::embedded_options(start.segment_pages, settings, &device)?;
     let volume = directory::volume_dir(dir);
-    let lock = (*found != Found::Cluster).then(|| directory::begin_for(start)).transpose()?;
+    let lock = (*found != Found::Cluster).then(|| directory::begin_for(start, Mode::Embedded)).transpose()?;
     if *found == Found::Cluster {
         let _stopped = directory::lock(dir, &volume)?;
         directory::upgrade(dir)?;
     } else {
-        copies::choose(dir, start.copies)?;
         options.copies = copies::chosen(dir)?;
     }
     options.shard.cipher = encryption::cipher_of(dir)?;

@@ -16,7 +16,7 @@ use crate::cluster::{BoundRouter, RouterHandle};
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::options::Start;
-use crate::datadir::{control, copies, settings};
+use crate::datadir::{control, settings};
 use crate::error::{Context, Error, Result};
 use crate::instance::{rehearsal, server};
 use crate::launch::owner::Owner;
@@ -108,13 +108,11 @@ fn prepare(start: &Start, found: &Found) -> Result<(Cluster, DirectoryLock)> {
     let directory = start.directory.as_path();
     let lock = match found {
         Found::Cluster => directory::lock(directory, directory)?,
-        Found::Empty | Found::Unfinished => directory::begin_for(start)?,
+        Found::Empty | Found::Unfinished => directory::begin_for(start, Mode::Processes)?,
     };
     let cluster = match found {
         Found::Cluster => Cluster::read(directory)?,
-        Found::Empty | Found::Unfinished => {
-            copies::choose(directory, start.copies).and_then(|()| Cluster::make(directory))?
-        }
+        Found::Empty | Found::Unfinished => Cluster::make(directory)?,
     };
     Ok((cluster, lock))
 }

@@ -15,7 +15,7 @@ use crate::instance::group_commit::GroupCommit;
 use crate::instance::server::{Front, open_engine, prepare_catalogs};
 use crate::instance::storage::{Nodes, Storage, open_embedded};
 use crate::launch::owner::Owner;
-use crate::{admin, program, signals};
+use crate::{admin, program, progress, signals};
 use redoubt_catalog::Catalog;
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
@@ -101,6 +101,9 @@ fn serve(
     let sessions = restart::inherit()?;
     let front = Front::bind(start, found, "", 0, admin::SERVICES)?;
     let storage = open(found, &front.settings)?;
+    if *found != Found::Cluster {
+        progress::step("volume-made");
+    }
     let _owner = (mode == Mode::Embedded).then(|| Owner::serve(start)).transpose()?;
     crate::backup::archiving::pin_log(&storage.volume, &front.settings)?;
     storage.volume.inherit(&cloning::opener(&start.directory))?;

@@ -2,10 +2,12 @@
 
 use super::StandbyStatus;
 use crate::backup::archiving::ENGINE_EPOCH;
+use crate::backup::reservation::Reservation;
 use crate::backup::{cloning, restore};
+use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::Machine;
-use crate::datadir::metadata;
 use crate::datadir::requests::Call;
+use crate::datadir::{metadata, room};
 use crate::error::{Context, Error, Result};
 use crate::instance::rehearsal;
 use crate::signals;
@@ -17,8 +19,8 @@ use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Receiver, R
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak, mpsc};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{io, thread};
 
 /// How often the archive is asked for news.
 const POLL: Duration = Duration::from_millis(100);
@@ -56,6 +58,10 @@ pub(super) struct Following {
     replayed_objects: AtomicU64,
     pub(super) source: Location,
     directory: PathBuf,
+    /// That of the volume which a promotion makes.
+    mode: Mode,
+    /// An interrupted promotion has given the nodes of its cluster pages of this position. They take no others.
+    promoting_at: Option<Lsn>,
     state: Mutex<State>,
     changed: Condvar,
     this: Weak<Self>,
@@ -81,11 +87,22 @@ fn engine_us(time: Time) -> i64 {
 impl Following {
     pub(super) fn start(
         directory: &Path,
+        mode: Mode,
         origin: Arc<Origin>,
         mirror: Mirror,
         source: Location,
         port: u16,
-    ) -> io::Result<Arc<Self>> {
+    ) -> Result<Arc<Self>> {
+        let mut promoting_at = None;
+        if let Some(machine) = Machine::read(directory)? {
+            let store = machine.store()?;
+            promoting_at = Reservation::read(&store)?.begun_at(&store)?.filter(|lsn| *lsn == origin.lsn());
+        }
+        if promoting_at.is_some() {
+            tracing::warn!(
+                "a promotion was interrupted; nothing is replayed until redoubt ctl promote has finished it"
+            );
+        }
         // Until the archive answers, nothing is known beyond the last object here.
         let known_at = mirror.last().time.max(origin.last_commit().unwrap_or(ENGINE_EPOCH));
         let mut state = State { heard_us: engine_us(known_at), ..State::default() };
@@ -99,6 +116,8 @@ impl Following {
             mirror,
             source,
             directory: directory.into(),
+            mode,
+            promoting_at,
             state: Mutex::new(state),
             changed: Condvar::new(),
             this: this.clone(),
@@ -132,9 +151,13 @@ impl Following {
         }
     }
 
-    /// Moves the origin to the end of what has arrived. No engine may run.
+    fn replayable_end(&self) -> Lsn {
+        self.promoting_at.unwrap_or_else(|| self.mirror.replayable_end())
+    }
+
+    /// Moves the origin as far on as it may go. No engine may run.
     pub(super) fn catch_up(&self) -> Result<(), ArchiveError> {
-        let end = self.mirror.last().upto;
+        let end = self.replayable_end();
         while self.origin.lsn() < end {
             let (name, content) = self.mirror.next()?;
             self.origin.advance(&name, &content, restore::commit_time)?;
@@ -144,17 +167,19 @@ impl Following {
         Ok(())
     }
 
-    /// The same, and further while that is the middle of a backtrack.
+    /// The same, and further while the origin is in the middle of a backtrack. Releases up to 0.4.0 could leave it there.
     pub(super) fn catch_up_until_whole(&self) -> Result<()> {
         self.catch_up()?;
-        while backtrack_origin(&self.origin.page(PageId::new(0))?)?.is_some() {
+        while self.is_within_backtrack()? {
             tracing::info!("waiting for the rest of the primary's backtrack");
-            if !self.wait_for_log() {
-                return Err("a standby cannot be promoted in the middle of a backtrack".into());
-            }
+            self.wait_for_log();
             self.catch_up()?;
         }
         Ok(())
+    }
+
+    fn is_within_backtrack(&self) -> Result<bool> {
+        Ok(backtrack_origin(&self.origin.page(PageId::new(0))?)?.is_some())
     }
 
     /// Waits until there is something to replay and replay is not paused. Returns whether the standby goes on.
@@ -162,7 +187,7 @@ impl Following {
         let mut state = self.state.lock();
         self.changed.wait_while(&mut state, |state| {
             state.end.is_none()
-                && (state.status.pause.take_effect() || self.mirror.last().upto <= self.visible())
+                && (state.status.pause.take_effect() || self.replayable_end() <= self.visible())
         });
         state.end.is_none()
     }
@@ -179,6 +204,9 @@ impl Following {
 
     pub(super) fn begin_promotion(&self, allow_data_loss: bool, call: Option<Call>) {
         let stopped_at = self.receive_rest(allow_data_loss).and_then(|primary| match primary.is_stopped {
+            true if self.promoting_at.is_some_and(|lsn| lsn < self.mirror.replayable_end()) => {
+                Err("the primary has gone on since this promotion was begun".into())
+            }
             true => Ok(primary.complete_at),
             false => Err("the primary has not been stopped cleanly".into()),
         });
@@ -197,7 +225,14 @@ impl Following {
 
     /// Before any session is ended.
     fn check_promotion(&self, reads_pages: bool) -> Result<()> {
+        if self.origin.lsn() > self.mirror.replayable_end() {
+            return Err("the standby has half of a backtrack; finish or undo that on the primary, or restore its archive".into());
+        }
         rehearsal::run().context("the standby is not stopped")?;
+        // What an interrupted attempt has left makes room for the next.
+        if !directory::has_volume(&self.directory) {
+            room::check_new_volume(&self.directory, self.mode, 0)?;
+        }
         if let Some(machine) = Machine::read(&self.directory)? {
             metadata::check_writable(&machine.connect()?)?;
         }
@@ -273,8 +308,11 @@ impl Following {
                 Some(Receiver { start_lsn, received_lsn, sent_us, received_us: now_us() });
             state.behind_since_us = state.behind_since_us.or((last.upto > self.visible()).then_some(sent_us));
         };
-        let begun_us = now_us();
+        let (begun_us, was_backtracking) = (now_us(), self.mirror.ends_in_backtrack());
         let received = self.mirror.receive(is_last_call, || self.update(note)).map_err(Error::from);
+        if self.mirror.ends_in_backtrack() && !was_backtracking {
+            tracing::info!("the primary is being backtracked; replay waits until that has ended");
+        }
         let mut state = self.state.lock();
         state.error = received.as_ref().err().map(Error::to_string);
         if let Ok(primary) = received {

@@ -44,9 +44,9 @@ pub use origin::Origin;
 pub use replay::Restored;
 pub use restore::{Archive, CatalogSource, CommitTime, Plan, Progress, Target};
 pub use retention::Limits;
-pub use store::{destroy, outlast_outages};
+pub use store::{destroy, missing_bytes, outlast_outages};
 pub use verify::Findings;
-pub use writing::{Backtrack, fill_volume};
+pub use writing::{Backtrack, fill_volume, packed_bytes};
 
 /// Configuration files: their names and texts.
 pub type Files = std::collections::BTreeMap<String, String>;

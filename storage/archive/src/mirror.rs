@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use redoubt_page::{Lsn, RecordRef};
+use redoubt_page::{Lsn, Op, Page, PageId, RecordRef, apply_op, records};
 use redoubt_protocol::Departure;
 
 use crate::archiver::HEARTBEAT;
@@ -43,10 +43,46 @@ pub struct Mirror {
     source: Location,
     /// Held by who receives.
     turn: Mutex<()>,
-    /// The newest object.
-    last: Mutex<Name>,
+    /// Whether an image of page 0 is of the middle of a backtrack. Only the engine can tell.
+    is_backtracking: fn(&Page) -> bool,
+    end: Mutex<End>,
     /// Those that the origin has not been given.
     waiting: Mutex<VecDeque<Name>>,
+}
+
+/// How far the log has arrived.
+#[derive(Clone, Copy)]
+struct End {
+    /// The newest object.
+    last: Name,
+    /// The position before a backtrack whose end has not arrived.
+    before_backtrack: Option<Lsn>,
+}
+
+/// A record that replaces page 0, with which a backtrack begins or ends.
+struct Mark {
+    after: Lsn,
+    is_backtracking: bool,
+}
+
+impl End {
+    fn add(&mut self, name: Name, marks: &[Mark]) {
+        // Objects may overlap.
+        for mark in marks.iter().filter(|mark| mark.after >= self.last.upto) {
+            self.before_backtrack = mark.is_backtracking.then(|| self.before_backtrack.unwrap_or(mark.after));
+        }
+        self.last = name;
+    }
+}
+
+fn marks_in(content: &[u8], is_backtracking: fn(&Page) -> bool) -> Vec<Mark> {
+    let mark = |record: RecordRef<'_>| {
+        let image = record.ops().next().filter(|op| matches!(op, Op::FullImage { .. }))?;
+        let mut page = Page::absent(record.page_id());
+        apply_op(&mut page, &image).ok()?;
+        Some(Mark { after: record.header().prev_volume_lsn, is_backtracking: is_backtracking(&page) })
+    };
+    records(content).flatten().filter(|record| record.page_id() == PageId::new(0)).filter_map(mark).collect()
 }
 
 impl Mirror {
@@ -54,25 +90,44 @@ impl Mirror {
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub fn open(origin: Arc<Origin>, source: Location) -> Result<Self> {
+    pub fn open(origin: Arc<Origin>, source: Location, is_backtracking: fn(&Page) -> bool) -> Result<Self> {
         let (lsn, here) = (origin.lsn(), origin.store.list_from(Kind::Log, Lsn::ZERO)?);
         origin.store.clear_incoming()?;
-        // What has rotted here is fetched again.
-        let sound = here.log_from(lsn).take_while(|name| origin.store.get(name).is_ok());
-        let waiting: VecDeque<_> = sound.copied().collect();
-        let last = waiting.back().copied().unwrap_or(Name { upto: lsn, ..Name::default() });
+        // An origin may have been saved within a backtrack, whose beginning is then behind it.
+        let before_backtrack = is_backtracking(&origin.page(PageId::new(0))?).then_some(Lsn::ZERO);
+        let mut end = End { last: Name { upto: lsn, ..Name::default() }, before_backtrack };
+        let mut waiting = VecDeque::new();
+        for name in here.log_from(lsn) {
+            // What has rotted here is fetched again.
+            let Ok(content) = origin.store.get(name) else { break };
+            end.add(*name, &marks_in(&content, is_backtracking));
+            waiting.push_back(*name);
+        }
         Ok(Self {
             origin,
             source,
             turn: Mutex::default(),
-            last: Mutex::new(last),
+            is_backtracking,
+            end: Mutex::new(end),
             waiting: Mutex::new(waiting),
         })
     }
 
     /// The newest object that is durable here.
     pub fn last(&self) -> Name {
-        *self.last.lock()
+        self.end.lock().last
+    }
+
+    /// How far the origin may be moved on: to the end of [`Mirror::last`], but not into a backtrack whose end has not arrived.
+    /// That may never come, and an origin cannot go back.
+    pub fn replayable_end(&self) -> Lsn {
+        let end = *self.end.lock();
+        end.before_backtrack.unwrap_or(end.last.upto)
+    }
+
+    /// Whether what has arrived ends within a backtrack.
+    pub fn ends_in_backtrack(&self) -> bool {
+        self.end.lock().before_backtrack.is_some()
     }
 
     /// Copies what is new in the archive, and calls `received` after each object. While a new writer takes the folder
@@ -111,12 +166,12 @@ impl Mirror {
                     "the archive is of another branch, which lacks LSN {lsn}; make this standby anew"
                 )));
             }
-            self.origin.store.put(name, &content).map(|_| *name)
+            self.origin.store.put(name, &content).map(|_| (*name, marks_in(&content, self.is_backtracking)))
         };
-        for name in ahead(&new, copy) {
-            let name = name?;
+        for copied in ahead(&new, copy) {
+            let (name, marks) = copied?;
             self.waiting.lock().push_back(name);
-            *self.last.lock() = name;
+            self.end.lock().add(name, &marks);
             received();
         }
         match self.last().upto {
@@ -140,20 +195,22 @@ impl Mirror {
         }
     }
 
-    /// The next object, and its records above the origin's position.
+    /// The next object, and its records above the origin's position. Both are cut off at [`Mirror::replayable_end`].
     ///
     /// # Errors
     /// When it cannot be read.
     ///
     /// # Panics
-    /// When the origin is not behind [`Mirror::last`].
+    /// When the origin is not behind that.
     pub fn next(&self) -> Result<(Name, Vec<u8>)> {
         let (lsn, mut waiting) = (self.origin.lsn(), self.waiting.lock());
         while waiting.pop_front_if(|name| name.upto <= lsn).is_some() {}
         let name = *waiting.front().expect("the origin is behind");
         drop(waiting);
         let content = self.origin.store.get(&name)?;
-        let records: Vec<_> = records_above(&name, &content, lsn)?.iter().map(RecordRef::bytes).collect();
-        Ok((name, records.concat()))
+        let (upto, above) = (name.upto.min(self.replayable_end()), records_above(&name, &content, lsn)?);
+        let records: Vec<_> =
+            above.iter().filter(|record| record.lsn() <= upto).map(RecordRef::bytes).collect();
+        Ok((Name { upto, ..name }, records.concat()))
     }
 }

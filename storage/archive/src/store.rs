@@ -460,12 +460,22 @@ fn give_to_owner_of(folder: &Path, path: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn check_room(directory: &Path) -> io::Result<()> {
-    let space = rustix::fs::statvfs(directory)?;
-    let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
-    if bytes(space.f_bavail) < RESERVE_BYTES.min(bytes(space.f_blocks) / 16) {
+    if missing_bytes(directory, 0)? > 0 {
         return Err(io::Error::new(io::ErrorKind::StorageFull, "its file system is nearly full"));
     }
     Ok(())
+}
+
+/// How much must be freed on a directory's file system before `needed_bytes` can be written there, with the reserve left.
+///
+/// # Errors
+/// When the file system cannot be asked.
+pub fn missing_bytes(directory: &Path, needed_bytes: u64) -> io::Result<u64> {
+    let space = rustix::fs::statvfs(directory)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
+    let wanted_bytes = needed_bytes.saturating_add(RESERVE_BYTES.min(bytes(space.f_blocks) / 16));
+    // Some file systems have no size to tell.
+    Ok(if space.f_blocks == 0 { 0 } else { wanted_bytes.saturating_sub(bytes(space.f_bavail)) })
 }
 
 fn checksum(path: &str, packed: &[u8]) -> [u8; 4] {

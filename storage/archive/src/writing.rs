@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
-use redoubt_client::{PendingRecord, Volume};
-use redoubt_page::{Lsn, MAX_MTR_PAGES, Op, OpsBuf, Page, PageId};
+use redoubt_client::{PendingRecord, Volume, VolumeError};
+use redoubt_page::{Lsn, MAX_MTR_PAGES, Op, OpsBuf, PAGE_BYTES, Page, PageId};
 
 use crate::archiver::{Archiver, Request};
 use crate::base::PART_PAGES;
@@ -17,7 +18,21 @@ use crate::parallel::ahead;
 use crate::replay::{Restored, records_above};
 use crate::restore::{Archive, CommitTime, Plan, Progress};
 
+/// So many pages are compressed to estimate all.
+const SAMPLED_PAGES: u64 = 1024;
+/// How often a backtrack that waits for room tries again, and says so.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+const REMINDER: Duration = Duration::from_secs(60);
+
 impl Restored<'_> {
+    /// See [`packed_bytes`].
+    ///
+    /// # Errors
+    /// When the temporary file fails.
+    pub fn packed_bytes(&self) -> Result<u64> {
+        packed_bytes(self.pages.end(), |at| self.pages.copy(PageId::new(at)))
+    }
+
     /// Writes all pages to a volume whose LSNs begin above `self.lsn`, since indexes keep LSNs in their pages and compare them.
     /// The volume is empty, or holds what an interrupted call for the same moment wrote.
     ///
@@ -37,6 +52,7 @@ pub struct Backtrack {
 
 impl Backtrack {
     /// Reads them into the new directory `scratch`. The archive must have been opened with all of its volume's log, up to `end`.
+    /// `check_room` is told how many bytes they will take there, and may refuse.
     ///
     /// # Errors
     /// When the archive lacks something that cannot be done without, or the store fails.
@@ -46,6 +62,7 @@ impl Backtrack {
         commit_time: CommitTime,
         end: Lsn,
         scratch: &Path,
+        check_room: &dyn Fn(u64) -> std::result::Result<(), String>,
         progress: Progress<'_>,
     ) -> Result<Self> {
         let (mut plan, mut uses_head) = (plan.clone(), true);
@@ -53,6 +70,9 @@ impl Backtrack {
             let read =
                 Origin::borrow(archive, &plan, uses_head, commit_time, scratch, progress).and_then(|past| {
                     let changed = archive.changed_between(past.lsn(), end)?;
+                    let parts: BTreeSet<_> = changed.iter().map(|id| id.get() / PART_PAGES).collect();
+                    check_room(parts.len() as u64 * PART_PAGES * PAGE_BYTES as u64)
+                        .map_err(ArchiveError::Refused)?;
                     changed.iter().chain([&PageId::new(0)]).try_for_each(|id| past.page(*id).map(drop))?;
                     Ok(Self { past, changed })
                 });
@@ -70,11 +90,22 @@ impl Backtrack {
         }
     }
 
+    /// See [`packed_bytes`].
+    ///
+    /// # Errors
+    /// When the temporary file fails.
+    pub fn packed_bytes(&self) -> Result<u64> {
+        let changed: Vec<_> = self.changed.iter().collect();
+        packed_bytes(changed.len() as u64, |at| self.past.page(*changed[at as usize]))
+    }
+
     /// Makes the archived volume itself what it was. Nobody else may write to it. Page 0 is `meanwhile` from the first step
     /// on, and `afterwards` with the last. Returns how many other pages had changed.
     ///
+    /// Nobody can use the volume in between, so this waits while a disk is full or the store is away.
+    ///
     /// # Errors
-    /// When the store or the volume fails.
+    /// When the volume fails in another way.
     pub fn put_back(
         &self,
         volume: &Volume,
@@ -87,7 +118,7 @@ impl Backtrack {
         // The next attempt needs every record of an interrupted one, so the archive is never left far behind.
         let write = |images: &[Page]| {
             overwrite(volume, images)?;
-            archiver.wait_for(Request::Flush).map(|lsn| volume.set_read_floor(lsn))
+            outlast(|| archiver.wait_for(Request::Flush)).map(|lsn| volume.set_read_floor(lsn))
         };
         write(std::slice::from_ref(meanwhile))?;
         for (step, ids) in (0..).zip(changed.chunks(PART_PAGES as usize)) {
@@ -99,7 +130,47 @@ impl Backtrack {
     }
 }
 
+/// Repeats an attempt for as long as it fails for want of room, or of the store.
+fn outlast<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let mut logged: Option<Instant> = None;
+    loop {
+        match attempt() {
+            Err(
+                error @ (ArchiveError::Store { .. }
+                | ArchiveError::Volume(VolumeError::DiskFull | VolumeError::DiskFullInDoubt)),
+            ) => {
+                if logged.is_none_or(|at| at.elapsed() >= REMINDER) {
+                    tracing::warn!(%error, "the backtrack waits, and goes on when this is mended");
+                    logged = Some(Instant::now());
+                }
+                std::thread::park_timeout(RETRY_AFTER);
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// About how much `count` pages take when each is compressed, as on a storage node.
+///
+/// # Errors
+/// When `page` fails.
+pub fn packed_bytes(count: u64, page: impl Fn(u64) -> Result<Page>) -> Result<u64> {
+    let (sampled, mut bytes) = (count.min(SAMPLED_PAGES), 0);
+    for at in 0..sampled {
+        let page = page(at * count / sampled)?;
+        if page.is_initialised() && !page.is_blank() {
+            bytes += zstd::bulk::compress(page.bytes(), 1).map_or(PAGE_BYTES, |packed| packed.len()) as u64;
+        }
+    }
+    Ok(bytes * count / sampled.max(1))
+}
+
 impl Archive {
+    /// What the objects of the full base backup take that a plan begins with.
+    pub fn base_bytes(&self, plan: &Plan) -> u64 {
+        self.catalog.base_bytes(&plan.base().full())
+    }
+
     /// The pages with records above `last`.
     fn changed_between(&self, mut last: Lsn, end: Lsn) -> Result<BTreeSet<PageId>> {
         let (mut changed, store) = (BTreeSet::new(), &self.store);
@@ -137,7 +208,7 @@ impl Origin {
         volume.set_origin_lsn(Some(self.lsn()))?;
         volume.reserve_pages(PageId::new(page_count.saturating_sub(1)))?;
         let first = image_record(&self.page(PageId::new(0))?, Lsn::ZERO);
-        Ok(volume.wait_durable_blocking(append(volume, first.into_iter().collect())?)?)
+        Ok(volume.wait_durable_blocking(append(volume, &mut Vec::from_iter(first))?)?)
     }
 }
 
@@ -168,7 +239,7 @@ pub fn fill_volume(
         if !is_skipping {
             // Nothing is read until all is written.
             volume.set_read_floor(last);
-            last = last.max(append(volume, records)?);
+            last = last.max(append(volume, &mut records)?);
         }
         progress(first, end);
     }
@@ -186,7 +257,7 @@ fn overwrite(volume: &Volume, images: &[Page]) -> Result<()> {
         for (image, present) in images.iter().zip(volume.read_pages(&ids, volume.vdl())) {
             records.extend(image_record(image, present?.lsn()));
         }
-        append(volume, records)?;
+        outlast(|| append(volume, &mut records))?;
     }
     Ok(())
 }
@@ -205,10 +276,11 @@ fn image_record(image: &Page, prev_page_lsn: Lsn) -> Option<PendingRecord> {
     })
 }
 
-/// Appends records, in the order of their pages, as one mini-transaction. Returns its end, or zero for none.
-fn append(volume: &Volume, mut records: Vec<PendingRecord>) -> Result<Lsn> {
+/// Appends records, in the order of their pages, as one mini-transaction. Returns its end, or zero for none. After an
+/// error nothing was appended.
+fn append(volume: &Volume, records: &mut [PendingRecord]) -> Result<Lsn> {
     let Some(highest) = records.last() else { return Ok(Lsn::ZERO) };
     volume.reserve_pages(highest.page)?;
     let bytes: usize = records.iter().map(|record| record.ops.len_bytes()).sum();
-    Ok(volume.append(volume.reserve(records.len() as u32, bytes as u32)?, &mut records, |_, _| {}).cpl)
+    Ok(volume.append(volume.reserve(records.len() as u32, bytes as u32)?, records, |_, _| {}).cpl)
 }

@@ -1,0 +1,60 @@
+//! Whether a disk has room for some work, asked before the work begins. The amounts are estimates, and others may take the
+//! room meanwhile, so the work must still cope with a full disk.
+
+use crate::datadir::copies;
+use crate::datadir::directory::Mode;
+use crate::datadir::joining::Machine;
+use crate::error::{Context, Result};
+use redoubt_node::ShardOptions;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+/// The files that a log goes round in when its disk is nearly full.
+const LOG_FILES: u64 = 2;
+
+/// Refuses unless each directory's disk has so many bytes free beyond its reserve. Amounts on one disk add up.
+pub(crate) fn check(needs: &[(&Path, u64)]) -> Result<()> {
+    for (dir, _) in needs {
+        let on_its_disk = needs.iter().filter(|(other, _)| is_same_disk(dir, other));
+        let needed_bytes: u64 = on_its_disk.map(|(_, bytes)| bytes).sum();
+        let missing_bytes = redoubt_archive::missing_bytes(dir, needed_bytes).context(dir.display())?;
+        if missing_bytes > 0 {
+            let (dir, missing_mb) = (dir.display(), missing_bytes.div_ceil(1 << 20));
+            return Err(format!(
+                "not enough room on the disk of \"{dir}\": free at least {missing_mb} MB more"
+            )
+            .into());
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn is_same_disk(one: &Path, other: &Path) -> bool {
+    one.metadata().is_ok_and(|one| other.metadata().is_ok_and(|other| one.dev() == other.dev()))
+}
+
+/// What the nodes in a directory take for a new volume, whose pages compress to `packed_bytes`.
+pub(crate) fn of_new_volume(dir: &Path, mode: Mode, packed_bytes: u64) -> Result<u64> {
+    of_nodes(dir, mode, packed_bytes, u64::MAX)
+}
+
+/// What they take when such pages are written to the volume that they have.
+pub(crate) fn of_pages(dir: &Path, mode: Mode, packed_bytes: u64) -> Result<u64> {
+    of_nodes(dir, mode, packed_bytes, packed_bytes)
+}
+
+/// [`check`] for a new volume alone.
+pub(crate) fn check_new_volume(dir: &Path, mode: Mode, packed_bytes: u64) -> Result<()> {
+    check(&[(dir, of_new_volume(dir, mode, packed_bytes)?)])
+}
+
+/// On several machines the nodes are elsewhere.
+fn of_nodes(dir: &Path, mode: Mode, packed_bytes: u64, log_bytes: u64) -> Result<u64> {
+    if Machine::read(dir)?.is_some() {
+        return Ok(0);
+    }
+    let copies = copies::chosen(dir)?;
+    let logs = if mode == Mode::Processes { copies.count() as u64 } else { 1 };
+    let log_bytes = log_bytes.min(LOG_FILES * ShardOptions::default().chunk_bytes as u64);
+    Ok(packed_bytes * copies.zones() as u64 + logs * log_bytes)
+}
