@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 /// In the directory of a server without a router: a request here has it start again.
 pub(crate) const RESTART_SOCKET: &str = "restart";
-/// How long a running member may take to answer.
+/// How long a running member may take to answer what needs no work.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long one member may take to be back.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -73,13 +73,12 @@ pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<U
     // An owner of release 0.2.0 cannot check its binary. Another machine's file may have another path.
     let is_machine = matches!(topology, Topology::Machine(_));
     check(&if is_machine { program::binary()? } else { owner.binary }, &owner.formats)?;
-    let version: String = Recipient::Owner(None).ask(dir, &Request::CheckBinary, Some(PATIENCE))?;
+    let version = installed_version(dir, None)?;
     if matches!(topology, Topology::Embedded) {
         return upgrade_server(dir).map(|()| Upgraded { version, silent: Vec::new() });
     }
     for member in Overview::of(dir)?.instances.unwrap_or_default() {
-        let installed = Recipient::Owner(Some(member.id)).ask(dir, &Request::CheckBinary, Some(PATIENCE));
-        expect_version(&member.name(), installed, &version)?;
+        expect_version(&member.name(), installed_version(dir, Some(member.id)), &version)?;
     }
     upgrade_nodes(dir, &version, &upgraded)?;
     let (instances, mut silent) = (Overview::of(dir)?.instances, Vec::new());
@@ -103,6 +102,12 @@ pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<U
 
 fn describe(dir: &Path, instance: Option<u16>) -> Result<Description> {
     Recipient::Owner(instance).ask(dir, &Request::Describe, Some(PATIENCE))
+}
+
+/// The answer takes a rehearsal of a start, which is waited for however slow it is, once its owner is known to run.
+fn installed_version(dir: &Path, instance: Option<u16>) -> Result<String> {
+    describe(dir, instance)?;
+    Recipient::Owner(instance).ask(dir, &Request::CheckBinary, None)
 }
 
 /// A `redoubt start` that owns other processes, with its router.
@@ -202,8 +207,11 @@ fn upgrade_instances(
 
 /// An embedded server, or a writer without a router.
 fn upgrade_server(home: &Path) -> Result<()> {
+    // As in `installed_version`.
+    poll(PATIENCE, || control::ask::<WriterStatus>(home))
+        .ok_or_else(|| Error::Unavailable("the writer does not answer".into()))?;
     let call = Call::to(home, RESTART_SOCKET).context("the writer does not answer")?;
-    let epoch: u64 = call.ask(&(), Some(PATIENCE))?;
+    let epoch: u64 = call.ask(&(), None)?;
     wait("the writer", || control::ask::<WriterStatus>(home).filter(|now| now.volume_epoch > epoch)).map(drop)
 }
 
