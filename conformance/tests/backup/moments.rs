@@ -1,6 +1,8 @@
 //! Moments of a TPC-B run with DDL, vacuum, growth and kills of the writer are restored and cloned exactly.
 
-use crate::{Home, ask_cloned, ask_restored, count, redoubt, start, verify, wait_until};
+use crate::{
+    Home, ask_cloned, ask_restored, clone, count, folder, redoubt, restore, start, verify, wait_until,
+};
 use redoubt_conformance::members::{is_running, kill_9, pid};
 use redoubt_conformance::{Server, pgbench};
 use std::process::{Command, Stdio};
@@ -114,4 +116,59 @@ fn embedded() {
 #[test]
 fn with_processes() {
     check(&["--processes"], 1);
+}
+
+#[test]
+fn changes_without_a_commit_have_a_time() {
+    const SETTINGS: [&str; 6] = [
+        "--copies=1",
+        "wal_level=logical",
+        "max_prepared_transactions=1",
+        "autovacuum=off",
+        "archive_timeout=1h",
+        "redoubt.archive_head_lag=64kB",
+    ];
+    const STATE: &str = "
+        SELECT last_value, reltuples, ARRAY(SELECT gid FROM pg_prepared_xacts) FROM q, pg_class WHERE relname = 't';
+        SELECT count(pg_replication_slot_advance(slot_name, confirmed_flush_lsn)) FROM pg_replication_slots;
+        SELECT slot_name, (SELECT count(*) FROM pg_logical_slot_peek_changes(slot_name, NULL, NULL)) FROM pg_replication_slots";
+    let (home, restored) = (Home::new("uncommitted"), Home::new("restored"));
+    let server = start(&home.0, &SETTINGS);
+    server.psql("CREATE SEQUENCE q; CREATE TABLE t AS SELECT 1; COMMIT; SELECT pg_switch_wal()");
+    // The first two would share a mark of the last 100 ms.
+    let moments = [
+        "SELECT pg_sleep(0.1); ANALYZE t",
+        "SELECT pg_sleep(0.1); SELECT nextval('q'), nextval('q')",
+        "SELECT setval('q', 1)",
+        "BEGIN; INSERT INTO t VALUES (2); PREPARE TRANSACTION 'p'",
+        "ROLLBACK PREPARED 'p'",
+        "SELECT pg_create_logical_replication_slot('s', 'test_decoding')",
+        "SELECT pg_logical_emit_message(false, 'prefix', 'text')",
+        "SELECT pg_logical_slot_get_changes('s', NULL, NULL)",
+        "SELECT pg_drop_replication_slot('s')",
+    ]
+    .map(|change| {
+        let (state, time) = (server.psql(STATE), server.psql("SELECT clock_timestamp()"));
+        server.psql(change);
+        assert_ne!(server.psql(STATE), state, "{change}");
+        (change, time, state)
+    });
+    // Clones must pass over a checkpoint whose last commit is early enough.
+    server.psql("SELECT count(setval('q', n)) FROM generate_series(1, 5000) n; SELECT pg_switch_wal()");
+    let heads = folder(&home.0).join("head");
+    wait_until("there is a checkpoint", || {
+        let mut heads = std::fs::read_dir(&heads).into_iter().flatten().flatten();
+        heads.any(|head| head.path().join("index").read_dir().is_ok_and(|mut all| all.next().is_some()))
+    });
+    for (change, time, state) in &moments {
+        let cloned = clone(&home.0, &["--copies=1", "--time", time]);
+        assert_eq!(start(&cloned.0, &SETTINGS).psql(STATE), *state, "{change}");
+    }
+    let ((_, first, _), (_, time, state)) = (&moments[1], &moments[4]);
+    let said = restore(&home.0, &["--copies=1", "--time", time], &restored.0).expect("restored");
+    assert_eq!(start(&restored.0, &SETTINGS).psql(STATE), *state);
+    let last_commit = said.split_once("committed at ").and_then(|(_, rest)| rest.get(..29)).expect("a time");
+    assert_eq!(server.psql(&format!("SELECT timestamptz '{last_commit}' < '{first}'")), "t");
+    redoubt(&["backtrack", "--time", time], &home.0).expect("backtracked");
+    assert_eq!(server.psql(STATE), *state);
 }

@@ -25,7 +25,7 @@ mod replay;
 mod sweep;
 
 pub use backtrack::{backtrack_origin, note_backtrack};
-pub use control::{Ceiling, Register, pages_in_use};
+pub use control::{Ceiling, Register, pages_in_use, time_mark_us};
 pub use relation::Relation;
 pub use sweep::Fate;
 
@@ -175,6 +175,19 @@ impl Space {
     /// What the volume says.
     pub fn set_register(&self, which: Register, value: u64) -> PgResult<()> {
         self.control.set_register(&self.pool, which, value)
+    }
+
+    /// Appends a record that says only what time it is.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn mark_time(&self, time_us: i64) -> PgResult<()> {
+        self.control.mark_time(&self.pool, time_us)
+    }
+
+    /// The last time that this instance has marked; 0 before the first.
+    pub fn last_time_mark_us(&self) -> i64 {
+        self.control.last_time_mark_us()
     }
 
     /// Counts a commit that readers must take locks for, as the first change of its mini-transaction.

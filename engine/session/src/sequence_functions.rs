@@ -14,7 +14,7 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_statement::object_names::cannot_open;
 use redoubt_statement::open::LockedRelation;
 use redoubt_statement::settings::Parameter;
-use redoubt_txn::LockMode;
+use redoubt_txn::{LockMode, mark_time, mark_time_coarsely};
 use redoubt_version::Behavior;
 use std::sync::{Arc, LazyLock};
 
@@ -240,6 +240,11 @@ fn change(
     let (heap, logged_ahead) = (env.scope.heap_of(sequence)?, &session.instance.logged_ahead);
     let entry =
         Sequence { node: sequence.node, table: heap.table(), increment: definition(sequence)?.seqincrement };
+    match kind {
+        _ if sequence.persistence == 't' => {}
+        Change::Take => mark_time_coarsely(session.txns().space())?,
+        Change::Set => mark_time(session.txns().space())?,
+    }
     let mut reservation = None;
     let changed = heap.modify_in_place(ROW, MAX_ROW_BYTES, |old| {
         let old = SequenceRow::read(old)?;

@@ -18,6 +18,7 @@ use redoubt_page::PAGE_BYTES;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Backend;
+use crate::commit_record::mark_time;
 use crate::manager::{TxnManager, now_us};
 use crate::transaction::Txn;
 use crate::xid::Xid;
@@ -144,6 +145,7 @@ impl TxnManager {
     pub fn log_change_at_once(&self, database: u32, change: &[u8]) -> PgResult<Lsn> {
         let (log, mut pending) = (&self.inner.changes, Pending { database, ..Pending::default() });
         pending.push(Xid::INVALID, Lsn::ZERO, change)?;
+        mark_time(&log.space)?;
         let mut end = Lsn::ZERO;
         log.commit(Xid::INVALID, &mut pending, now_us(), |item, commit| {
             end = commit.end_lsn();
@@ -285,6 +287,10 @@ impl ChangeLog {
                 state.slots.values().map(|slot| slot.cursor.first_page).chain(state.open.values().copied());
             let reuses = !needed.any(|page| page == oldest)
                 || state.ring().pages() >= self.limit_pages.load(Ordering::Relaxed);
+            // These slots are lost, whatever becomes of the transaction.
+            if reuses && state.slots.values().any(|slot| slot.cursor.first_page == oldest) {
+                mark_time(&self.space)?;
+            }
             state.ring.as_mut().expect("it has just been read").turn_page(&self.space, reuses)?;
         }
         Ok(state.ring().room_bytes())

@@ -52,7 +52,7 @@ pub use changes::{
     ChangeReader, HeldSlot, LogEnd, LoggedChange, LoggedCommit, SlotDefinition, SlotStatistics, SlotStatus,
 };
 pub use combo::RowCommand;
-pub use commit_record::{commit_time_us, last_commit_time_us};
+pub use commit_record::{commit_time_us, last_commit_time_us, mark_time, mark_time_coarsely};
 pub use interrupts::{Interrupt, Interrupts};
 pub use journal::{Effects, Outcomes};
 pub use locks::{LockInfo, LockLife, LockManager, LockMode, LockOutcome, LockTag, LockWait, TupleLock};

@@ -24,7 +24,7 @@ use crate::parallel::ahead;
 use crate::replay::records_above;
 use crate::restore::{Archive, CommitTime, Plan, Progress};
 use crate::store::Store;
-use crate::times::last_commit;
+use crate::times::{last_commit, time_mark};
 use source::{Held, Source};
 
 /// Records are saved by parts when so many have gathered.
@@ -48,6 +48,9 @@ struct Index {
     #[serde(default)]
     base: Option<Name>,
     last_commit_us: Option<i64>,
+    /// The same with time marks counted as commits.
+    #[serde(default)]
+    last_change_us: Option<i64>,
     /// The objects of each part: its images, if it has any, then its changes in their order.
     parts: BTreeMap<u64, Vec<Name>>,
     /// For a clone that has not fetched all objects yet.
@@ -61,7 +64,14 @@ impl Index {
         let (contents, mut parts) = (archive.get_json::<Contents>(&base)?, BTreeMap::<_, Vec<_>>::new());
         contents.images(&base).into_iter().for_each(|name| parts.entry(name.part).or_default().push(name));
         Ok((
-            Index { manifest: contents.manifest, base: Some(base), last_commit_us: None, parts, held: None },
+            Index {
+                manifest: contents.manifest,
+                base: Some(base),
+                last_commit_us: None,
+                last_change_us: None,
+                parts,
+                held: None,
+            },
             base.after,
         ))
     }
@@ -260,7 +270,8 @@ impl Origin {
             records_above(name, content, state.lsn)?.split_inclusive(|record| record.header().flags.is_cpl())
         {
             let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
-            for record in mtr.iter().filter(|_| cpl > consistent) {
+            let marked = time_mark(mtr, commit_time).filter(|_| cpl > consistent);
+            for record in mtr.iter().filter(|_| cpl > consistent && marked.is_none()) {
                 if let Some((kind, time)) = commit_time(record)
                     && (is_beyond(cpl, Some(time)) || name.time.since(time).as_secs() < IMPLAUSIBLE_S)
                 {
@@ -269,7 +280,7 @@ impl Origin {
                         committed.or((state.pages.page(record.page_id())?.kind() == kind).then_some(time));
                 }
             }
-            if is_beyond(cpl, committed) {
+            if is_beyond(cpl, committed.or(marked)) {
                 return Ok(ControlFlow::Break(()));
             }
             for record in mtr {
@@ -281,8 +292,10 @@ impl Origin {
                 }
             }
             state.lsn = cpl;
-            state.index.last_commit_us =
-                last_commit(state.index.last_commit_us.map(Time), committed, name).map(|time| time.0);
+            let Index { last_commit_us, last_change_us, .. } = &mut state.index;
+            for (last_us, time) in [(last_commit_us, committed), (last_change_us, committed.or(marked))] {
+                *last_us = last_commit(last_us.map(Time), time, name).map(|time| time.0);
+            }
         }
         Ok(ControlFlow::Continue(()))
     }

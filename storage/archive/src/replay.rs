@@ -12,7 +12,7 @@ use crate::name::Name;
 use crate::pages::Pages;
 use crate::parallel::ahead;
 use crate::restore::{Archive, CommitTime, Plan, Progress};
-use crate::times::last_commit;
+use crate::times::{last_commit, time_mark};
 
 /// A volume as it was.
 pub struct Restored<'a> {
@@ -91,12 +91,15 @@ impl<'a> Restored<'a> {
         {
             let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
             // Up to the base backup's end a page may be ahead of its record, and tells nothing about it.
+            let is_consistent = cpl > self.base.upto;
+            let marked = time_mark(mtr, commit_time).filter(|_| is_consistent);
             for record in mtr {
-                if let Some((kind, time)) = commit_time(record).filter(|_| cpl > self.base.upto) {
+                if let Some((kind, time)) = commit_time(record).filter(|_| is_consistent && marked.is_none())
+                {
                     committed = committed.or((self.page(record.page_id())?.kind() == kind).then_some(time));
                 }
             }
-            if plan.excludes(cpl, committed) {
+            if plan.excludes(cpl, committed.or(marked)) {
                 return Ok(ControlFlow::Break(()));
             }
             for record in mtr {

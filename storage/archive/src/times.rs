@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use redoubt_page::{PageId, RecordRef};
 use redoubt_protocol::{Crossing, Located, Stamp, elapsed_us, locate_time};
 
 use crate::catalog::Catalog;
@@ -9,7 +10,7 @@ use crate::error::{ArchiveError, Result};
 use crate::merge::ends_in;
 use crate::moment::{Position, Time};
 use crate::name::{Kind, Name};
-use crate::restore::{Archive, Target};
+use crate::restore::{Archive, CommitTime, Target};
 
 /// A commit's time may be so much later than that of its object, by a steady clock.
 const COMMIT_LEAD: Duration = Duration::from_secs(1);
@@ -80,6 +81,12 @@ impl Catalog {
         let stamps = first.into_iter().chain(log).map(Name::stamp).chain([now]);
         Duration::from_micros(elapsed_us(stamps, (retention / STOPS_PER_RETENTION).as_micros() as u64))
     }
+}
+
+/// The time that a mini-transaction marks for the changes without a commit that follow it.
+pub(crate) fn time_mark(mtr: &[RecordRef<'_>], commit_time: CommitTime) -> Option<Time> {
+    let [record] = mtr else { return None };
+    (record.page_id() == PageId::new(0)).then(|| commit_time(record))?.map(|(_, time)| time)
 }
 
 /// The time of the last commit, after a mini-transaction of the object `log`. Commits may overtake each other, so the latest

@@ -19,6 +19,7 @@ impl Heap {
     /// # Errors
     /// What the volume says.
     pub fn update_in_place(&self, tid: Tid, row: &[u8]) -> PgResult<bool> {
+        redoubt_txn::mark_time_coarsely(&self.space)?;
         let pin = self.pin(tid.block)?;
         let mut mtr = self.pool().begin_mtr(1, row.len() + 64)?;
         let page = mtr.latch(&pin);
@@ -35,7 +36,8 @@ impl Heap {
     /// Reads a row and writes what `change` makes of it, with nobody else in between: `change` returns the new row,
     /// made by [`crate::form_tuple`] and at most `max_bytes` long, or nothing to leave it. The answer is the position
     /// of the change in the log (for [`redoubt_txn::Backend::note_permanent`]), or nothing if there was none. `change`
-    /// runs under the page's latch: it must be short, and wait for nothing.
+    /// runs under the page's latch: it must be short, and wait for nothing. The caller marks the time
+    /// ([`redoubt_txn::mark_time`]).
     ///
     /// # Errors
     /// `XX001` when there is no row; `54000` when the new one does not fit the page; what `change` or the volume says.

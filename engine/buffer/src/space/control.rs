@@ -1,8 +1,10 @@
 //! The control page: what must survive any crash and belongs to no relation.
 
+use std::sync::atomic::{AtomicI64, Ordering};
+
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
-use redoubt_page::{Op, PageId, PatchTarget};
+use redoubt_page::{Op, PageId, PatchTarget, RecordRef};
 use redoubt_version::FIRST_NORMAL_OID;
 
 use crate::fields::{u32_at, u64_at};
@@ -21,6 +23,7 @@ const AT_MAGIC: usize = 0;
 const AT_FORMAT: usize = 8;
 const AT_SYSTEM_IDENTIFIER: usize = 16;
 const AT_CEILINGS: usize = 24;
+const AT_TIME_MARK: usize = 48;
 pub(super) const AT_FRONTIER: usize = 56;
 pub(super) const AT_FREE_HEAD: usize = 64;
 const AT_REGISTERS: usize = 72;
@@ -42,8 +45,6 @@ pub enum Ceiling {
     Oid = 1,
     /// Numbers of relation storage.
     RelNode = 2,
-    /// Sets of row lockers.
-    MultiXact = 3,
 }
 
 /// A number on the control page that upper layers own.
@@ -66,11 +67,13 @@ pub(super) struct Control {
     page: PinnedPage,
     system_identifier: u64,
     numbers: Mutex<Numbers>,
+    /// The last one that this instance has appended.
+    time_mark_us: AtomicI64,
 }
 
 #[derive(Default)]
 struct Numbers {
-    ceilings: [u64; 4],
+    ceilings: [u64; 3],
     registers: [u64; REGISTERS],
 }
 
@@ -85,7 +88,7 @@ pub(super) fn format(pool: &BufferPool, system_identifier: u64) -> PgResult<()> 
     put(AT_SYSTEM_IDENTIFIER, system_identifier);
     // The first ids that may be given out: PostgreSQL's FirstNormalTransactionId and FirstNormalObjectId.
     let first_node = u64::from(super::FIRST_ORDINARY_NODE);
-    for (which, value) in [3, u64::from(FIRST_NORMAL_OID), first_node, 1].iter().enumerate() {
+    for (which, value) in [3, u64::from(FIRST_NORMAL_OID), first_node].iter().enumerate() {
         put(AT_CEILINGS + which * 8, *value);
     }
     put(AT_FRONTIER, 1);
@@ -115,7 +118,8 @@ impl Control {
         pool.set_touched_pages(u64_at(special, AT_TOUCHED_PAGES));
         let system_identifier = u64_at(special, AT_SYSTEM_IDENTIFIER);
         drop(guard);
-        let control = Self { page, system_identifier, numbers: Mutex::default() };
+        let control =
+            Self { page, system_identifier, numbers: Mutex::default(), time_mark_us: AtomicI64::new(0) };
         control.reload();
         Ok(control)
     }
@@ -178,6 +182,17 @@ impl Control {
         Ok(())
     }
 
+    pub(super) fn mark_time(&self, pool: &BufferPool, time_us: i64) -> PgResult<()> {
+        self.put(pool, AT_TIME_MARK, time_us.cast_unsigned())?;
+        // Only now, so that whoever relies on this mark appends behind it.
+        self.time_mark_us.store(time_us, Ordering::Release);
+        Ok(())
+    }
+
+    pub(super) fn last_time_mark_us(&self) -> i64 {
+        self.time_mark_us.load(Ordering::Acquire)
+    }
+
     fn put(&self, pool: &BufferPool, at: usize, value: u64) -> PgResult<()> {
         let mut mtr = pool.begin_mtr(1, 32)?;
         let page = mtr.latch(&self.page);
@@ -191,6 +206,18 @@ impl Control {
 pub fn pages_in_use(control: &redoubt_page::Page) -> u64 {
     (u64_at(control.special(), AT_FRONTIER) * super::EXTENT_PAGES)
         .max(u64_at(control.special(), AT_TOUCHED_PAGES))
+}
+
+/// The time of a record of [`super::Space::mark_time`]. An image of the page is none: its mark is an old one.
+pub fn time_mark_us(record: &RecordRef<'_>) -> Option<i64> {
+    match record.ops().next().filter(|_| record.page_id() == CONTROL_PAGE)? {
+        Op::PatchBytes { target: PatchTarget::Special, offset, bytes }
+            if usize::from(offset) == AT_TIME_MARK =>
+        {
+            bytes.try_into().ok().map(i64::from_le_bytes)
+        }
+        _ => None,
+    }
 }
 
 /// Overwrites eight bytes of a special area.

@@ -20,6 +20,12 @@ pub(super) struct Origin {
     is_branched: bool,
 }
 
+impl Origin {
+    pub(super) fn awaits_commit(&self) -> bool {
+        self.xid.is_valid()
+    }
+}
+
 impl TxnManager {
     /// The publisher's position up to which a subscription has applied; 0 before its first commit.
     ///

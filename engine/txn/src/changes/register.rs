@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::origins::Origin;
 use super::slots::Slot;
+use crate::commit_record::mark_time;
 
 const KEY: RelKey = RelKey::main(REPLICATION_STATE_NODE);
 
@@ -41,12 +42,16 @@ impl Register {
     }
 
     pub(super) fn erase(&mut self, space: &Space, block: BlockNo) -> PgResult<Lsn> {
+        mark_time(space)?;
         put(space, block, &[]).inspect(|_| self.free.push(block))
     }
 }
 
 impl Record {
     pub(super) fn write(&self, space: &Space, block: BlockNo) -> PgResult<Lsn> {
+        if !matches!(self, Self::Origin(origin) if origin.awaits_commit()) {
+            mark_time(space)?;
+        }
         put(space, block, &serde_json::to_vec(self).expect("a record has only strings and numbers"))
     }
 }

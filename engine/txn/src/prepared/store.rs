@@ -10,6 +10,7 @@ use redoubt_page::Op;
 use serde::{Deserialize, Serialize};
 
 use super::PreparedInfo;
+use crate::commit_record::mark_time;
 use crate::locks::{LockMode, LockTag};
 use crate::rowlocks::RowLockMode;
 use crate::serializable::TableId;
@@ -47,6 +48,7 @@ impl Store {
     pub(super) fn write(&self, space: &Space, record: &Record) -> PgResult<(Vec<BlockNo>, Lsn)> {
         let bytes = serde_json::to_vec(record).expect("a record has only lists, strings and numbers");
         let (blocks, mut end) = (self.allocate(space, bytes.len().div_ceil(PIECE_BYTES))?, Lsn::ZERO);
+        mark_time(space).inspect_err(|_| self.free(&blocks))?;
         for (number, (block, piece)) in (0..).zip(blocks.iter().zip(bytes.chunks(PIECE_BYTES))) {
             let header = [record.info.xid.get(), number, blocks.len() as u64].map(u64::to_le_bytes);
             end = put(space, *block, &[header.as_flattened(), piece].concat())
@@ -57,6 +59,7 @@ impl Store {
 
     /// Takes the first piece away from a record, after which it no longer counts.
     pub(super) fn cancel(space: &Space, blocks: &[BlockNo]) -> PgResult<Lsn> {
+        mark_time(space)?;
         put(space, blocks[0], &[])
     }
 

@@ -30,7 +30,7 @@ impl Origin {
         self.store.delete(&all.names().copied().filter(|name| !is_needed(name)).collect::<Vec<_>>())
     }
 
-    /// Saves, and deletes nothing. Returns the name of the index, whose `serial` is the time of the last commit.
+    /// Saves, and deletes nothing. Returns the name of the index, whose `serial` is the time of the last commit or time mark.
     pub(super) fn checkpoint(&self) -> Result<Name> {
         let (mut index, lsn, changed) = {
             let state = self.state.lock();
@@ -43,7 +43,10 @@ impl Origin {
         };
         let saved = ahead(&changed, save).collect::<Result<Vec<_>>>()?;
         index.parts.extend(saved);
-        let name = Name { serial: index.last_commit_us.unwrap_or(0).max(0).cast_unsigned(), ..name };
+        let name = Name {
+            serial: index.last_commit_us.max(index.last_change_us).unwrap_or(0).max(0).cast_unsigned(),
+            ..name
+        };
         self.store.put_json(&name, &index)?;
         let mut state = self.state.lock();
         state.index = index;
