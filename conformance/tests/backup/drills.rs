@@ -166,6 +166,25 @@ fn the_loss_of_the_last_objects_is_noticed() {
 }
 
 #[test]
+fn the_loss_of_the_last_objects_is_noticed_after_a_crash() {
+    let (home, whole, new) = (Home::new("cut"), Home::new("whole"), Home::new("shorter"));
+    let server = start(&home.0, &QUIET);
+    server.psql("SELECT pg_switch_wal()");
+    let (first_lost, archive) = (archive_commit(&server, "CREATE TABLE t ()"), folder(&home.0));
+    let owner = || fs::read(archive.join("owner")).expect("an object");
+    let before = owner();
+    wait_until("a busy writer says how far it is", || {
+        server.psql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal(), pg_sleep(0.5)");
+        owner() != before
+    });
+    server.kill();
+    assert!(!restore(&home.0, &["--copies=1"], &whole.0).expect("restored").contains("has lost"));
+    let log = objects(&archive, "log");
+    log.iter().filter(|path| **path >= first_lost).for_each(|path| fs::remove_file(path).expect("removed"));
+    assert!(restore(&home.0, &["--copies=1"], &new.0).expect("what is left").contains("has lost its end"));
+}
+
+#[test]
 fn a_restore_whose_volume_does_not_open_fails_and_leaves_nothing() {
     let home = Home::new("hollow");
     let server = start(&home.0, &QUIET);

@@ -29,7 +29,7 @@ use shift::{Scrub, Shift};
 const LOOK: Duration = Duration::from_secs(1);
 /// How often a failure that lasts is logged.
 const REMINDER: Duration = Duration::from_secs(60);
-/// How often a writer with nothing to archive says so in the owner's object.
+/// How often a writer says in the owner's object how far it has archived.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(10);
 /// How long a server that stops waits for a store that is slow,
 const STOP_LIMIT: Duration = Duration::from_secs(10);

@@ -23,7 +23,7 @@ pub(crate) struct Owner {
     version: Option<Version>,
 }
 
-/// What tells standbys a primary that is idle from one that cannot archive.
+/// What tells standbys a primary that is idle from one that cannot archive, and restores how far the log once reached.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
     /// Every commit before `time_us` is archived at or below this.

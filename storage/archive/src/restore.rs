@@ -21,7 +21,8 @@ pub(crate) const NO_FILES: &str = "the archived configuration files are missing"
 /// Is told how much of how much is done.
 pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
 
-/// When a transaction committed, if this record says so of a page of that kind. Only the engine can tell.
+/// When a transaction committed, if this record says so of a page of that kind. Only the engine can tell. The time of a record
+/// of page 0, whatever the kind, marks a change without a commit.
 pub type CommitTime = fn(&RecordRef<'_>) -> Option<(PageKind, Time)>;
 
 /// Where a restore stops.
@@ -29,7 +30,7 @@ pub type CommitTime = fn(&RecordRef<'_>) -> Option<(PageKind, Time)>;
 pub enum Target {
     /// At the end of the archive.
     Latest,
-    /// Before the first commit that is later.
+    /// Before the first commit or time mark that is later.
     Time(Time),
     /// At the last consistency point that is not above.
     Lsn(Lsn),
@@ -55,7 +56,7 @@ pub struct Plan {
     pub(crate) bases: Vec<Name>,
     /// No record above this is applied,
     pub(crate) upto: Lsn,
-    /// and no commit that is above this position and later than this time.
+    /// and no commit or time mark that is above this position and later than this time.
     until: Option<(Lsn, Time)>,
     /// The configuration files.
     pub(crate) files: Option<Name>,
@@ -68,9 +69,9 @@ impl Plan {
         Self { bases: vec![base], upto, until: None, files: None, is_on_demand: false }
     }
 
-    /// Whether a mini-transaction that ends at `cpl`, and may have committed, is beyond the target.
-    pub(crate) fn excludes(&self, cpl: Lsn, committed: Option<Time>) -> bool {
-        cpl > self.upto || self.until.is_some_and(|(from, until)| cpl > from && committed > Some(until))
+    /// Whether a mini-transaction that ends at `cpl`, and may have a time, is beyond the target.
+    pub(crate) fn excludes(&self, cpl: Lsn, time: Option<Time>) -> bool {
+        cpl > self.upto || self.until.is_some_and(|(from, until)| cpl > from && time > Some(until))
     }
 
     /// The best base backup.
@@ -111,9 +112,11 @@ impl Archive {
     }
 
     pub(crate) fn in_store(store: Store, source: CatalogSource) -> Result<Self> {
+        // Before the listing, which must then reach as far as its heartbeat.
+        let Owner { listing, heartbeat, .. } = Owner::read(&store)?;
         let mut catalog = match source {
             CatalogSource::Store => store.list()?,
-            CatalogSource::SavedListing => listing::list(&store, Owner::read(&store)?.listing)?.0,
+            CatalogSource::SavedListing => listing::list(&store, listing)?.0,
         };
         // A listing may miss an object that is written meanwhile, and show a later one.
         if !catalog.holes().is_empty() {
@@ -124,7 +127,8 @@ impl Archive {
             );
         }
         // After the listing, so that it has the fences of every writer in there.
-        let owner = Owner::read(&store)?;
+        let mut owner = Owner::read(&store)?;
+        owner.heartbeat = heartbeat;
         owner.remove_void(&mut catalog);
         catalog.remove_merged();
         Ok(Self { store, catalog, owner })
@@ -140,10 +144,9 @@ impl Archive {
         self.owner.record.owner.map(|owner| owner.epoch)
     }
 
-    /// Where its last writer stopped, if the log up to there has been lost since.
+    /// How far its writer last said that it reached, if the log up to there has been lost since.
     pub fn lost_end(&self) -> Option<Lsn> {
-        Some(Lsn::new(self.owner.heartbeat.lsn))
-            .filter(|end| self.owner.heartbeat.is_last && *end > self.catalog.end())
+        Some(Lsn::new(self.owner.heartbeat.lsn)).filter(|end| *end > self.catalog.end())
     }
 
     /// From now on, what is read from a bucket is kept in this directory, and what is there already is not fetched.

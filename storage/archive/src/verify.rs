@@ -78,7 +78,7 @@ impl Archive {
         }
         // What has expired meanwhile is not missed.
         let (now, mut findings) = (self.store.list()?, Findings::default());
-        let lost_end = Some((now.end(), Lsn::new(self.owner.heartbeat.lsn))).filter(|(end, once)| end < once);
+        let lost_end = self.lost_end().map(|once| (catalog.end(), once));
         findings.damaged.extend(catalog.holes().into_iter().chain(lost_end).map(describe_hole));
         findings.damaged.extend(self.owner.is_damaged.then(|| "archived object \"owner\" is damaged".into()));
         findings.damaged.extend(catalog.of(Kind::Files).next().is_none().then(|| NO_FILES.into()));

@@ -61,7 +61,7 @@ pub(super) struct Shift<'a> {
     /// When the log was last looked at, and the catalog, which had this size then.
     flushed: Instant,
     reviewed: (Instant, u64),
-    /// When standbys last got an object of the log or a heartbeat.
+    /// When the last heartbeat was sent.
     heard: Instant,
 }
 
@@ -267,7 +267,7 @@ impl<'a> Shift<'a> {
             let time = if stretch.upto == vdl { time } else { self.end.time };
             let name = Name { upto: stretch.upto, time, ..self.name(Kind::Log) };
             self.folder.put(name, &stretch.records)?;
-            (self.end, self.heard) = (name.end(), Instant::now());
+            self.end = name.end();
             self.worker.pin.on_archived(name.upto);
             self.head.on_log(stretch.records.len());
             self.worker.follower.forget(name.upto);
@@ -276,7 +276,7 @@ impl<'a> Shift<'a> {
             self.stretches = (quick_bytes / STRETCH_BYTES * 2).clamp(1, MAX_STRETCHES);
             let mut status = self.worker.status.lock();
             status.archived_count += 1;
-            status.busy_since = Some(self.heard);
+            status.busy_since = Some(Instant::now());
             status.last_archived = Some((name, Time::now()));
             if name.upto == vdl {
                 return Ok(());
