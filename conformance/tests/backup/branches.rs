@@ -53,6 +53,30 @@ fn a_slot_admits_only_positions_that_the_branches_share() {
 }
 
 #[test]
+fn a_client_of_one_restore_is_refused_by_another() {
+    let [home, earlier, later, last] = ["publisher", "earlier", "later", "last"].map(Home::new);
+    let server = publisher(&home);
+    let shared = insert(&server, 1);
+    server.psql("SELECT pg_create_restore_point('p')");
+    // Each start skips some LSNs, so the source's commits pass those of a restore that has run once.
+    let server = (0..4).fold(server, |server, _| start(&server.kill(), &LOGICAL));
+    insert(&server, 2);
+    restore(&home.0, &["--copies=1", "--name", "p"], &earlier.0).expect("restored");
+    let first = start(&earlier.0, &LOGICAL);
+    assert!(streams_from(&first, &shared));
+    wait_until("the slot is free", || first.psql("SELECT active FROM pg_replication_slots") == "f");
+    let foreign = insert(&first, 3);
+    server.psql("SELECT pg_switch_wal()");
+    restore(&home.0, &["--copies=1"], &later.0).expect("restored");
+    assert_eq!(server.stop(), Some(0));
+    restore(&home.0, &["--copies=1"], &last.0).expect("restored");
+    for home in [&later, &last, &home] {
+        let branch = start(&home.0, &LOGICAL);
+        assert_eq!([&foreign, &shared].map(|lsn| streams_from(&branch, lsn)), [false, true]);
+    }
+}
+
+#[test]
 fn a_position_in_the_future_stays_refused_when_the_log_has_passed_it() {
     let home = Home::new("publisher");
     let server = publisher(&home);

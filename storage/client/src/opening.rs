@@ -38,7 +38,7 @@ pub struct VolumeShape {
     pub segment_pages: u64,
     /// How many LSNs may be above the allocation base.
     pub allocation_limit: u64,
-    /// Its records are numbered above this: zero, unless it is to be given another volume's pages.
+    /// Zero, unless it is to be given another volume's pages. Then its records are numbered far above this.
     pub base_lsn: Lsn,
     /// The nodes that every protection group has a segment on, and their zones.
     pub nodes: Vec<(NodeId, Zone)>,
@@ -309,6 +309,9 @@ impl Volume {
     }
 }
 
+/// A volume that branches off another one leaves so many LSNs to that one, so that a position tells whose it is.
+const BRANCH_GAP_LSNS: u64 = 1 << 40;
+
 /// Makes the segments of group 0 and names it.
 fn create_first_group(
     &VolumeShape { base_lsn, has_tails, copies, .. }: &VolumeShape,
@@ -319,7 +322,7 @@ fn create_first_group(
     let (record, _) = read_volume(metadata).map_err(into_open_error)?;
     let skipped = (base_lsn > Lsn::ZERO).then_some(VoidedRange {
         after: Lsn::ZERO,
-        upto: base_lsn,
+        upto: Lsn::new(base_lsn.get().saturating_add(BRANCH_GAP_LSNS)),
         epoch: VolumeEpoch::ZERO,
     });
     let history = History::from_ranges(VolumeEpoch::ZERO, Vec::from_iter(skipped));
