@@ -37,9 +37,11 @@ pub(super) fn run(Arguments { directory, database, tables, lock_timeout, json }:
     if report.unchecked.is_empty() { Ok(()) } else { Err("not everything could be checked".into()) }
 }
 
-fn text(Report { checked, damaged, unchecked, skipped }: &Report) -> String {
+fn text(Report { checked, damaged, unchecked, skipped, unused }: &Report) -> String {
     let mut text = String::new();
-    for (verdict, findings) in [("skipped", skipped), ("NOT CHECKED", unchecked), ("DAMAGED", damaged)] {
+    for (verdict, findings) in
+        [("skipped", skipped), ("unused", unused), ("NOT CHECKED", unchecked), ("DAMAGED", damaged)]
+    {
         for finding in findings {
             text += &printable(&format!("{verdict}: {}: {}", subject(finding), finding.problem));
             text += &match &finding.repair {

@@ -132,6 +132,77 @@ r#"DROP TABLE IF EXISTS t; CREATE TABLE t (n int, "it's" int, CHECK ("it's" IS N
 }
 
 #[test]
+fn a_repair_removes_only_rows_that_were_found() {
+    let server = start(&[]);
+    server.psql(
+        "CREATE SCHEMA own; CREATE FUNCTION own.near(a int, b int) RETURNS bool IMMUTABLE RETURN abs(a - b) = 100;
+         CREATE OPERATOR own.= (LEFTARG = int, RIGHTARG = int, FUNCTION = own.near)",
+    );
+    let fill = |definition: &str, damaged: &str| {
+        define_f(&server, "n");
+        server.psql(&format!(
+            "DROP TABLE IF EXISTS t CASCADE; CREATE TABLE t (n int PRIMARY KEY, m int); SET search_path = own, pg_catalog, public;
+             INSERT INTO t SELECT n, n FROM generate_series(1, 5) n; {definition}"
+        ));
+        define_f(&server, &format!("CASE n WHEN 2 THEN {damaged} ELSE n END"));
+    };
+    let repair = || {
+        report(&server, &["-t", "t"], 16)["damaged"][0]["repair"].as_str().expect("a statement").to_owned()
+    };
+    let left = || server.psql("SELECT array_agg(n ORDER BY n) FROM t");
+    for (definition, damaged) in [
+        ("ALTER TABLE t ADD CHECK (f(n) IS DISTINCT FROM m)", "102"),
+        ("ALTER TABLE t ADD CHECK (nullif(f(n), m) IS NOT NULL)", "102"),
+        ("ALTER TABLE t ADD CHECK (CASE f(n) WHEN m THEN false ELSE true END)", "102"),
+        ("CREATE UNIQUE INDEX ON t (nullif(f(n), m)) NULLS NOT DISTINCT", "1"),
+    ] {
+        fill(definition, damaged);
+        server.psql(&repair());
+        assert_eq!(left(), "{1,3,4,5}", "{definition}");
+    }
+
+    // A function changes again, and the rows get other places.
+    let positive = "ALTER TABLE t ADD CHECK (f(n) > 0)";
+    for (meanwhile, expected) in [("", "{1,3,4,5}"), ("DELETE FROM t WHERE n = 1", "{2,3,4,5}")] {
+        fill(positive, "0");
+        let statement = repair();
+        define_f(&server, "0");
+        if !meanwhile.is_empty() {
+            server.psql(meanwhile);
+            server.psql("VACUUM FULL t");
+        }
+        server.psql(&statement);
+        assert_eq!(left(), expected);
+    }
+
+    fill(
+        &format!(
+            "{positive}; UPDATE t SET m = 2 WHERE n > 4; RESET search_path; ALTER TABLE t ADD FOREIGN KEY (m) REFERENCES t ON DELETE CASCADE"
+        ),
+        "0",
+    );
+    server.psql(&repair());
+    assert_eq!(left(), "{1,3,4,5}");
+    find_and_mend(&server, &["t_m_fkey: rows whose key is not in public.t: 1"]);
+}
+
+#[test]
+fn indexes_that_queries_pass_over_are_listed() {
+    let server = start(&[]);
+    server.psql(
+        "CREATE TYPE mood AS ENUM ('calm'); CREATE TABLE t AS SELECT 'calm'::mood AS m, 1 AS n; CREATE INDEX by_text ON t ((m::text));
+         CREATE INDEX by_number ON t ((n::text)); CREATE INDEX if_text ON t (n) WHERE m::text = 'calm'",
+    );
+    let (found, why) = (
+        report(&server, &["-t", "t"], 0),
+        "queries do not use it, since it casts a value whose text form can change",
+    );
+    assert_eq!(summary(&found["unused"]), ["by_text", "if_text"].map(|name| format!("{name}: {why}")));
+    assert_eq!(found["checked"]["indexes"], 3);
+    assert_has(&ctl(&server, "check -d postgres -t t"), "unused: index by_text of public.t");
+}
+
+#[test]
 fn stale_values_and_nulls_are_found() {
     let server = start_as("18");
     define_f(&server, "1");

@@ -24,6 +24,8 @@ use std::sync::Arc;
 
 /// How many rows a finding names.
 const EXAMPLES: usize = 3;
+/// How many rows one repair takes at most. It lists them.
+const MAX_REPAIRED_ROWS: usize = 10_000;
 
 /// A table that is to be checked.
 pub struct Table {
@@ -70,6 +72,8 @@ pub enum Finding {
     Unchecked(String),
     /// It promises nothing, for this reason.
     Skipped(&'static str),
+    /// It was checked, but queries do not use it, for this reason.
+    Unused(&'static str),
 }
 
 /// The named tables with their partitions and children, or else all tables of the database, in the order of OIDs.
@@ -252,7 +256,7 @@ impl Rows<'_> {
     /// `what: 2, at ctid (0,1), (0,7)`; nothing if there are none.
     fn describe(&self, what: &str, tally: &Tally) -> PgResult<Option<String>> {
         let (mut buf, mut places) = (FetchBuf::default(), Vec::new());
-        for root in &tally.first {
+        for root in tally.first.iter().take(EXAMPLES) {
             let seen = self.heap.fetch_from_index(*root, &self.scope.snapshot, &mut buf)?;
             places.push(seen.unwrap_or(*root).to_string());
         }
@@ -270,7 +274,7 @@ struct Tally {
 impl Tally {
     fn add(&mut self, root: Tid) {
         self.count += 1;
-        if self.first.len() < EXAMPLES {
+        if self.first.len() < MAX_REPAIRED_ROWS {
             self.first.push(root);
         }
     }

@@ -46,6 +46,9 @@ pub struct Report {
     pub unchecked: Vec<Finding>,
     /// What promises nothing.
     pub skipped: Vec<Finding>,
+    /// Indexes that queries pass over.
+    #[serde(default)]
+    pub unused: Vec<Finding>,
 }
 
 /// See [`Report::checked`].
@@ -253,7 +256,11 @@ impl Run<'_> {
 
 impl Report {
     fn add(&mut self, about: &Finding, found: Vec<work::Finding>, is_complete: bool) {
-        if is_complete && found.iter().all(|finding| matches!(finding, work::Finding::Damaged { .. })) {
+        if is_complete
+            && found
+                .iter()
+                .all(|finding| matches!(finding, work::Finding::Damaged { .. } | work::Finding::Unused(_)))
+        {
             match &*about.kind {
                 "table" => self.checked.tables += 1,
                 "index" => self.checked.indexes += 1,
@@ -265,6 +272,7 @@ impl Report {
                 work::Finding::Damaged { problem, repair } => (&mut self.damaged, problem, repair),
                 work::Finding::Unchecked(reason) => (&mut self.unchecked, reason, None),
                 work::Finding::Skipped(reason) => (&mut self.skipped, reason.into(), None),
+                work::Finding::Unused(reason) => (&mut self.unused, reason.into(), None),
             };
             list.push(Finding { problem, repair, ..about.clone() });
         }

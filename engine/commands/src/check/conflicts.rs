@@ -21,20 +21,19 @@ pub(super) fn check(
     unindexed: Option<&[Tid]>,
     findings: &mut Vec<Finding>,
 ) -> PgResult<()> {
-    let problem = if index.unique {
-        rows.describe("rows that repeat a unique key", &duplicates(rows, ctx, index, maker)?)?
+    let (what, found) = if index.unique {
+        ("rows that repeat a unique key", duplicates(rows, ctx, index, maker)?)
     } else if index.exclusion.is_empty() {
-        None
+        return Ok(());
     } else if let Some(unindexed) = unindexed {
-        let found = exclusions(rows, ctx, (index, maker), unindexed)?;
-        rows.describe("rows that violate its exclusion constraint", &found)?
+        ("rows that violate its exclusion constraint", exclusions(rows, ctx, (index, maker), unindexed)?)
     } else {
         let reason = "the index is too damaged to check its exclusion constraint; REINDEX checks it";
         findings.push(Finding::Unchecked(reason.into()));
-        None
+        return Ok(());
     };
-    if let Some(problem) = problem {
-        findings.push(Finding::Damaged { problem, repair: repair::delete_conflicts(rows, index)? });
+    if let Some(problem) = rows.describe(what, &found)? {
+        findings.push(Finding::Damaged { problem, repair: repair::delete_conflicts(rows, index, &found)? });
     }
     Ok(())
 }

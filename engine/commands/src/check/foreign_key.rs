@@ -1,6 +1,6 @@
 //! A foreign key is checked by one anti-join of its two tables, which reads no index and heeds no policy.
 
-use super::{DROPPED, EXAMPLES, Finding, NOT_VALID, repair, with_examples};
+use super::{DROPPED, EXAMPLES, Finding, MAX_REPAIRED_ROWS, NOT_VALID, repair, with_examples};
 use crate::ddl::tables::row_check::parsed;
 use redoubt_analyze::analyze_statement;
 use redoubt_catalog::Relation;
@@ -8,7 +8,7 @@ use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_error::PgResult;
 use redoubt_exec::Execution;
-use redoubt_functions::{Attribute, Datum, Oid, io};
+use redoubt_functions::{Attribute, Datum, Oid, io, types};
 use redoubt_plan::facts::{ConstraintExclusion, PlannerSettings};
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::stored_text::analysis_under;
@@ -38,8 +38,8 @@ pub(super) fn check(
     };
     let (referenced, own) = (scope.relation(key.confrelid)?, columns(table, key.conkey.as_deref()));
     let (from, is_orphan) = (repair::rows_of(scope, table)?, is_orphan(scope, key, table, &referenced)?);
-    let query = format!("SELECT {} FROM {from} fk WHERE {is_orphan}", list(&own, ""));
-    let (count, examples) = orphans(scope, table, &query, &own)?;
+    let query = format!("SELECT {}, {} FROM {from} fk WHERE {is_orphan}", list(&own, ""), repair::IDENTITY);
+    let Orphans { count, examples, identities } = orphans(scope, table, &query, &own)?;
     if count == 0 {
         return Ok(());
     }
@@ -51,20 +51,32 @@ pub(super) fn check(
     let action = match key.confdeltype {
         'n' => format!("UPDATE {from} fk SET {}", list(&set, " = NULL")),
         'd' => format!("UPDATE {from} fk SET {}", list(&set, " = DEFAULT")),
-        _ => format!("DELETE FROM {from} fk"),
+        _ => format!("{}DELETE FROM {from} fk", repair::without_cascades(scope, table)?),
     };
-    let repair = Some(repair::transaction(&format!("{action} WHERE {is_orphan}")));
+    let repair = Some(repair::transaction(&format!(
+        "{action} WHERE {is_orphan} AND {}",
+        repair::is_one_of(&identities)
+    )));
     findings.push(Finding::Damaged { problem, repair });
     Ok(())
 }
 
-/// How many rows a query has, and the first as text.
+#[derive(Default)]
+struct Orphans {
+    count: u64,
+    /// The first keys, as text.
+    examples: Vec<String>,
+    /// Of the first rows.
+    identities: Vec<String>,
+}
+
+/// Runs a query for the `columns` and the identity of each orphan.
 fn orphans(
     scope: &StatementScope<'_>,
     table: &Relation,
     query: &str,
     columns: &[&Attribute],
-) -> PgResult<(u64, Vec<String>)> {
+) -> PgResult<Orphans> {
     // The owner may have lost the right to look the names up. That runs no code of users; casts and operators do.
     let statement = parsed(query)?;
     let (query, _) = analysis_under(scope, &[PG_CATALOG], |context| analyze_statement(&statement, context))?;
@@ -79,19 +91,26 @@ fn orphans(
     };
     scope.tx.as_owner_of(table.oid, || {
         let plan = scope.tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
-        let (mut execution, mut count, mut examples) = (Execution::new(plan.into(), &[]), 0, Vec::new());
+        let (mut execution, mut found) = (Execution::new(plan.into(), &[]), Orphans::default());
         scope.with_executor(|ctx| {
             while execution.next(ctx)? {
-                count += 1;
-                if examples.len() < EXAMPLES {
+                found.count += 1;
+                if found.identities.len() < MAX_REPAIRED_ROWS {
+                    found.identities.push(io::output_string(
+                        &execution.row()[columns.len()],
+                        types::TEXT,
+                        ctx.env,
+                    )?);
+                }
+                if found.examples.len() < EXAMPLES {
                     let texts = execution.row().iter().zip(columns).map(|(value, column)| match value {
                         Datum::Null => Ok("null".to_owned()),
                         value => io::output_string(value, column.type_oid, ctx.env),
                     });
-                    examples.push(format!("({})", texts.collect::<PgResult<Vec<_>>>()?.join(", ")));
+                    found.examples.push(format!("({})", texts.collect::<PgResult<Vec<_>>>()?.join(", ")));
                 }
             }
-            Ok((count, examples))
+            Ok(found)
         })
     })
 }

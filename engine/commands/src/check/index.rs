@@ -52,7 +52,13 @@ pub(super) fn check(rows: &Rows<'_>, oid: Oid, findings: &mut Vec<Finding>) -> P
         let conflicts = conflicts::check(rows, ctx, (&index, &mut maker), unindexed, findings);
         let is_sound =
             faults.as_ref().is_some_and(|faults| faults.repeated.count + faults.dangling.count == 0);
-        if !problems.is_empty() && is_sound && index.has_varying_cast(ctx.env)? {
+        let has_varying_cast = index.has_varying_cast(ctx.env)?;
+        if has_varying_cast {
+            findings.push(Finding::Unused(
+                "queries do not use it, since it casts a value whose text form can change",
+            ));
+        }
+        if !problems.is_empty() && is_sound && has_varying_cast {
             findings.push(Finding::Skipped("its keys differ now, but they are not immutable"));
         } else if !problems.is_empty() {
             // REINDEX of a system catalog only adds what is missing.

@@ -1,19 +1,22 @@
-//! The SQL that mends damage. It names rows by what is wrong with them, never by place, so it may be run at any later time.
+//! The SQL that mends damage. It lists the versions of the rows that were found, and so touches no other row, whatever its
+//! expressions mean in another session or at a later time. Their fault is tested again, since it may have been mended.
 
-use super::Rows;
+use super::{Rows, Tally};
+use redoubt_access::FetchBuf;
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_catalog::names::quote_identifier;
-use redoubt_error::PgResult;
+use redoubt_catalog::rows::PgConstraint;
+use redoubt_error::{ErrorClass, PgResult};
 use redoubt_functions::{Attribute, Oid};
 use redoubt_plan::facts::IndexFacts;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, shape_of};
+use redoubt_statement::stored_text::{canonical, read_over, shape_of};
 
 /// A damaged index, a constraint or a policy must not decide which rows are changed.
 const READS_ALL_ROWS: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off; \
                               SET LOCAL constraint_exclusion = off; SET LOCAL row_security = off;";
-/// For rows whose key stays in the table: what refers to it must not be deleted with them.
+/// What refers to a row must not be deleted with it.
 const NO_CASCADES: &str = "SET LOCAL session_replication_role = replica;";
 /// What the names and constants of a printed expression take for granted.
 const READS_AS_PRINTED: &str =
@@ -27,6 +30,8 @@ const CAST_SETTINGS: [&str; 6] = [
     "bytea_output",
     "default_text_search_config",
 ];
+/// One version of one row. Its place alone may be used again, and a rewritten table has other rows at the same places.
+pub(super) const IDENTITY: &str = "pg_catalog.concat(pg_catalog.pg_relation_filenode(tableoid), ctid, xmin)";
 /// The strategy of equality in a B-tree.
 const EQUAL: i16 = 3;
 
@@ -50,28 +55,84 @@ pub(super) fn rows_of(scope: &StatementScope<'_>, table: &Relation) -> PgResult<
     Ok(if table.kind == 'r' { format!("ONLY {name}") } else { name })
 }
 
-fn is_false(rows: &Rows<'_>, condition: &Expr) -> PgResult<String> {
-    Ok(format!("({}) IS FALSE", sql(rows, condition)?))
+/// The condition that a row has one of these values of [`IDENTITY`].
+pub(super) fn is_one_of(identities: &[String]) -> String {
+    let list = Vec::from_iter(identities.iter().map(|identity| format!("\"{identity}\""))).join(",");
+    format!("{IDENTITY} OPERATOR(pg_catalog.=) ANY ('{{{list}}}'::pg_catalog.text[])")
 }
 
-pub(super) fn delete_nulls(rows: &Rows<'_>, column: &str) -> PgResult<Option<String>> {
-    Ok(delete(rows, &format!("pg_catalog.num_nulls({column}) OPERATOR(pg_catalog.=) 1"))?
-        .as_deref()
-        .map(transaction))
+fn was_found(rows: &Rows<'_>, found: &Tally) -> PgResult<String> {
+    let (mut buf, mut identities, class) = (FetchBuf::default(), Vec::new(), &rows.table.class);
+    let filenode = if class.relfilenode == 0 { class.oid } else { class.relfilenode };
+    for root in &found.first {
+        if let Some(place) = rows.heap.fetch_from_index(*root, &rows.scope.snapshot, &mut buf)? {
+            // The system column has the low half.
+            identities.push(format!("{filenode}{place}{}", buf.tuple().xmin().get() as u32));
+        }
+    }
+    Ok(is_one_of(&identities))
 }
 
-pub(super) fn delete_violations(rows: &Rows<'_>, condition: &Expr) -> PgResult<Option<String>> {
-    delete(rows, &is_false(rows, condition)?)?.map(|statement| evaluating(rows, &statement)).transpose()
+fn violates(rows: &Rows<'_>, condition: &Expr, found: &Tally) -> PgResult<String> {
+    let was_found = was_found(rows, found)?;
+    Ok(match reads_back(rows, condition)? {
+        true => format!("({}) IS FALSE AND {was_found}", sql(rows, condition)?),
+        false => was_found,
+    })
+}
+
+/// Whether its SQL means the same. IS DISTINCT FROM, NULLIF and a simple CASE cannot name their operator.
+fn reads_back(rows: &Rows<'_>, expr: &Expr) -> PgResult<bool> {
+    match read_over(rows.scope, &sql(rows, expr)?, Some(&shape_of(rows.table))) {
+        Err(error) if matches!(error.class(), ErrorClass::DataException | ErrorClass::SyntaxOrAccessRule) => {
+            Ok(false)
+        }
+        read => read.map(|read| read == *expr),
+    }
+}
+
+/// What must precede a DELETE if a foreign key would have it delete other rows. The next check finds those as orphans.
+pub(super) fn without_cascades(scope: &StatementScope<'_>, table: &Relation) -> PgResult<String> {
+    let mut family = Vec::from_iter(scope.catalog().tree_of(table.oid)?.into_iter().map(|(oid, _)| oid));
+    let mut member = scope.relation(table.oid)?;
+    while let Some(parent) = member.parents.first().copied().filter(|_| member.class.relispartition) {
+        family.push(parent);
+        member = scope.relation(parent)?;
+    }
+    let cascades =
+        |key: &PgConstraint| key.contype == 'f' && key.confdeltype == 'c' && family.contains(&key.confrelid);
+    Ok(if scope.catalog().scan::<PgConstraint>()?.iter().any(cascades) {
+        format!("{NO_CASCADES}\n")
+    } else {
+        String::new()
+    })
+}
+
+pub(super) fn delete_nulls(rows: &Rows<'_>, column: &str, found: &Tally) -> PgResult<Option<String>> {
+    let condition =
+        format!("pg_catalog.num_nulls({column}) OPERATOR(pg_catalog.=) 1 AND {}", was_found(rows, found)?);
+    Ok(delete(rows, &condition)?.as_deref().map(transaction))
+}
+
+pub(super) fn delete_violations(
+    rows: &Rows<'_>,
+    condition: &Expr,
+    found: &Tally,
+) -> PgResult<Option<String>> {
+    delete(rows, &violates(rows, condition, found)?)?
+        .map(|statement| evaluating(rows, &statement))
+        .transpose()
 }
 
 /// Nobody is told to delete from a system catalog.
 fn delete(rows: &Rows<'_>, condition: &str) -> PgResult<Option<String>> {
-    let statement = format!("DELETE FROM {} WHERE {condition}", rows_of(rows.scope, rows.table)?);
+    let (first, table) = (without_cascades(rows.scope, rows.table)?, rows_of(rows.scope, rows.table)?);
+    let statement = format!("{first}DELETE FROM {table} WHERE {condition}");
     Ok((!rows.table.is_built_in()).then_some(statement))
 }
 
 /// Sends the rows outside a partition's bounds through the root of its tree.
-pub(super) fn move_rows(rows: &Rows<'_>, bounds: &Expr) -> PgResult<String> {
+pub(super) fn move_rows(rows: &Rows<'_>, bounds: &Expr, found: &Tally) -> PgResult<String> {
     let (scope, mut root) = (rows.scope, rows.scope.relation(rows.table.oid)?);
     while let Some(parent) = root.parents.first() {
         root = scope.relation(*parent)?;
@@ -84,7 +145,7 @@ pub(super) fn move_rows(rows: &Rows<'_>, bounds: &Expr) -> PgResult<String> {
             "{NO_CASCADES}\nWITH moved AS (DELETE FROM {} WHERE {} RETURNING {columns})\n\
          INSERT INTO {} ({columns}) OVERRIDING SYSTEM VALUE SELECT * FROM moved",
             rows_of(scope, rows.table)?,
-            is_false(rows, bounds)?,
+            violates(rows, bounds, found)?,
             rows_of(scope, &root)?
         ),
     )
@@ -96,11 +157,23 @@ pub(super) fn reindex(rows: &Rows<'_>, index: &IndexFacts) -> PgResult<String> {
     Ok(format!("REINDEX INDEX {how}{name};"))
 }
 
-/// Deletes each row that conflicts with an earlier one under a unique index or an exclusion constraint.
-pub(super) fn delete_conflicts(rows: &Rows<'_>, index: &IndexFacts) -> PgResult<Option<String>> {
+/// Deletes each row that was found and conflicts with an earlier one, or with one that was not found, under a unique index or
+/// an exclusion constraint.
+pub(super) fn delete_conflicts(
+    rows: &Rows<'_>,
+    index: &IndexFacts,
+    found: &Tally,
+) -> PgResult<Option<String>> {
     let (catalog, table) = (rows.scope.catalog(), rows_of(rows.scope, rows.table)?);
     if rows.table.kind == 'm' || rows.table.is_built_in() {
         return Ok((rows.table.kind == 'm').then(|| format!("REFRESH MATERIALIZED VIEW {table};")));
+    }
+    let was_found = was_found(rows, found)?;
+    let mut exprs =
+        index.columns[..index.key_columns].iter().flat_map(|column| &column.expr).chain(&index.predicate);
+    // Of the rows with one unique key, all but one were found.
+    if index.unique && !exprs.try_fold(true, |all, expr| PgResult::Ok(all && reads_back(rows, expr)?))? {
+        return Ok(Some(transaction(&format!("{NO_CASCADES}\nDELETE FROM {table} WHERE {was_found}"))));
     }
     let (mut keys, mut tests) = (Vec::new(), Vec::new());
     for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
@@ -128,9 +201,9 @@ pub(super) fn delete_conflicts(rows: &Rows<'_>, index: &IndexFacts) -> PgResult<
     evaluating(
         rows,
         &format!(
-            "{NO_CASCADES}\nWITH keys AS MATERIALIZED (SELECT ctid AS place, {} FROM {table}{})\n\
+            "{NO_CASCADES}\nWITH keys AS MATERIALIZED (SELECT ctid AS place, {was_found} AS was_found, {} FROM {table}{})\n\
          DELETE FROM {table} WHERE ctid IN (SELECT later.place FROM keys earlier, keys later \
-         WHERE earlier.place < later.place AND {})",
+         WHERE later.was_found AND (earlier.place < later.place OR NOT earlier.was_found) AND {})",
             keys.join(", "),
             predicate.map_or_else(String::new, |predicate| format!(" WHERE {predicate}")),
             tests.join(" AND ")

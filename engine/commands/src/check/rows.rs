@@ -67,7 +67,7 @@ pub(super) fn check_not_null(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> Pg
     for (at, _, nulls) in columns {
         let column = quote_identifier(&table.desc.attrs[at].name);
         if let Some(problem) = rows.describe(&format!("rows with NULL in column {column}"), &nulls)? {
-            let repair = repair::delete_nulls(rows, &column)?;
+            let repair = repair::delete_nulls(rows, &column, &nulls)?;
             findings.push(Finding::Damaged { problem, repair });
         }
     }
@@ -85,12 +85,13 @@ pub(super) fn check_constraint(
     };
     let condition =
         read_over(rows.scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape_of(rows.table)))?;
-    if let Some(problem) = rows.describe("rows that violate it", &violations(rows, &condition)?)? {
+    let found = violations(rows, &condition)?;
+    if let Some(problem) = rows.describe("rows that violate it", &found)? {
         if !properties::keeps_its_value(&condition, &rows.scope.env())? {
             findings.push(Finding::Skipped("rows violate it now, but it is not immutable"));
             return Ok(());
         }
-        let repair = repair::delete_violations(rows, &condition)?;
+        let repair = repair::delete_violations(rows, &condition, &found)?;
         findings.push(Finding::Damaged { problem, repair });
     }
     Ok(())
@@ -101,12 +102,14 @@ pub(super) fn check_partition(rows: &Rows<'_>, findings: &mut Vec<Finding>) -> P
     let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
     let bounds = facts.partition_conditions(rows.table)?.into_iter();
     let Some(condition) = bounds.reduce(|outer, inner| Expr::And(vec![outer, inner])) else { return Ok(()) };
-    if let Some(problem) = rows.describe("rows outside its bounds", &violations(rows, &condition)?)? {
+    let found = violations(rows, &condition)?;
+    if let Some(problem) = rows.describe("rows outside its bounds", &found)? {
         if properties::has_varying_cast(&condition, &env)? {
             findings.push(Finding::Skipped("rows are outside its bounds now, but its key is not immutable"));
             return Ok(());
         }
-        findings.push(Finding::Damaged { problem, repair: Some(repair::move_rows(rows, &condition)?) });
+        findings
+            .push(Finding::Damaged { problem, repair: Some(repair::move_rows(rows, &condition, &found)?) });
     }
     Ok(())
 }
