@@ -10,7 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// The files that a log goes round in when its disk is nearly full.
-const LOG_FILES: u64 = 2;
+const LOG_FILES: u64 = 3;
 
 /// Refuses unless each directory's disk has so many bytes free beyond its reserve. Amounts on one disk add up.
 pub(crate) fn check(needs: &[(&Path, u64)]) -> Result<()> {
@@ -49,12 +49,13 @@ pub(crate) fn check_new_volume(dir: &Path, mode: Mode, packed_bytes: u64) -> Res
 }
 
 /// On several machines the nodes are elsewhere.
-fn of_nodes(dir: &Path, mode: Mode, packed_bytes: u64, log_bytes: u64) -> Result<u64> {
+fn of_nodes(dir: &Path, mode: Mode, packed_bytes: u64, logged_bytes: u64) -> Result<u64> {
     if Machine::read(dir)?.is_some() {
         return Ok(0);
     }
     let copies = copies::chosen(dir)?;
     let logs = if mode == Mode::Processes { copies.count() as u64 } else { 1 };
-    let log_bytes = log_bytes.min(LOG_FILES * ShardOptions::default().chunk_bytes as u64);
-    Ok(packed_bytes * copies.zones() as u64 + logs * log_bytes)
+    let most_bytes = logs * LOG_FILES * ShardOptions::default().chunk_bytes as u64;
+    Ok(packed_bytes * copies.zones() as u64
+        + logged_bytes.saturating_mul(copies.count() as u64).min(most_bytes))
 }
