@@ -1,5 +1,6 @@
 //! Back and forth in place.
 
+use crate::regions::standby_of;
 use crate::{Home, ask_restored, folder, redoubt, refusal, start, verify, wait_until};
 use redoubt_conformance::{OpenSession, Server, redoubt_binary, unused_port};
 use std::fs;
@@ -86,6 +87,7 @@ fn half_a_backtrack_is_never_served() {
     server.psql("CREATE TABLE t AS SELECT n, repeat('x', 1800) FROM generate_series(1, 10000) n");
     server.psql("SELECT pg_create_restore_point('p'); DELETE FROM t WHERE n % 2 = 0");
     assert_eq!(server.stop(), Some(0));
+    let (there, standby) = standby_of(&home.0, &["--copies=1"]);
     let log = folder(&home.0).join("log");
     let objects = || fs::read_dir(&log).expect("a folder").count();
     let is_torn = || crate::restore(&home.0, &[], &Home::new("whole").0).is_err();
@@ -103,13 +105,26 @@ fn half_a_backtrack_is_never_served() {
         objects() <= before + 6 && is_torn()
     });
     assert!(refusal(&home.0, &[]).contains("middle of a backtrack"));
+    let end = crate::objects(&folder(&home.0), "log").pop().expect("an object");
+    let name = end.file_name().and_then(|name| name.to_str()).expect("a name");
+    let end = u64::from_str_radix(name.split('-').nth(1).expect("its end"), 16).expect("an LSN");
+    let has_arrived = format!("SELECT pg_last_wal_receive_lsn() - '0/0' >= {end}");
+    wait_until("the standby has half of it", || standby.try_psql(&has_arrived).as_deref() == Ok("t"));
+    let whole = standby.psql("SELECT count(*) FROM t");
+    // The second if an earlier kill came too late.
+    assert!(whole == "5000" || whole == "10000", "{whole}");
+    let standby = start(&standby.kill(), &[]);
+    let said = redoubt(&["ctl", "promote", "--allow-data-loss"], &there.0).expect("promoted");
+    assert!(said.contains("an unfinished backtrack is left out"), "{said}");
+    assert_eq!(standby.psql("INSERT INTO t VALUES (0); SELECT count(*) - 1 FROM t"), whole);
+    drop(standby);
+
     let said = Server::start_that_fails(&home.0, unused_port(), &[]).stderr;
     assert!(said.contains("a backtrack was interrupted"), "{said}");
     backtrack(&home.0, "--lsn", &undoing(&said));
     let server = start(&home.0, &[]);
     let rows = server.psql("SELECT count(*) FROM t");
-    // The second if an earlier kill came too late.
-    assert!(rows == "5000" || rows == "10000", "{rows}");
+    assert_eq!(rows, whole);
     backtrack(&server.kill(), "--name", "p");
     assert_eq!(start(&home.0, &[]).psql("SELECT count(*) FROM t"), "10000");
 }

@@ -17,6 +17,7 @@ mod regions;
 mod s3;
 mod scrubbing;
 mod space;
+mod upgrades;
 
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
 use serde_json::Value;

@@ -5,6 +5,7 @@ mod full_disk;
 #[path = "../cluster/network.rs"]
 mod network;
 mod pairs;
+mod steps;
 
 use redoubt_conformance::{say_skipped, scratch_dir};
 use std::fs::{self, File};

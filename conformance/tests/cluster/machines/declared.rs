@@ -105,6 +105,57 @@ fn a_restore_can_be_repeated_and_keeps_the_configuration() {
     assert_eq!([site.sql("TABLE t"), site.sql(SHOWN)], ["42", "7MB 3GB on 1"]);
 }
 
+/// Has the next member or command wait at a step of its work. Returns the file that is there while it does.
+fn wait_at(site: &mut Site, step: &str) -> std::path::PathBuf {
+    let steps = site.home.join("steps");
+    fs::create_dir_all(&steps).and_then(|()| fs::write(steps.join(step), "")).expect("written");
+    site.environment.insert("REDOUBT_TEST_STEPS", steps.display().to_string());
+    steps.join("waiting")
+}
+
+#[test]
+fn a_restore_that_was_killed_with_its_volume_made_gets_its_directory() {
+    for step in ["directory-finished", "directory-partly-moved"] {
+        let mut site = declared_site();
+        make_source(&site);
+        let (waiting, words) = (wait_at(&mut site, step), "restore --from archive -D i1");
+        let mut command = std::process::Command::new(redoubt_binary());
+        command.args(words.split(' ')).envs(&site.environment).current_dir(&site.home);
+        let mut killed = command.spawn().expect("the binary starts");
+        wait(step, || waiting.exists());
+        killed.kill().and_then(|()| killed.wait()).expect("it ends");
+        site.run(words).expect(step);
+        site.environment.remove("REDOUBT_JOIN");
+        site.start("i1");
+        assert_eq!(site.sql("TABLE t"), "42");
+    }
+}
+
+#[test]
+fn an_interrupted_promotion_keeps_the_moment_that_the_nodes_have() {
+    let mut site = declared_site();
+    make_source(&site);
+    site.run("restore --standby --from archive -D i1").expect("a standby");
+    let waiting = wait_at(&mut site, "volume-filled");
+    site.start("i1");
+    site.sql("SELECT");
+    let status: Value = site.run("ctl status --json -D i1").expect("a status").parse().expect("JSON");
+    let _is_cut_off = site.attempt(1, "SELECT pg_promote(false)");
+    wait("the nodes have pages", || waiting.exists());
+    site.shell(&format!("kill -9 {}", status["standby"]["pid"])).expect("killed");
+    site.wait_for_end("i1");
+
+    let old = Server::start(&site.home.join("old"));
+    old.psql("INSERT INTO t VALUES (43)");
+    let lsn = old.psql("SELECT pg_switch_wal()");
+    assert_eq!(old.stop(), Some(0));
+    site.start("i1");
+    wait("the log arrives", || site.sql(&format!("SELECT pg_last_wal_receive_lsn() >= '{lsn}'")) == "t");
+    refused(site.run("ctl promote -D i1"), "has gone on since");
+    site.run("ctl promote --allow-data-loss -D i1").expect("promoted");
+    assert_eq!(site.sql("SELECT pg_is_in_recovery(), * FROM t"), "f|42");
+}
+
 #[test]
 fn an_archive_is_destroyed_once_no_clone_needs_it() {
     let mut site = declared_site();

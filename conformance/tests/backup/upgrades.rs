@@ -1,0 +1,49 @@
+//! What upgrades need, and what they wait for.
+
+use crate::{Home, archived_at, redoubt, start, start_as};
+use std::fs;
+
+const TO_18: &[&str] = &["upgrade-postgres", "--to", "18"];
+const MAJOR: &str = "SELECT left(current_setting('server_version'), 2)";
+
+#[test]
+fn an_archive_that_was_given_up_is_not_needed() {
+    let home = Home::new("given-up");
+    let archive = home.0.with_file_name("archive");
+    let server = start(&home.0, &["--copies=1", &archived_at(&archive)]);
+    server.psql("SELECT pg_switch_wal()");
+    assert_eq!(server.stop(), Some(0));
+    // As if its disk were broken.
+    fs::remove_dir_all(&archive).and_then(|()| fs::write(&archive, "")).expect("replaced");
+    assert!(redoubt(TO_18, &home.0).expect_err("it may have standbys").contains("the archive is needed"));
+    let server = start(&home.0, &["archive_mode=off"]);
+    let said = redoubt(TO_18, &home.0).expect("upgraded");
+    assert!(!said.contains("undo it"), "{said}");
+    assert_eq!(server.psql(MAJOR), "18");
+}
+
+#[test]
+fn an_archive_that_was_deleted_is_not_needed() {
+    let home = Home::new("deleted");
+    let server = start(&home.0, &["--copies=1"]);
+    server.psql("SELECT pg_switch_wal()");
+    assert_eq!(server.stop(), Some(0));
+    fs::remove_dir_all(home.0.join("archive")).expect("removed");
+    let still_on = redoubt(&[TO_18, &["-c", "archive_mode=on"]].concat(), &home.0);
+    assert!(still_on.expect_err("its disk may be away").contains("the archive is needed"));
+    assert!(redoubt(TO_18, &home.0).expect("upgraded").contains("no backtrack can undo"));
+    assert_eq!(start(&home.0, &["archive_mode=off"]).psql(MAJOR), "18");
+}
+
+#[test]
+fn a_slow_rehearsal_is_waited_for() {
+    let home = Home::new("slow");
+    let slow = home.0.with_file_name("slow");
+    let key_command = format!("rm '{}' 2>/dev/null && sleep 32; printf '%064d' 7", slow.display());
+    let server =
+        start_as(&home.0, &["--copies=1"], |command| command.env("REDOUBT_KEY_COMMAND", &key_command));
+    fs::write(&slow, "").expect("written");
+    redoubt(&["ctl", "upgrade"], &home.0).expect("upgraded");
+    assert!(!slow.exists());
+    assert_eq!(server.psql("SELECT 1"), "1");
+}

@@ -1,0 +1,248 @@
+//! Work of many steps can be finished or undone from each: it is killed there, and it finds the disk full there. Without room
+//! it does not begin. The server names its steps (`src/progress.rs`). `CASE=backtrack` runs only the cases whose names contain that.
+
+mod stage;
+
+use crate::Disk;
+use Accident::{FullDisk, FullDiskThenKill, Kill};
+use redoubt_conformance::OpenSession;
+use stage::{Setup, Stage};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Accident {
+    Kill,
+    /// Room is made when the work has ended, or says that it waits.
+    FullDisk,
+    /// Work that waits is killed before room is made.
+    FullDiskThenKill,
+}
+
+struct Work {
+    name: &'static str,
+    /// See [`Stage::command`].
+    command: &'static str,
+    /// In their order, in one or two lists.
+    steps: [&'static str; 2],
+    accidents: [Accident; 2],
+    /// Room beyond the disk's reserve with which it is refused.
+    too_little_mb: i64,
+    /// Whether a kill is for the server, and not only for the command.
+    is_in_server: bool,
+    prepare: fn(&mut Stage),
+    /// Does what an operator would do afterwards, and checks the result.
+    conclude: fn(&mut Stage, &Work),
+}
+
+/// Those of all commands that make a directory beside its place.
+const MOVING_UP: &str = "directory-filled directory-finished directory-partly-moved directory-moved";
+
+const RESTORE: Work = Work {
+    name: "restore",
+    command: "restore --from SOURCE -D TARGET LAYOUT",
+    steps: ["directory-marked pages-read volume-made volume-filled", MOVING_UP],
+    accidents: [Kill, FullDisk],
+    too_little_mb: 4,
+    is_in_server: false,
+    prepare: |_| (),
+    conclude: repeat_making,
+};
+
+const BACKTRACK: Work = Work {
+    name: "backtrack",
+    command: "backtrack --name p -D TARGET",
+    steps: [
+        "cluster-stopped volume-opened",
+        "pages-read backtrack-marked backtrack-partly-written backtrack-written",
+    ],
+    prepare: Stage::start_primary_and_standby,
+    conclude: finish_backtrack,
+    ..RESTORE
+};
+
+const WORKS: [Work; 9] = [
+    Work {
+        name: "creation",
+        command: "start -D TARGET LAYOUT SERVING",
+        steps: ["directory-marked directory-configured volume-made directory-filled", ""],
+        is_in_server: true,
+        conclude: start_again,
+        ..RESTORE
+    },
+    RESTORE,
+    Work {
+        name: "clone",
+        command: "ctl clone TARGET -D SOURCE LAYOUT",
+        steps: ["directory-marked origin-made volume-made volume-filled", MOVING_UP],
+        ..RESTORE
+    },
+    Work {
+        name: "standby",
+        command: "restore --standby --from SOURCE -D TARGET LAYOUT",
+        steps: ["directory-marked origin-made", MOVING_UP],
+        ..RESTORE
+    },
+    Work {
+        name: "salvage",
+        command: "salvage --from SOURCE -D TARGET LAYOUT",
+        steps: ["directory-marked volume-made volume-filled", MOVING_UP],
+        ..RESTORE
+    },
+    BACKTRACK,
+    Work { name: "undoing", accidents: [Kill, FullDiskThenKill], conclude: undo_backtrack, ..BACKTRACK },
+    Work {
+        name: "upgrade",
+        command: "upgrade-postgres --to 18 -D TARGET",
+        steps: ["cluster-stopped volume-opened", "upgrade-prepared upgrade-committed"],
+        // It needs less than the nodes may give back meanwhile.
+        too_little_mb: -64,
+        conclude: finish_upgrade,
+        ..BACKTRACK
+    },
+    Work {
+        name: "promotion",
+        command: "ctl promote -D TARGET",
+        steps: [
+            "promotion-sessions-ended promotion-origin-saved volume-made volume-filled",
+            "promotion-volume-made promotion-done",
+        ],
+        is_in_server: true,
+        prepare: Stage::start_standby_in_target,
+        conclude: finish_promotion,
+        ..RESTORE
+    },
+];
+
+/// What the source has, and what it had at its restore point.
+const ROWS: &str = "SELECT count(*), sum(n), sum(length(bytes)) FROM t";
+const PRESENT: &str = "2500|6250000|4480000";
+const PAST: &str = "5000|12502500|8960000";
+
+fn start_again(stage: &mut Stage, _: &Work) {
+    stage.kill_all_in_target();
+    assert_eq!(stage.server().psql("CREATE TABLE t AS SELECT 1; TABLE t"), "1");
+    assert!(!stage.target.join("REDOUBT_UNFINISHED").exists());
+}
+
+fn repeat_making(stage: &mut Stage, work: &Work) {
+    if !stage.target.join("REDOUBT_VERSION").exists() {
+        if stage.target.read_dir().expect("a directory").next().is_some() {
+            let said = stage.run("start -D TARGET LAYOUT SERVING").expect_err("half of a cluster");
+            assert!(said.contains("repeat it"), "{said}");
+        }
+        stage.run(work.command).expect("repeated");
+        assert!(!stage.target.join("unfinished-restore").exists());
+    }
+    assert_eq!(stage.server().psql(ROWS), PRESENT);
+}
+
+fn finish_backtrack(stage: &mut Stage, work: &Work) {
+    settle_backtrack(stage, work.command, PAST);
+}
+
+fn undo_backtrack(stage: &mut Stage, _: &Work) {
+    settle_backtrack(stage, &format!("backtrack -D TARGET --lsn {}", stage.lsn_before), PRESENT);
+}
+
+fn settle_backtrack(stage: &mut Stage, command: &str, expected: &str) {
+    let shown = [Some(stage.ask_standby(ROWS)), stage.server_if_alive().map(|server| server.psql(ROWS))];
+    assert!(shown.iter().flatten().all(|rows| rows == PRESENT || rows == PAST), "{shown:?}");
+    stage.run(command).expect("backtracked");
+    assert_eq!(stage.ask_both(ROWS), [expected; 2]);
+}
+
+fn finish_upgrade(stage: &mut Stage, work: &Work) {
+    assert_eq!(stage.server().psql(ROWS), PRESENT);
+    stage.run(work.command).expect("upgraded");
+    let answers = stage.ask_both(&format!("{ROWS}; SELECT left(current_setting('server_version'), 2)"));
+    assert_eq!(answers, [(); 2].map(|()| format!("{PRESENT}\n18")));
+}
+
+fn finish_promotion(stage: &mut Stage, work: &Work) {
+    if stage.server().psql("SELECT pg_is_in_recovery()") == "t" {
+        assert!(stage.run(work.command).expect("promoted").contains("nothing is lost"));
+    }
+    stage.run("ctl detach -D TARGET").expect("detached");
+    assert_eq!(stage.server().psql(&format!("CREATE TABLE more (); {ROWS}")), PRESENT);
+}
+
+impl Work {
+    fn steps(&self) -> Vec<&'static str> {
+        self.steps.iter().flat_map(|steps| steps.split_whitespace()).collect()
+    }
+
+    /// It is refused without room, with no session ended, and then passes the steps that are listed.
+    fn begins_only_with_room(&self, setup: &Setup) {
+        let mut stage = setup.stage(self.prepare);
+        let mut session = stage.server_if_alive().map(OpenSession::start);
+        assert!(session.iter_mut().all(|session| session.run("SELECT;") == "00000"));
+        let filling = setup.fill_but(self.too_little_mb);
+        let said = stage.run(self.command).expect_err("no room");
+        assert!(said.contains("not enough room"), "{said}");
+        assert!(session.iter_mut().all(|session| session.run("SELECT;") == "00000"));
+        drop((filling, session));
+        assert_eq!(stage.run_undisturbed(self.command), self.steps());
+        (self.conclude)(&mut stage, self);
+    }
+
+    fn survives(&self, setup: &Setup, step: &str, accident: Accident) {
+        let mut stage = setup.stage(self.prepare);
+        let mut running = stage.run_up_to(self.command, step);
+        let filling = (accident != Kill).then(|| setup.disk.fill(0));
+        if filling.is_some() {
+            stage.go_on_until_stuck(&mut running);
+        }
+        if accident != FullDisk {
+            if self.is_in_server {
+                stage.kill_all_in_target();
+            }
+            let _has_ended = running.kill();
+        }
+        // A server that the command has stopped meets the full disk too.
+        if running.try_wait().expect("a child").is_some() || accident != FullDisk {
+            stage.server_if_alive();
+        }
+        drop(filling);
+        stage.wait_for_end(&mut running);
+        (self.conclude)(&mut stage, self);
+        stage.server().assert_integrity();
+    }
+}
+
+/// Runs the cases that are wanted, by their names.
+fn run(layout: &'static str, is_wanted: impl Fn(&str) -> bool) {
+    let Some(disk) = Disk::of_size("2G") else { return };
+    let (setup, chosen) = (Setup::new(disk, layout), std::env::var("CASE").unwrap_or_default());
+    let begins = |name: String| {
+        let is_due = is_wanted(&name) && name.contains(&chosen);
+        is_due.then(|| println!("{name}")).is_some()
+    };
+    for work in &WORKS {
+        if begins(format!("{} without room", work.name)) {
+            work.begins_only_with_room(&setup);
+        }
+        for (step, accident) in
+            work.steps().into_iter().flat_map(|step| work.accidents.map(|one| (step, one)))
+        {
+            if begins(format!("{} at {step}: {accident:?}", work.name)) {
+                work.survives(&setup, step, accident);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_few() {
+    let cases =
+        ["restore at directory-partly-moved: Kill", "backtrack at backtrack-partly-written: FullDisk"];
+    run("--copies=1", |name| cases.contains(&name));
+}
+
+#[test]
+fn in_one_process() {
+    run("--copies=6", |_| true);
+}
+
+#[test]
+fn as_processes() {
+    run("--processes --copies=3", |_| true);
+}

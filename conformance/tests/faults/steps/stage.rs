@@ -1,0 +1,285 @@
+//! Directories and servers for one case. Only the directory that is worked on is on the small disk.
+
+use crate::{Disk, wait_until};
+use redoubt_conformance::members::is_running;
+use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_ports};
+use rustix::process::{Pid, Signal, kill_process};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+const SETTINGS: &str = "-cshared_buffers=16MB -credoubt.file_cache_size=0 -credoubt.shards=1 -cautovacuum=off \
+    -cwal_consistency_checking= -credoubt.archive_interval_ms=100";
+const STEPS_VARIABLE: &str = "REDOUBT_TEST_STEPS";
+/// More pages than a backtrack writes at once, which cannot be packed.
+const TABLE: &str = "CREATE TABLE t AS SELECT n, string_agg(sha512((n * 99 + m)::text::bytea), '') bytes
+    FROM generate_series(1, 5000) n, generate_series(1, 28) m GROUP BY n; CREATE UNIQUE INDEX ON t (n)";
+
+/// What all cases share.
+pub struct Setup {
+    pub disk: Disk,
+    layout: &'static str,
+    /// An archived cluster that was stopped cleanly.
+    source: PathBuf,
+}
+
+impl Setup {
+    pub fn new(disk: Disk, layout: &'static str) -> Self {
+        let source = scratch_dir("source").join("data");
+        let server = start(&source, &format!("{layout} --init-archive"), None);
+        for sql in [
+            "SELECT pg_switch_wal()",
+            TABLE,
+            "SELECT pg_create_restore_point('p')",
+            "DELETE FROM t WHERE n % 2 = 0",
+        ] {
+            server.psql(sql);
+        }
+        let backup = Command::new(redoubt_binary())
+            .args(["ctl", "backup", "create", "--full", "-D"])
+            .arg(&source)
+            .output();
+        assert!(backup.expect("the binary starts").status.success());
+        assert_eq!(server.stop(), Some(0));
+        Self { disk, layout, source }
+    }
+
+    pub fn stage(&self, prepare: fn(&mut Stage)) -> Stage {
+        let (home, on_disk) = (scratch_dir("case"), self.disk.0.join("data"));
+        let (target, steps) = (home.join("data"), home.join("steps"));
+        let _of_the_last_case = fs::remove_dir_all(&on_disk);
+        // By a link, so that the logs beside it have room.
+        fs::create_dir(&on_disk).and_then(|()| std::os::unix::fs::symlink(&on_disk, &target)).expect("made");
+        fs::create_dir(&steps).expect("made");
+        let mut stage = Stage {
+            source: self.source.clone(),
+            layout: self.layout,
+            port: unused_ports(5),
+            home,
+            target,
+            steps,
+            server: None,
+            standby: None,
+            lsn_before: String::new(),
+        };
+        prepare(&mut stage);
+        stage
+    }
+
+    /// Leaves so much beyond the reserve, which is a sixteenth.
+    pub fn fill_but(&self, spare_mb: i64) -> File {
+        let space = rustix::fs::statvfs(&self.disk.0).expect("a file system");
+        self.disk.fill((space.f_blocks * space.f_frsize / 16).saturating_add_signed(spare_mb << 20))
+    }
+}
+
+pub struct Stage {
+    home: PathBuf,
+    source: PathBuf,
+    pub target: PathBuf,
+    /// Where the steps are reported.
+    steps: PathBuf,
+    layout: &'static str,
+    /// For a command that is a server.
+    port: u16,
+    /// That of the target, and one that follows it.
+    server: Option<Server>,
+    standby: Option<Server>,
+    pub lsn_before: String,
+}
+
+fn start(dir: &Path, arguments: &str, steps: Option<&Path>) -> Server {
+    let (port, arguments) = (unused_ports(5), format!("{arguments} {SETTINGS}"));
+    let mut command = Server::command(dir, port, &Vec::from_iter(arguments.split_whitespace()));
+    command.envs(steps.map(|steps| (STEPS_VARIABLE, steps)));
+    Server::start_by(command, dir, port)
+}
+
+/// A look every few milliseconds leaves the processor to the servers.
+fn wait_calmly(what: &str, mut is_so: impl FnMut() -> bool) {
+    wait_until(what, || {
+        let has_come = is_so();
+        if !has_come {
+            std::thread::park_timeout(Duration::from_millis(30));
+        }
+        has_come
+    });
+}
+
+impl Stage {
+    pub fn start_primary_and_standby(&mut self) {
+        let copied =
+            Command::new("cp").arg("-a").args([self.source.join("."), self.target.join(".")]).status();
+        assert!(copied.expect("cp runs").success());
+        self.lsn_before = self.server().psql("SELECT pg_switch_wal()");
+        let there = self.home.join("standby");
+        self.run(&format!("restore --standby --from TARGET -D {}", there.display())).expect("a standby");
+        self.standby = Some(start(&there, "", None));
+    }
+
+    pub fn start_standby_in_target(&mut self) {
+        self.run("restore --standby --from SOURCE -D TARGET LAYOUT").expect("a standby");
+        self.server = Some(start(&self.target, self.layout, Some(&self.steps)));
+    }
+
+    /// The target's server, once it answers. Nothing if it has ended.
+    pub fn server_if_alive(&mut self) -> Option<&Server> {
+        let (server, mut answers) = (self.server.as_ref()?, false);
+        wait_calmly("the server answers or ends", || {
+            answers = server.is_ready() && server.try_psql("SELECT").is_ok();
+            answers || !is_running(server.pid())
+        });
+        if !answers {
+            self.server = None;
+        }
+        self.server.as_ref()
+    }
+
+    /// The same, started if need be.
+    pub fn server(&mut self) -> &Server {
+        self.server_if_alive();
+        self.server.get_or_insert_with(|| start(&self.target, self.layout, None))
+    }
+
+    /// It ends its sessions when it follows a backtrack or an upgrade, and then answers again.
+    pub fn ask_standby(&self, sql: &str) -> String {
+        let (standby, mut answer) = (self.standby.as_ref().expect("a standby"), None);
+        wait_calmly("the standby answers", || {
+            assert!(is_running(standby.pid()), "{}", standby.log_tail());
+            answer = standby.try_psql(sql).ok();
+            answer.is_some()
+        });
+        answer.expect("an answer")
+    }
+
+    /// What the server says, and its standby once that has caught up.
+    pub fn ask_both(&mut self, sql: &str) -> [String; 2] {
+        let mut lsn = Err(String::new());
+        // Its archiver may still be failing for want of room.
+        wait_calmly("the log is archived", || {
+            lsn = self.server().try_psql("SELECT pg_switch_wal()");
+            lsn.is_ok()
+        });
+        let is_there = format!("SELECT pg_last_wal_replay_lsn() >= '{}'", lsn.expect("a position"));
+        wait_calmly("the standby catches up", || self.ask_standby(&is_there) == "t");
+        [self.server().psql(sql), self.ask_standby(sql)]
+    }
+
+    /// `redoubt` with these words. `SOURCE` and `TARGET` are directories, `LAYOUT` and `SERVING` stand for options.
+    fn command(&self, words: &str) -> Command {
+        let serving = format!("-p {} -cunix_socket_directories= {SETTINGS}", self.port);
+        let words = words.replace("LAYOUT", self.layout).replace("SERVING", &serving);
+        let mut command = Command::new(redoubt_binary());
+        command.args(words.split_whitespace().map(|word| match word {
+            "SOURCE" => &*self.source,
+            "TARGET" => &self.target,
+            word => Path::new(word),
+        }));
+        command
+    }
+
+    /// All that a command prints, as an error if it fails.
+    pub fn run(&self, words: &str) -> Result<String, String> {
+        let output = self.command(words).output().expect("the binary starts");
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if output.status.success() { Ok(text) } else { Err(text) }
+    }
+
+    fn spawn(&self, words: &str) -> Child {
+        let log = File::create(self.home.join("command.log")).expect("a log");
+        let mut command = self.command(words);
+        command
+            .env(STEPS_VARIABLE, &self.steps)
+            .stdout(Stdio::null())
+            .stderr(log)
+            .spawn()
+            .expect("the binary starts")
+    }
+
+    fn said(&self) -> String {
+        let said = fs::read_to_string(self.home.join("command.log")).expect("a log");
+        assert!(!said.contains("panicked"), "{said}");
+        said
+    }
+
+    /// A command that is a server has done its work when it is ready.
+    fn has_ended(&self, running: &mut Child) -> bool {
+        let has_exited = running.try_wait().expect("a child").is_some();
+        self.said().contains("ready to accept connections") || has_exited
+    }
+
+    pub fn wait_for_end(&self, running: &mut Child) {
+        wait_calmly("the command ends", || self.has_ended(running));
+        println!("    {}", self.said().lines().last().unwrap_or_default());
+    }
+
+    /// Returns the steps that it has passed.
+    pub fn run_undisturbed(&self, words: &str) -> Vec<String> {
+        let _of_a_refusal = fs::remove_file(self.steps.join("passed"));
+        let mut running = self.spawn(words);
+        self.wait_for_end(&mut running);
+        assert!(
+            running.try_wait().expect("a child").is_none_or(|status| status.success()),
+            "{}",
+            self.said()
+        );
+        let passed = fs::read_to_string(self.steps.join("passed")).expect("some steps");
+        let mut passed: Vec<_> = passed.lines().map(String::from).collect();
+        passed.dedup();
+        passed
+    }
+
+    /// Returns when the work waits at that step.
+    pub fn run_up_to(&self, words: &str, step: &str) -> Child {
+        fs::write(self.steps.join(step), "").expect("written");
+        let mut running = self.spawn(words);
+        wait_calmly(step, || {
+            assert!(!self.has_ended(&mut running), "it never came to {step}: {}", self.said());
+            self.steps.join("waiting").exists()
+        });
+        running
+    }
+
+    /// Lets the work go on until it has ended, or says that it waits.
+    pub fn go_on_until_stuck(&self, running: &mut Child) {
+        fs::remove_file(self.steps.join("waiting")).expect("removed");
+        wait_calmly("it ends or waits", || {
+            self.has_ended(running) || self.said().contains("the backtrack waits")
+        });
+    }
+
+    /// Kills the servers, members and commands that were started for the target.
+    pub fn kill_all_in_target(&self) {
+        let target = self.target.to_str().expect("UTF-8");
+        let is_meant = |pid: &u32| {
+            fs::read_to_string(format!("/proc/{pid}/cmdline"))
+                .is_ok_and(|line| line.split('\0').any(|word| word == target))
+        };
+        // The test has a process namespace of its own.
+        let all = || {
+            fs::read_dir("/proc")
+                .expect("processes")
+                .flatten()
+                .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        };
+        let mut killed = Vec::new();
+        wait_calmly("they have ended", || {
+            for pid in all().filter(is_meant) {
+                let _has_ended = kill_process(Pid::from_raw(pid as i32).expect("a process id"), Signal::KILL);
+                killed.push(pid);
+            }
+            !killed.iter().any(|pid| is_running(*pid))
+        });
+    }
+}
+
+impl Drop for Stage {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            self.kill_all_in_target();
+            self.standby = None;
+            fs::remove_dir_all(&self.home).expect("removed");
+        }
+    }
+}
