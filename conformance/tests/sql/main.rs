@@ -31,6 +31,7 @@ mod rechecked_unions;
 mod scripts;
 mod sequences;
 mod shapes;
+mod sort_key;
 mod spatial;
 mod temporary;
 mod unsupported_18;

@@ -16,18 +16,18 @@ fn what_is_damaged_too_deep_or_not_built_is_refused() {
         format('<MultiGeometry type=\"simple\" href=\"#%s\"/>', n)), '') FROM generate_series(1, 60) n)
         || '</geometryMembers></MultiGeometry>'";
     for (value, message) in [
-        ("repeat('GEOMETRYCOLLECTION(', 100000)::geometry", "too many chained"),
-        ("repeat('010700000001000000', 100000)::geometry", "too many chained"),
-        ("ST_GeomFromTWKB(decode(repeat('070001', 100000), 'hex'))", "too many chained"),
+        ("repeat('GEOMETRYCOLLECTION(', 100000)::geometry", "nested too deeply"),
+        ("repeat('010700000001000000', 100000)::geometry", "nested too deeply"),
+        ("ST_GeomFromTWKB(decode(repeat('070001', 100000), 'hex'))", "nested too deeply"),
         (
             r#"(repeat('{"type":"GeometryCollection","geometries":[', 300) || repeat(']}', 300))::geometry"#,
-            "too many chained",
+            "nested too deeply",
         ),
-        ("ST_MemCollect(ST_Point(n, n)) FROM generate_series(1, 300) n", "too many chained"),
+        ("ST_MemCollect(ST_Point(n, n)) FROM generate_series(1, 300) n", "nested too deeply"),
         ("ST_GeomFromKML(repeat('<MultiGeometry>', 100000))", "invalid KML"),
-        (&format!("ST_GeomFromGML({doubling})"), "invalid GML"),
-        ("'0102000000FFFFFFFF'::geometry", "does not match expected size"),
-        (r"ST_GeomFromTWKB('\x0200ffffffffffffffff7f')", "does not match expected size"),
+        (&format!("ST_GeomFromGML({doubling})"), "not a geometry in GML"),
+        ("'0102000000FFFFFFFF'::geometry", "ends too early"),
+        (r"ST_GeomFromTWKB('\x0200ffffffffffffffff7f')", "ends too early"),
         ("ST_LineFromEncodedPolyline('_p~iF~ps')", "invalid encoded polyline"),
         ("ST_CurveToLine('CIRCULARSTRING(0 0,1 1,2 0)', 1e-300, 2)", "more than 10000000 segments"),
         ("ST_Letters('a')", "is not supported"),
@@ -74,6 +74,29 @@ fn boundary_node_rules_count_the_lines_that_end_at_a_point() {
         );
         assert_eq!(server.psql(&by_rule).trim(), matrices, "{lines}");
     }
+}
+
+/// PostGIS also takes the crossing for an inner point, unless the line has a vertex there.
+#[test]
+fn the_end_of_a_line_is_boundary_where_the_line_passes_through_it() {
+    let server = start();
+    server.psql("CREATE EXTENSION postgis");
+    let lines = "MULTILINESTRING((5 4,4 4),(0 6,4 4,6 6,2 1,4 1,3 1))";
+    for (other, matrix) in [("POLYGON((1 0,8 1,5 2,1 0))", "1F2F01102"), ("LINESTRING(3 0,3 2)", "F01FF0102")]
+    {
+        let both = format!("SELECT ST_Relate('{other}', '{lines}'), ST_Relate('{other}', '{lines}', 2)");
+        assert_eq!(server.psql(&both), format!("{matrix}|{matrix}"), "{other}");
+    }
+}
+
+/// PostGIS rounds that crossing, and then misses the overlap.
+#[test]
+fn lines_overlap_also_where_one_crosses_itself() {
+    let server = start();
+    server.psql("CREATE EXTENSION postgis");
+    let lines =
+        "'MULTILINESTRING((2 0,4 2,2 5),(3 3,1 4,1 5,0 2))', 'LINESTRING(0 0,5 2,4 0,3 1,5 3,0 4,1 4)'";
+    assert_eq!(server.psql(&format!("SELECT ST_Relate({lines}), ST_Overlaps({lines})")), "101FF0102|t");
 }
 
 #[test]

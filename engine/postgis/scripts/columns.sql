@@ -49,7 +49,7 @@ DECLARE
         AND ($1 IN ('', f_table_schema) AND f_table_name = $2::text OR $1 = '' AND f_table_schema || '.' || f_table_name = $2) LIMIT 1);
 BEGIN
     IF result IS NULL THEN
-        RAISE 'find_srid() - could not find the corresponding SRID - is the geometry registered in the GEOMETRY_COLUMNS table?  Is there an uppercase/lowercase mismatch?';
+        RAISE 'geometry_columns lists no column "%" of "%"', $3, $2;
     END IF;
     RETURN result;
 END $$;
@@ -70,7 +70,7 @@ BEGIN
     WHERE f_table_name = table_name::text AND f_geometry_column = column_name::text
         AND (f_table_schema = home OR home = 'pg_temp' AND f_table_schema = pg_my_temp_schema()::regnamespace::text);
     IF NOT FOUND THEN
-        RAISE 'column not found in geometry_columns table';
+        RAISE 'geometry_columns lists no column "%" of "%"', column_name, table_name;
     END IF;
     RETURN result;
 END $$;
@@ -99,9 +99,9 @@ DECLARE
     new_srid int := @extschema@.st_srid(@extschema@.st_point(0::float8, 0::float8, new_srid_in));
 BEGIN
     IF kind IS NULL THEN
-        RAISE 'Invalid type name "%(%)"', new_type, new_dim;
+        RAISE '"%" is not a kind of geometry with % dimensions', new_type, new_dim;
     ELSIF new_srid <> 0 AND NOT EXISTS (SELECT FROM @extschema@.spatial_ref_sys WHERE srid = new_srid) THEN
-        RAISE 'AddGeometryColumn() - invalid SRID';
+        RAISE 'spatial_ref_sys has no SRID %', new_srid;
     END IF;
     EXECUTE format('ALTER TABLE %s ADD COLUMN %I %s.geometry%s', relation, column_name, '@extschema@',
         CASE WHEN use_typmod THEN format('(%s, %s)', kind, new_srid) END);
@@ -148,7 +148,7 @@ DECLARE
     new_value text := format('%s.st_setsrid(%I, %s)', '@extschema@', column_name, new_srid);
 BEGIN
     IF new_srid <> 0 AND NOT EXISTS (SELECT FROM @extschema@.spatial_ref_sys WHERE srid = new_srid) THEN
-        RAISE 'invalid SRID: % not found in spatial_ref_sys', new_srid;
+        RAISE 'spatial_ref_sys has no SRID %', new_srid;
     END IF;
     IF @extschema@.postgis_constraint_srid(known.f_table_schema::text, table_name::text, column_name::text) IS NULL THEN
         EXECUTE format('ALTER TABLE %s ALTER %I TYPE %s.geometry(%s, %s) USING %s', relation, column_name, '@extschema@',
@@ -179,7 +179,7 @@ BEGIN
         EXECUTE format('SELECT %1$s.st_srid(%2$I) AS srid, %1$s.st_ndims(%2$I)::int AS dims, %1$s.geometrytype(%2$I) AS kind '
             'FROM %3$s WHERE %2$I IS NOT NULL LIMIT 1', '@extschema@', column_name, relation) INTO sample;
         IF sample.kind IS NULL THEN
-            RAISE WARNING 'No data in table %, so no information to determine geometry type and srid', relation;
+            RAISE WARNING 'column "%" of % has no value to take its kind and SRID from', column_name, relation;
             CONTINUE;
         END IF;
         BEGIN
@@ -191,7 +191,7 @@ BEGIN
             END IF;
             changed := changed + 1;
         EXCEPTION WHEN invalid_parameter_value OR check_violation OR feature_not_supported THEN
-            RAISE WARNING 'Could not convert ''%'' in ''%'': %', column_name, relation, SQLERRM;
+            RAISE WARNING 'column "%" of % stays as it is: %', column_name, relation, SQLERRM;
         END;
     END LOOP;
     RETURN changed;

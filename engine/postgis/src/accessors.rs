@@ -1,12 +1,13 @@
 //! The properties and parts of a geometry.
 
-use crate::calls::error;
+use crate::calls::{error, paced, progress};
 use crate::edit::collections::homogenized;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::scalar;
 use crate::stored::Stored;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
+use redoubt_functions::memory;
 use std::collections::HashMap;
 
 pub(crate) fn define(x: &mut Definition) {
@@ -49,8 +50,8 @@ pub(crate) fn define(x: &mut Definition) {
         scalar!(|g: Geometry| g.shape.into_parts().into_iter().filter_map(rings).flatten().count() as i32),
     );
     x.function("st_memsize(geometry) int4", scalar!(|g: Geometry| serialized_bytes(&g) as i32));
-    x.function("st_summary(geometry) text", scalar!(|g: Geometry| summary(&g, &g.shape, "", 0)));
-    x.function("st_summary(geography) text", scalar!(|g: Geometry| summary(&g, &g.shape, "G", 0)));
+    x.function("st_summary(geometry) text", scalar!(|g: Geometry| summary(&g, "")));
+    x.function("st_summary(geography) text", scalar!(|g: Geometry| summary(&g, "G")));
     for name in ["st_orderingequals", "_st_orderingequals"] {
         x.function(
             &format!("{name}(geom1 geometry, geom2 geometry) bool"),
@@ -147,6 +148,7 @@ pub(crate) fn position(g: Stored<'_>, letter: char) -> PgResult<Option<Coord>> {
 }
 
 fn point(at: Coord) -> Shape {
+    progress(1);
     Shape::Point(Some(at))
 }
 
@@ -155,6 +157,7 @@ fn multi_point(positions: impl Iterator<Item = Coord>) -> Shape {
 }
 
 fn place(at: Coord) -> [u64; 3] {
+    progress(1);
     [at.x, at.y, at.z].map(|value| (value + 0.0).to_bits())
 }
 
@@ -258,30 +261,34 @@ fn serialized_bytes(g: &Geometry) -> usize {
     8 * (1 + words(&g.shape) + g.dims.count() * (g.shape.coords().count() + usize::from(is_boxed(&g.shape))))
 }
 
-fn summary(g: &Geometry, shape: &Shape, geodetic: &str, indent: usize) -> String {
+fn summary(g: &Geometry, geodetic: &str) -> PgResult<String> {
+    let mut out = String::new();
+    summarize(&mut out, g, &g.shape, geodetic, 0).map(|()| out)
+}
+
+fn summarize(out: &mut String, g: &Geometry, shape: &Shape, geodetic: &str, indent: usize) -> PgResult<()> {
+    progress(1 + indent);
+    memory::claim(indent)?;
     let (boxed, located) =
         (if indent == 0 && is_boxed(shape) { "B" } else { "" }, if g.srid == 0 { "" } else { "S" });
-    let head =
-        format!("{:indent$}{}[{}{boxed}{geodetic}{located}]", "", shape.kind().name(), g.dims.suffix());
-    let (noun, lines): (_, Vec<String>) = match shape {
-        Shape::Point(_) => return head,
-        Shape::Polygon(rings) => (
-            "ring",
-            rings
-                .iter()
-                .enumerate()
-                .map(|(at, ring)| format!("   ring {at} has {} points", ring.len()))
-                .collect(),
-        ),
-        Shape::Collection(_, members) => {
-            ("element", members.iter().map(|member| summary(g, member, geodetic, indent + 2)).collect())
+    *out += &format!("{:indent$}{}[{}{boxed}{geodetic}{located}]", "", shape.kind().name(), g.dims.suffix());
+    let counted = |count: usize, noun| format!(" with {count} {noun}{}", ["s", ":", "s:"][count.min(2)]);
+    match shape {
+        Shape::Point(_) => {}
+        Shape::Polygon(rings) => {
+            *out += &counted(rings.len(), "ring");
+            for (at, ring) in paced(rings).enumerate() {
+                *out += &format!("\n   ring {at} has {} points", ring.len());
+            }
         }
-        _ => return format!("{head} with {} points", shape.coords().count()),
-    };
-    format!(
-        "{head} with {} {noun}{}{}",
-        lines.len(),
-        ["s", ":\n", "s:\n"][lines.len().min(2)],
-        lines.join("\n")
-    )
+        Shape::Collection(_, members) => {
+            *out += &counted(members.len(), "element");
+            for member in members {
+                out.push('\n');
+                summarize(out, g, member, geodetic, indent + 2)?;
+            }
+        }
+        _ => *out += &format!(" with {} points", shape.coords().count()),
+    }
+    Ok(())
 }

@@ -2,6 +2,7 @@
 //!
 //! Both types are stored alike, in little-endian order: X, Y and Z of the lower corner, those of the upper, the SRID.
 
+use crate::calls::progress;
 use crate::model::{Coord, Dims, Shape};
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::damaged;
@@ -87,6 +88,7 @@ impl Bounds {
 
 /// An arc's center and radius; none if it is straight. Stored keys depend on this arithmetic.
 pub fn circle_through([start, middle, end]: [Coord; 3]) -> Option<(Coord, f64)> {
+    progress(1);
     let (ax, ay, bx, by) = (middle.x - start.x, middle.y - start.y, end.x - start.x, end.y - start.y);
     let (a, b, cross) = (ax * ax + ay * ay, bx * bx + by * by, 2.0 * (ax * by - bx * ay));
     let (x, y) = if start.same_xy(end) {

@@ -6,9 +6,11 @@ use redoubt_extensions::calls::{array, record};
 use redoubt_extensions::definition::{Aggregate, Definition};
 use redoubt_functions::extension::{Code, FromDatum, IntoDatum};
 use redoubt_functions::{
-    AggState, ArrayValue, CallContext, Datum, Env, FinalFn, InternalState, TransFn, types,
+    AggState, ArrayValue, CallContext, Datum, Env, FinalFn, InternalState, TransFn, interrupts, types,
 };
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::any::Any;
+use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 /// A `ScalarFn` of a closure with typed arguments: `scalar!(|g: Geometry| ...)`, or `scalar!(ctx, |g: Geometry| ...)`.
 #[macro_export]
@@ -49,15 +51,60 @@ macro_rules! guarded {
     };
 }
 
-/// Turns a panic into an error. The geometry libraries panic on some invalid shapes, and hold no state of the server.
+/// A step takes some tens of nanoseconds, and allocates at most some hundred bytes.
+const STEPS_PER_CHECK: usize = 4096;
+
+thread_local! {
+    /// Since interrupts were last checked. None outside of [`guard`].
+    static STEPS: Cell<Option<usize>> = const { Cell::new(None) };
+}
+
+/// Runs what calls [`progress`] or a geometry library. It also turns a panic into an error: the libraries panic on some
+/// invalid shapes, and hold no state of the server.
 pub fn guard<T>(run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
+    let is_outermost = STEPS.get().is_none();
+    if is_outermost {
+        STEPS.set(Some(0));
+    }
+    let outcome = catch_unwind(AssertUnwindSafe(run));
+    if is_outermost {
+        STEPS.set(None);
+    }
+    outcome.unwrap_or_else(|payload| Err(reason_of(payload)))
+}
+
+#[cold]
+fn reason_of(payload: Box<dyn Any + Send>) -> PgError {
+    payload.downcast::<PgError>().map(|interrupt| *interrupt).unwrap_or_else(|panic| {
         let reason = panic
             .downcast_ref::<String>()
             .map(String::as_str)
             .or_else(|| panic.downcast_ref::<&str>().copied());
-        Err(error("could not compute with this geometry").detail(reason.unwrap_or_default()))
+        error("could not compute with this geometry").detail(reason.unwrap_or_default())
     })
+}
+
+/// Counts steps of work, and checks interrupts after some thousands. If the statement is to end, it unwinds to [`guard`].
+/// So it also serves where no error can be returned: in iterators, in comparisons, and in what an R-tree asks of its items.
+#[inline]
+pub fn progress(steps: usize) {
+    match STEPS.get().map(|before| before.saturating_add(steps)) {
+        Some(STEPS_PER_CHECK..) => check_or_unwind(),
+        sum => STEPS.set(sum),
+    }
+}
+
+#[cold]
+fn check_or_unwind() {
+    STEPS.set(Some(0));
+    if let Err(interrupt) = interrupts::check() {
+        resume_unwind(Box::new(interrupt));
+    }
+}
+
+/// The same items, each of which is a step of [`progress`].
+pub fn paced<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    items.into_iter().inspect(|_| progress(1))
 }
 
 /// An argument. One past the last is NULL, so that a closure with `Option`s serves several overloads.

@@ -42,7 +42,7 @@ pub(crate) fn define(x: &mut Definition) {
         "st_makeline(geom1 geometry, geom2 geometry) geometry",
         scalar!(ctx, |a: Geometry, b: Geometry| {
             if a.kind().max(b.kind()) > Kind::LineString {
-                return Err(error("Input geometries must be points or lines"));
+                return Err(error("ST_MakeLine joins only points and linestrings"));
             }
             a.check_same_srid(&b, "LWGEOM_makeline")?;
             line(Geometries(vec![a, b]), ctx.env)
@@ -59,7 +59,7 @@ pub(crate) fn define(x: &mut Definition) {
         "st_linefrommultipoint(geometry) geometry",
         scalar!(|g: Geometry| {
             if g.kind() != Kind::MultiPoint {
-                return Err(error("makeline: input must be a multipoint"));
+                return Err(error("ST_LineFromMultiPoint takes only a multipoint"));
             }
             g.with(Shape::LineString(g.shape.coords().collect()))
         }),
@@ -93,12 +93,12 @@ fn line(Geometries(mut parts): Geometries, env: &dyn Env) -> PgResult<Option<Geo
     }
     parts.retain(|part| matches!(part.kind(), Kind::Point | Kind::MultiPoint | Kind::LineString));
     let Some(first) = parts.first() else {
-        notice(env, "No points or linestrings in input array");
+        notice(env, "ST_MakeLine was given nothing that it can join");
         return Ok(None);
     };
     let (mut path, mut dims) = (Vec::<Coord>::new(), first.dims);
     for part in &parts {
-        first.check_same_srid(part, "LWGEOM_makeline_garray")?;
+        first.check_same_srid(part, "ST_MakeLine")?;
         dims = dims.union(part.dims);
         let continues = part.kind() == Kind::LineString
             && path.last().zip(part.shape.coords().next()).is_some_and(|(end, start)| end.same_xy(start));
@@ -110,26 +110,15 @@ fn line(Geometries(mut parts): Geometries, env: &dyn Env) -> PgResult<Option<Geo
 fn polygon(shell: Geometry, holes: Vec<Geometry>) -> PgResult<Geometry> {
     let (srid, dims) = (shell.srid, shell.dims);
     let ring = |(at, g): (usize, Geometry)| {
-        let Shape::LineString(ring) = g.shape else {
-            return Err(error(if at == 0 {
-                "Shell is not a line".into()
-            } else {
-                format!("Hole {} is not a line", at - 1)
-            }));
+        let fault = match g.shape {
+            Shape::LineString(_) if g.srid != srid => "has another SRID than the shell",
+            Shape::LineString(_) if g.dims != dims => "differs from the shell in having Z or M",
+            Shape::LineString(ring) if ring.len() < 4 => "has fewer than four points",
+            Shape::LineString(ring) if is_closed(&ring) => return Ok(ring),
+            Shape::LineString(_) => "does not end where it begins",
+            _ => "is not a linestring",
         };
-        let role = if at == 0 { "shell" } else { "holes" };
-        let fault = if g.srid != srid {
-            "mixed SRIDs in input lines".into()
-        } else if g.dims != dims {
-            "mixed dimensioned rings".into()
-        } else if ring.len() < 4 {
-            format!("{role} must have at least 4 points")
-        } else if !is_closed(&ring) {
-            format!("{role} must be closed")
-        } else {
-            return Ok(ring);
-        };
-        Err(error(format!("lwpoly_from_lwlines: {fault}")))
+        Err(error(if at == 0 { format!("the shell {fault}") } else { format!("hole {at} {fault}") }))
     };
     Ok(Geometry {
         srid,

@@ -4,7 +4,7 @@ mod fitting;
 
 use crate::accessors::rings;
 use crate::boxes::circle_through;
-use crate::calls::error;
+use crate::calls::{error, progress};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::scalar;
 use redoubt_error::{PgError, PgResult, code};
@@ -120,16 +120,16 @@ impl Stroke {
     fn step(&self, radius: f64) -> PgResult<f64> {
         let tolerance = self.tolerance;
         let rule = match self.meaning {
-            0 if tolerance.fract() != 0.0 => "segments per quadrant must be an integer value",
+            0 if tolerance.fract() != 0.0 => "a whole number of segments",
             0 if tolerance >= 1.0 => return Ok(FRAC_PI_2 / tolerance),
-            0 => "segments per quadrant must be at least 1",
+            0 => "one segment or more",
             1 if tolerance > 0.0 => return Ok(4.0 * (tolerance / radius / 2.0).min(1.0).sqrt().asin()),
-            1 => "max deviation must be bigger than 0",
+            1 => "a positive distance",
             2 if tolerance > 0.0 => return Ok(tolerance),
-            2 => "max angle must be bigger than 0",
-            other => return Err(error(format!("lwarc_linearize: unsupported tolerance type {other}"))),
+            2 => "a positive angle",
+            other => return Err(error(format!("toltype is {other}, but must be 0, 1 or 2"))),
         };
-        Err(error(format!("lwarc_linearize: {rule}, got {tolerance}")))
+        Err(error(format!("the tolerance is {tolerance}, but must be {rule}")))
     }
 
     fn between_ends(&self, arc @ [start, middle, end]: [Coord; 3]) -> PgResult<Vec<Coord>> {
@@ -166,6 +166,7 @@ impl Stroke {
         interrupts::check()?;
         memory::claim(2 * segments as usize * size_of::<Coord>())?;
         let position = |number: u32| {
+            progress(1);
             let turn = lead + step * f64::from(number);
             let (from, to, share) = if turn <= to_middle {
                 (start, middle, turn / to_middle)

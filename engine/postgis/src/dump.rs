@@ -35,7 +35,7 @@ pub(crate) fn define(x: &mut Definition) {
     x.set_function(
         "st_dumprings(geometry) setof geometry_dump",
         set!(ctx, |g: Geometry| {
-            let Shape::Polygon(_) = g.shape else { return Err(error("Input is not a polygon")) };
+            let Shape::Polygon(_) = g.shape else { return Err(error("ST_DumpRings takes only a polygon")) };
             Dump::run(ctx, &g, |dump, leaf| {
                 leaf.paths()
                     .zip(0..)

@@ -47,7 +47,7 @@ pub(crate) fn define(x: &mut Definition) {
         scalar!(|g: Geometry| {
             if g.shape.has_arc() {
                 return Err(error(format!(
-                    "lwgeom_longitude_shift: unsupported geom type: {}",
+                    "ST_ShiftLongitude cannot move the arcs of a {}",
                     g.kind().name()
                 )));
             }

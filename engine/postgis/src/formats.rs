@@ -125,12 +125,13 @@ fn define_readers(x: &mut Definition) {
 fn read_standard<const KIND: u8>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     guard(|| {
         let (g, warning) = match argument::<&Datum>(args, 0)? {
-            Datum::Text(text) => {
-                (wkt::read(text)?, "OGC WKT expected, EWKT provided - use GeomFromEWKT() for this")
-            }
+            Datum::Text(text) => (
+                wkt::read(text)?,
+                "the text has an SRID, which standard WKT lacks; ST_GeomFromEWKT is meant for it",
+            ),
             bytes => (
                 wkb::read(bytes.as_bytes()?)?,
-                "OGC WKB expected, EWKB provided - use GeometryFromEWKB() for this",
+                "the bytes have an SRID, which standard WKB lacks; ST_GeomFromEWKB is meant for them",
             ),
         };
         if g.srid > 0 {
@@ -166,10 +167,10 @@ fn system_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String
 }
 
 /// Refuses a shape with anything in it that a form cannot hold.
-fn check_kinds(shape: &Shape, writer: &str, also: &[Kind]) -> PgResult<()> {
+fn check_kinds(shape: &Shape, form: &str, also: &[Kind]) -> PgResult<()> {
     shape
         .kind_outside(also)
-        .map_or(Ok(()), |kind| Err(error(format!("{writer}: '{}' geometry type not supported", kind.name()))))
+        .map_or(Ok(()), |kind| Err(error(format!("a {} cannot be written as {form}", kind.name()))))
 }
 
 /// Whether a path ends where it begins, in the plane. NaN is a place like any other.

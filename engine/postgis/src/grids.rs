@@ -35,15 +35,15 @@ pub(crate) fn define(x: &mut Definition) {
 fn tile(zoom: i32, x: i32, y: i32, world: Stored<'_>, margin: f64) -> PgResult<Geometry> {
     let refuse = |reason: String| Err(error(format!("ST_TileEnvelope: {reason}")));
     let Some(Bounds { min, max }) = world.bounds().filter(|b| b.min.x < b.max.x && b.min.y < b.max.y) else {
-        return refuse("Geometric bounds are too small".into());
+        return refuse("the bounds have no area".into());
     };
     if margin < -0.5 {
-        return refuse(format!("Margin must not be less than -50%, margin={margin:.6}"));
+        return refuse(format!("a margin of {margin} leaves nothing of the tile"));
     }
     let across = 2f64.powi(zoom);
     for (name, value, end) in [("zoom", zoom, 32.0), ("x", x, across), ("y", y, across)] {
         if !(0.0..end).contains(&f64::from(value)) {
-            return refuse(format!("Invalid tile {name} value, {value}"));
+            return refuse(format!("{name} {value} is out of range"));
         }
     }
     let edges = |at: i32| [f64::from(at) - margin, f64::from(at) + 1.0 + margin];
@@ -108,7 +108,7 @@ impl Tiling {
         self.cell(
             argument(args, 1)?,
             argument(args, 2)?,
-            origin.point().ok_or_else(|| error("origin argument is not a point"))?,
+            origin.point().ok_or_else(|| error("the origin of a grid must be a point"))?,
             origin.srid,
         )
     }

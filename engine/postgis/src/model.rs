@@ -1,7 +1,7 @@
 //! A geometry in memory. Unlike those of the crate `geo` it has Z and M, curves, surfaces and empty points.
 
 use crate::boxes::Bounds;
-use crate::calls::error;
+use crate::calls::{error, paced, progress};
 use redoubt_error::{PgError, PgResult, code};
 
 /// How deep collections may lie in each other. Every reader and the stored form enforce it, so other code may recurse.
@@ -254,9 +254,12 @@ impl Shape {
 
     /// Whether it covers no place.
     pub fn is_empty(&self) -> bool {
+        progress(1);
         match self {
             Shape::Collection(_, members) => members.iter().all(Shape::is_empty),
-            _ => self.paths().next().is_none_or(<[_]>::is_empty),
+            Shape::Point(point) => point.is_none(),
+            Shape::LineString(path) | Shape::CircularString(path) | Shape::Triangle(path) => path.is_empty(),
+            Shape::Polygon(rings) => rings.first().is_none_or(Vec::is_empty),
         }
     }
 
@@ -267,6 +270,7 @@ impl Shape {
 
     /// Its single points, curves and surfaces. Unlike in [`Shape::leaves`], compound curves and curve polygons stay whole.
     pub fn into_parts(self) -> Vec<Shape> {
+        progress(1);
         match self {
             Shape::Collection(kind, members) if kind.multi() == Kind::GeometryCollection => {
                 members.into_iter().flat_map(Shape::into_parts).collect()
@@ -277,6 +281,7 @@ impl Shape {
 
     /// The first kind in it that is neither one of the seven simple ones nor in `also`.
     pub fn kind_outside(&self, also: &[Kind]) -> Option<Kind> {
+        progress(1);
         let own = Some(self.kind()).filter(|kind| *kind > Kind::GeometryCollection && !also.contains(kind));
         own.or_else(|| self.members().iter().find_map(|member| member.kind_outside(also)))
     }
@@ -286,6 +291,7 @@ impl Shape {
         let (mut current, mut outer) = (std::slice::from_ref(self).iter(), Vec::new());
         std::iter::from_fn(move || {
             loop {
+                progress(1);
                 match current.next() {
                     Some(Shape::Collection(_, members)) => {
                         outer.push(std::mem::replace(&mut current, members.iter()))
@@ -299,6 +305,7 @@ impl Shape {
 
     /// Changes each of [`Shape::leaves`].
     pub fn edit_leaves(&mut self, edit: &mut dyn FnMut(&mut Shape)) {
+        progress(1);
         match self {
             Shape::Collection(_, members) => members.iter_mut().for_each(|member| member.edit_leaves(edit)),
             leaf => edit(leaf),
@@ -316,7 +323,7 @@ impl Shape {
                 Shape::Polygon(rings) => (None, rings),
                 Shape::Collection(..) => (None, &[]),
             };
-            path.into_iter().chain(rings.iter().map(Vec::as_slice))
+            path.into_iter().chain(rings.iter().map(Vec::as_slice)).inspect(|path| progress(path.len()))
         })
     }
 
@@ -332,12 +339,12 @@ impl Shape {
 
     /// All positions, in order.
     pub fn coords(&self) -> impl Iterator<Item = Coord> {
-        self.paths().flatten().copied()
+        self.paths().flat_map(|path| path.chunks(1024)).inspect(|run| progress(run.len())).flatten().copied()
     }
 
     /// Changes each position.
     pub fn edit_coords(&mut self, mut edit: impl FnMut(&mut Coord)) {
-        self.edit_paths(|path| path.iter_mut().for_each(&mut edit));
+        self.edit_paths(|path| paced(path).for_each(&mut edit));
     }
 
     /// Whether a circular string is in it.
@@ -405,7 +412,7 @@ pub(crate) fn check_same_srid(function: &str, a: (Kind, i32), b: (Kind, i32)) ->
 /// The depth of the members of a collection at `depth`.
 pub(crate) fn deeper(depth: usize) -> PgResult<usize> {
     if depth >= MAX_DEPTH {
-        return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "Geometry has too many chained collections")
+        return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "collections are nested too deeply")
             .detail(format!("The limit is {MAX_DEPTH}.")));
     }
     Ok(depth + 1)

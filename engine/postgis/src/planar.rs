@@ -1,6 +1,7 @@
 //! Computing with `geometry`: predicates, measures, overlays and the like. `planar/README.md` has the map.
 
 mod arcs;
+mod area;
 mod buffer;
 mod concave;
 mod convert;
@@ -12,6 +13,7 @@ mod functions;
 mod graph;
 mod hulls;
 mod kmeans;
+mod matrix;
 mod noding;
 mod overlay;
 mod parts;
@@ -64,6 +66,6 @@ fn check_range<'a>(coords: impl IntoIterator<Item = &'a geo::Coord>) -> PgResult
     if coords.into_iter().all(|at| is_in_range(*at)) {
         return Ok(());
     }
-    Err(crate::calls::error("Geometry contains invalid coordinates")
+    Err(crate::calls::error("cannot compute with these coordinates")
         .detail(format!("X and Y must be between -{MAX_COORDINATE:e} and {MAX_COORDINATE:e}.")))
 }

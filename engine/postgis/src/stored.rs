@@ -12,7 +12,7 @@
 //! length in 4 bytes. Lengths and ordinates are little-endian.
 
 use crate::boxes::Bounds;
-use crate::calls::error;
+use crate::calls::{error, guard, paced, progress};
 use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84, check_same_srid, deeper};
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::damaged;
@@ -84,10 +84,11 @@ impl<'a> Stored<'a> {
 
     /// All of it.
     pub fn decode(&self) -> PgResult<Geometry> {
+        progress(1);
         let shape = match self.point() {
             None => {
                 memory::claim(2 * self.shape.len())?;
-                Reader { rest: self.shape, dims: self.dims }.shape(0)?
+                guard(|| Reader { rest: self.shape, dims: self.dims }.shape(0))?
             }
             point => Shape::Point(point),
         };
@@ -120,6 +121,12 @@ impl FromDatum<'_> for Geometry {
 
 impl IntoDatum for Geometry {
     fn into_datum(self) -> PgResult<Datum> {
+        guard(|| self.stored())
+    }
+}
+
+impl Geometry {
+    fn stored(&self) -> PgResult<Datum> {
         if !(0..=MAX_SRID).contains(&self.srid) {
             return Err(error(format!("SRID {} is not between 0 and {MAX_SRID}", self.srid)));
         }
@@ -136,21 +143,26 @@ impl IntoDatum for Geometry {
             put_shape(&mut out, &self.shape, self.dims, 0)?;
         }
         out.extend(&(self.srid << 2 | i32::from(self.dims.flags())).to_be_bytes()[1..]);
+        memory::claim(out.len())?;
         Datum::extension(&out, &[])
     }
 }
 
-/// The curve runs through the bits of single-precision numbers. The usual systems are scaled to share one exponent.
+/// The systems whose curve fills a rectangle around the origin, with its width and height as powers of two. They are the
+/// smallest that give a PostGIS server's order; the test `sort_key` measures them.
+const CURVE_FRAMES: [(i32, [u32; 2]); 3] = [(3395, [26, 26]), (3857, [26, 26]), (WGS84, [9, 8])];
+
+/// The curve runs through the bits of single-precision numbers. A frame is laid over the numbers
+/// from 1 to 2, which are evenly spaced.
 pub(crate) fn sort_position(bounds: Bounds, srid: i32) -> u64 {
     let Bounds { min, max } = bounds.rounded();
     let center = min.zip(max, |low, high| f64::from(((low + high) / 2.0) as f32));
-    let scaled = match srid {
-        WGS84 => [1.5 + center.x / 512.0, 1.5 + center.y / 256.0],
-        3857 | 3395 => [center.x, center.y].map(|meters| 1.5 + meters / f64::from(1 << 26)),
-        _ => [center.x, center.y],
+    let frame = CURVE_FRAMES.iter().find(|(framed, _)| *framed == srid);
+    let cell = |axis: usize, at: f64| {
+        let at = frame.map_or(at, |(_, powers)| 1.5 + at / f64::from(1_u32 << powers[axis]));
+        if at.is_nan() { 0x7FC0_0000 } else { (at as f32).to_bits() }
     };
-    let [x, y] = scaled.map(|value| if value.is_nan() { 0x7FC0_0000 } else { (value as f32).to_bits() });
-    hilbert(y, x)
+    hilbert(cell(1, center.y), cell(0, center.x))
 }
 
 /// The distance of a cell along the Hilbert curve of order 32.
@@ -209,7 +221,7 @@ fn put_shape(out: &mut Vec<u8>, shape: &Shape, dims: Dims, depth: usize) -> PgRe
             return members.iter().try_for_each(|member| {
                 if !kind.admits(member.kind()) {
                     return Err(error(format!(
-                        "{} cannot contain {} element",
+                        "a {} cannot have a {} as a member",
                         kind.name(),
                         member.kind().name()
                     )));
@@ -221,9 +233,11 @@ fn put_shape(out: &mut Vec<u8>, shape: &Shape, dims: Dims, depth: usize) -> PgRe
         _ => {}
     }
     for path in shape.paths() {
-        out.reserve(8 + 8 * dims.count() * path.len());
+        let bytes = 8 + 8 * dims.count() * path.len();
+        memory::claim(bytes)?;
+        out.reserve(bytes);
         out.extend((path.len() as u32).to_le_bytes());
-        path.iter().for_each(|coord| put_coord(out, *coord, dims));
+        paced(path).for_each(|coord| put_coord(out, *coord, dims));
     }
     Ok(())
 }
@@ -239,6 +253,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn length(&mut self) -> PgResult<usize> {
+        progress(1);
         let (bytes, rest) = self.rest.split_first_chunk().ok_or_else(damaged)?;
         self.rest = rest;
         Ok(u32::from_le_bytes(*bytes) as usize)
@@ -247,6 +262,7 @@ impl Reader<'_> {
     fn path(&mut self) -> PgResult<Vec<Coord>> {
         let (length, coord_bytes) = (self.length()?, 8 * self.dims.count());
         let bytes = self.rest.split_off(..length * coord_bytes).ok_or_else(damaged)?;
+        progress(length);
         Ok(bytes.chunks_exact(coord_bytes).map(|bytes| coord(bytes, self.dims)).collect())
     }
 

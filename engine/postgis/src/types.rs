@@ -89,12 +89,12 @@ pub(crate) fn valid_srid(srid: i32, env: &dyn Env) -> i32 {
     match srid {
         0..=MAX_SRID => srid,
         ..0 => {
-            notice(env, format!("SRID value {srid} converted to the officially unknown SRID value 0"));
+            notice(env, format!("SRID {srid} is negative, and becomes 0, the unknown system"));
             0
         }
         _ => {
             let reserved = 999_000 + srid % 999;
-            notice(env, format!("SRID value {srid} > SRID_MAXIMUM converted to {reserved}"));
+            notice(env, format!("SRID {srid} is above {MAX_SRID}, and becomes {reserved}"));
             reserved
         }
     }
@@ -107,7 +107,7 @@ pub(crate) fn with_valid_srid(g: Geometry, env: &dyn Env) -> Geometry {
 /// Makes a `geography`: without curves, in a system of longitudes and latitudes, and within their ranges.
 pub(crate) fn geography(mut g: Geometry, env: &dyn Env) -> PgResult<Geometry> {
     if let Some(kind) = g.shape.kind_outside(&[]) {
-        return Err(invalid_parameter(format!("Geography type does not support {}", kind.name())));
+        return Err(invalid_parameter(format!("a {} cannot be a geography", kind.name())));
     }
     g.srid = geographic_srid(g.srid, env)?;
     let mut has_wrapped = false;
@@ -122,7 +122,7 @@ pub(crate) fn geography(mut g: Geometry, env: &dyn Env) -> PgResult<Geometry> {
     };
     g.shape.edit_coords(|at| (at.x, at.y) = (limited(at.x, 180.0, longitude), limited(at.y, 90.0, latitude)));
     if has_wrapped {
-        notice(env, "Coordinate values were coerced into range [-180 -90, 180 90] for GEOGRAPHY");
+        notice(env, "longitudes beyond 180 or latitudes beyond 90 degrees were wrapped around the globe");
     }
     Ok(g)
 }
@@ -151,11 +151,12 @@ fn geographic_srid(srid: i32, env: &dyn Env) -> PgResult<i32> {
 }
 
 fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    Geometry::from_datum(value).map(|g| out.extend_from_slice(wkb::write_hex(&g, None).as_bytes()))
+    guard(|| wkb::write_hex(&Geometry::from_datum(value)?, None))
+        .map(|hex| out.extend_from_slice(hex.as_bytes()))
 }
 
 fn send(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
-    Geometry::from_datum(value).map(|g| out.extend(wkb::write(&g, Dialect::Extended, None)))
+    guard(|| Geometry::from_datum(value).map(|g| out.extend(wkb::write(&g, Dialect::Extended, None))))
 }
 
 fn from_native(value: &Datum) -> PgResult<Geometry> {
@@ -176,7 +177,7 @@ fn from_native(value: &Datum) -> PgResult<Geometry> {
 
 fn to_native(g: &Geometry, kind: Kind, name: &str) -> PgResult<Datum> {
     if g.kind() != kind {
-        return Err(error(format!("geometry_to_{name} only accepts {}s", kind.name())));
+        return Err(error(format!("only a {} can be cast to {name}", kind.name())));
     }
     let points = Vec::from_iter(g.shape.paths().take(1).flatten().map(|at| Point { x: at.x, y: at.y }));
     let native = match kind {

@@ -21,11 +21,19 @@ pub const SET_UP: &str = "
     CREATE INDEX ON globe USING gist (a);
     CREATE FUNCTION filled(a geometry) RETURNS geometry RETURN a;
     CREATE FUNCTION members(a geography) RETURNS SETOF geography LANGUAGE sql AS 'SELECT a';
+    CREATE FUNCTION ends_marked(a geometry) RETURNS geometry RETURN a;
+    CREATE FUNCTION crosses_itself_on(a geometry, b geometry) RETURNS bool LANGUAGE sql AS $$
+        WITH sides AS (SELECT (ST_DumpSegments(geom)).geom FROM ST_Dump(a) WHERE ST_Dimension(geom) = 1 AND NOT ST_IsEmpty(geom))
+        SELECT EXISTS (SELECT FROM sides s, sides t, ST_Dump(b) part WHERE CASE WHEN ST_Crosses(s.geom, t.geom) AND NOT ST_IsEmpty(part.geom)
+            THEN ST_DWithin(ST_Intersection(s.geom, t.geom), coalesce(ST_Boundary(CASE WHEN ST_Dimension(part.geom) = 2 THEN part.geom END), part.geom), 1e-9)
+            END) $$;
+    CREATE FUNCTION is_relatable(a geometry, b geometry) RETURNS bool RETURN NOT (crosses_itself_on(a, b) OR crosses_itself_on(b, a));
     CREATE FUNCTION united(a geometry) RETURNS geometry RETURN a";
 
 /// PostGIS 3.3.2 loses distances or crashes at an empty member, and cannot relate or overlay members that overlap.
 /// On the globe it overlooks a member inside a polygon. So it gets the same points in a simpler form, where Redoubt
-/// gets the collection.
+/// gets the collection. Where an outline crosses a segment just at the end of a line, it takes that end for an inner point too,
+/// unless the segment has a vertex there.
 pub const SET_UP_POSTGIS: &str = "
     CREATE OR REPLACE FUNCTION filled(a geometry) RETURNS geometry LANGUAGE sql AS $$
         SELECT CASE WHEN ST_IsEmpty(a) OR ST_AsText(a) NOT LIKE '%EMPTY%' THEN a
@@ -35,6 +43,14 @@ pub const SET_UP_POSTGIS: &str = "
     CREATE OR REPLACE FUNCTION members(a geography) RETURNS SETOF geography LANGUAGE sql AS $$
         SELECT geom::geography FROM ST_Dump(a::geometry) UNION ALL SELECT a WHERE ST_IsEmpty(a::geometry) $$;
     CREATE OR REPLACE FUNCTION united(a geometry) RETURNS geometry RETURN ST_UnaryUnion(filled(a));
+    CREATE OR REPLACE FUNCTION ends_marked(a geometry) RETURNS geometry LANGUAGE sql AS $$
+        WITH lines AS (SELECT path, geom FROM ST_Dump(a) WHERE ST_Dimension(geom) = 1 AND NOT ST_IsEmpty(geom)),
+        ends AS (SELECT unnest(ARRAY[ST_StartPoint(geom), ST_EndPoint(geom)]) p FROM lines)
+        SELECT coalesce(ST_Collect(line), a) FROM (
+            SELECT ST_MakeLine(p ORDER BY side.path, ST_Distance(ST_StartPoint(side.geom), p)) line
+            FROM lines, ST_DumpSegments(lines.geom) side, LATERAL (SELECT unnest(ARRAY[ST_StartPoint(side.geom), ST_EndPoint(side.geom)])
+                UNION SELECT p FROM ends WHERE ST_Relate(p, side.geom, '0********')) stops (p)
+            GROUP BY lines.path) marked $$;
     CREATE FUNCTION lies_near(a geometry, b geometry, reach float8) RETURNS bool LANGUAGE sql AS $$
         SELECT coalesce(bool_and(ST_DWithin(geom, b, reach)), true) FROM ST_DumpPoints(ST_Segmentize(a, 0.1)) $$;
     CREATE FUNCTION same_points(theirs geometry, ours geometry, reach float8) RETURNS bool LANGUAGE sql AS $$
@@ -97,12 +113,14 @@ pub const PLANAR: Questions = &[
     (
         Exact,
         &[
-            "ST_Relate(a, b)",
-            // PostGIS ignores the rule if the boxes are apart.
-            "CASE WHEN a && b THEN ST_Relate(a, b, 2) END",
-            "ST_Intersects(a, b), ST_Disjoint(a, b), ST_Touches(a, b), ST_Crosses(a, b), ST_Overlaps(a, b)",
-            "ST_Contains(a, b), ST_Within(a, b), ST_Covers(a, b), ST_CoveredBy(a, b), ST_ContainsProperly(a, b)",
-            "ST_Equals(a, b), ST_Equals(a, ST_Reverse(a)), ST_Covers(ST_ConvexHull(a), a)",
+            // PostGIS rounds the point where a line crosses itself, and so moves it off the other shape's outline.
+"CASE WHEN is_relatable(a, b) THEN ST_Relate(ends_marked(a), ends_marked(b)) END",
+// It ignores the rule if the boxes are apart.
+"CASE WHEN a && b AND is_relatable(a, b) THEN ST_Relate(ends_marked(a), ends_marked(b), 2) END",
+"ST_Intersects(a, b), ST_Disjoint(a, b)",
+"CASE WHEN is_relatable(a, b) THEN ARRAY[ST_Touches(a, b), ST_Crosses(a, b), ST_Overlaps(a, b),
+                ST_Contains(a, b), ST_Within(a, b), ST_Covers(a, b), ST_CoveredBy(a, b), ST_ContainsProperly(a, b)] END",
+"ST_Equals(a, b), ST_Equals(a, ST_Reverse(a)), ST_Covers(ST_ConvexHull(a), a)",
             "ST_DWithin(a, b, 1.2345), ST_DFullyWithin(a, ST_Translate(b, 20, 3), 25.67)",
         ],
     ),

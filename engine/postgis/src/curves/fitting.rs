@@ -1,6 +1,7 @@
 //! `ST_LineToCurve`: arcs in place of segments that turn evenly.
 
 use crate::boxes::circle_through;
+use crate::calls::progress;
 use crate::model::{Coord, Kind, Shape};
 use geo::Vector2DOps;
 use std::f64::consts::{FRAC_PI_4, TAU};
@@ -54,6 +55,7 @@ fn leading_arc(path: &[Coord]) -> Option<(Shape, usize)> {
     }
     let (mut count, mut swept) = (0, 0.0);
     while count + 1 < path.len() && (count == 0 || is_equal(turn(count), turn(1))) {
+        progress(1);
         let length = step(count).magnitude();
         let further = swept + 2.0 * (length / radius / 2.0).asin();
         if !is_equal(length, step(count % 2).magnitude()) || further > TAU * (1.0 + TOLERANCE) {

@@ -1,7 +1,7 @@
 //! Affine transformations in three dimensions; those of `geo` have two.
 
 use super::moved;
-use crate::calls::{argument, error};
+use crate::calls::{argument, error, guard};
 use crate::model::{Coord, Geometry};
 use crate::scalar;
 use crate::stored::Stored;
@@ -71,7 +71,7 @@ fn apply<const N: usize>(args: &[Datum], matrix: fn([f64; N]) -> Matrix) -> PgRe
     for (number, at) in numbers.iter_mut().zip(1..args.len()) {
         *number = argument(args, at)?;
     }
-    transformed(argument(args, 0)?, matrix(numbers)).into_datum()
+    guard(|| transformed(argument(args, 0)?, matrix(numbers)).into_datum())
 }
 
 fn transformed(g: Geometry, matrix: Matrix) -> Geometry {
@@ -87,7 +87,7 @@ fn rotation([angle, x, y]: [f64; 3]) -> Matrix {
 }
 
 fn scaled(g: Geometry, factors: Stored<'_>, origin: Option<Stored<'_>>) -> PgResult<Geometry> {
-    let by = factors.point().ok_or_else(|| error("Scale factor geometry parameter must be a point"))?;
+    let by = factors.point().ok_or_else(|| error("ST_Scale takes its factors as a point"))?;
     let by = Coord {
         z: if factors.dims.z { by.z } else { 1.0 },
         m: if factors.dims.m { by.m } else { 1.0 },

@@ -20,18 +20,12 @@ pub(super) fn define(x: &mut Definition) {
         "st_memcollect(geometry) geometry",
         Aggregate { transition: "st_collect", last: None, initial: None },
     );
-    x.function(
-        "st_collect(geometry[]) geometry",
-        scalar!(|all: Geometries| collect(all, "LWGEOM_collect_garray")),
-    );
+    x.function("st_collect(geometry[]) geometry", scalar!(|all: Geometries| collect(all, "ST_Collect")));
     aggregate(
         x,
         "st_collect(geometry) geometry",
         ("pgis_collect_transfn", gather),
-        (
-            "pgis_collect_finalfn",
-            gathered!(_, |rows| collect(Geometries::of_rows(rows)?, "LWGEOM_collect_garray")),
-        ),
+        ("pgis_collect_finalfn", gathered!(_, |rows| collect(Geometries::of_rows(rows)?, "ST_Collect"))),
     );
     x.function(
         "st_multi(geometry) geometry",
@@ -62,7 +56,7 @@ pub(crate) fn collect(Geometries(all): Geometries, function: &str) -> PgResult<O
     for other in &all {
         first.check_same_srid(other, function)?;
         if other.dims != dims {
-            return Err(error("Cannot ST_Collect geometries with differing dimensionality."));
+            return Err(error("the members of a collection must agree in having Z and M"));
         }
     }
     let shape = Shape::collect(all.into_iter().map(|g| g.shape).collect());
@@ -113,7 +107,7 @@ fn extracted(g: Geometry, number: i32) -> PgResult<Geometry> {
     let kind = match number {
         0 => g.shape.leaves().map(Shape::kind).filter(|kind| *kind <= Kind::Polygon).max(),
         1..=3 => Kind::from_number(number as u8),
-        _ => return Err(error("ST_CollectionExtract: only point, linestring and polygon may be extracted")),
+        _ => return Err(error("the type to extract must be 1 for points, 2 for lines or 3 for polygons")),
     };
     Ok(g.map(|shape| match (&shape, kind) {
         (Shape::Collection(..), _) => {

@@ -1,6 +1,6 @@
 //! The direction of lines and rings, and the order of members.
 
-use crate::calls::error;
+use crate::calls::{error, progress};
 use crate::curves::{linearized, without_surfaces};
 use crate::formats::is_closed;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
@@ -58,6 +58,7 @@ fn reverse(shape: &mut Shape) {
 }
 
 fn runs_against(ring: &[Coord], clockwise: bool) -> bool {
+    progress(ring.len());
     let area = geo::Polygon::new(ring.iter().copied().collect(), Vec::new()).signed_area();
     if clockwise { area > 0.0 } else { area < 0.0 }
 }
@@ -122,6 +123,7 @@ fn normalize(shape: &mut Shape) {
 }
 
 fn compare(a: &Shape, b: &Shape) -> Ordering {
+    progress(1);
     let rank = |shape: &Shape| (shape.kind().plain_member().unwrap_or(shape.kind()), shape.kind());
     rank(a).cmp(&rank(b)).then_with(|| match a {
         Shape::Collection(_, members) => first_difference(members.iter(), b.members().iter(), compare)
@@ -132,10 +134,12 @@ fn compare(a: &Shape, b: &Shape) -> Ordering {
 }
 
 fn compare_paths(a: &[Coord], b: &[Coord]) -> Ordering {
+    progress(1);
     a.len().cmp(&b.len()).then_with(|| first_difference(a.iter(), b.iter(), compare_coords))
 }
 
 fn compare_coords(a: &Coord, b: &Coord) -> Ordering {
+    progress(1);
     (a.x + 0.0).total_cmp(&(b.x + 0.0)).then((a.y + 0.0).total_cmp(&(b.y + 0.0)))
 }
 
@@ -163,11 +167,6 @@ fn scrolled(mut g: Geometry, start: Stored<'_>) -> PgResult<Geometry> {
         return Err(error("ptarray_scroll_in_place: input POINTARRAY is not closed"));
     }
     let at = ring.iter().position(|at| at.ordinates(g.dims).zip(start.ordinates(dims)).all(|(a, b)| a == b));
-    begin_at(
-        ring,
-        at.ok_or_else(|| {
-            error("ptarray_scroll_in_place: input POINTARRAY does not contain the given point")
-        })?,
-    );
+    begin_at(ring, at.ok_or_else(|| error("the new start is no vertex of the line"))?);
     Ok(g)
 }

@@ -1,6 +1,6 @@
 //! Adding, changing and removing vertices.
 
-use crate::calls::error;
+use crate::calls::{error, progress};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::scalar;
 use crate::stored::Stored;
@@ -52,7 +52,7 @@ pub(super) fn define(x: &mut Definition) {
         scalar!(|g: Geometry, origin: Stored, x: f64, y: f64, z: f64, m: f64| {
             snapped(
                 g,
-                origin.point().ok_or_else(|| error("Offset geometry must be a point"))?,
+                origin.point().ok_or_else(|| error("the origin of a grid must be a point"))?,
                 Coord { x, y, z, m },
             )
         }),
@@ -75,11 +75,11 @@ fn with_line(mut g: Geometry, edit: impl FnOnce(&mut Vec<Coord>) -> PgResult<()>
 
 fn add(path: &mut Vec<Coord>, point: Stored<'_>, at: i32) -> PgResult<()> {
     if point.kind != Kind::Point {
-        return Err(error("Second argument must be a POINT"));
+        return Err(error("ST_AddPoint adds only a point"));
     }
     let at = if at == -1 { path.len() } else { at as usize };
     if at > path.len() {
-        return Err(error("LWGEOM_addpoint: Invalid offset"));
+        return Err(error("the position for the new point is outside the line"));
     }
     path.splice(at..at, point.point());
     Ok(())
@@ -98,7 +98,7 @@ fn remove(path: &mut Vec<Coord>, at: i32) -> PgResult<()> {
 
 fn replace(path: &mut [Coord], at: i32, point: Stored<'_>) -> PgResult<()> {
     let point = point.point().ok_or_else(|| error("Third argument must be a POINT"))?;
-    let last = path.len().checked_sub(1).ok_or_else(|| error("Line has no points"))?;
+    let last = path.len().checked_sub(1).ok_or_else(|| error("an empty line has no point to replace"))?;
     let at = if at < 0 { at + path.len() as i32 } else { at };
     *path
         .get_mut(at as usize)
@@ -107,6 +107,7 @@ fn replace(path: &mut [Coord], at: i32, point: Stored<'_>) -> PgResult<()> {
 }
 
 fn is_near(a: Coord, b: Coord, tolerance: f64) -> bool {
+    progress(1);
     (a.x - b.x).powi(2) + (a.y - b.y).powi(2) <= tolerance.powi(2)
 }
 
@@ -136,7 +137,11 @@ fn thin_path(path: &mut Vec<Coord>, tolerance: f64, least: usize) {
 /// In the order of X and Y. A point's rivals lie in the nine cells around it.
 fn thinned_points(points: &[Shape], tolerance: f64) -> PgResult<Vec<Shape>> {
     let (mut sorted, mut kept) = (Vec::from_iter(points.iter().flat_map(Shape::coords)), Vec::new());
-    sorted.sort_by(|a, b| a.y.total_cmp(&b.y).then(a.x.total_cmp(&b.x)));
+    let order = |a: f64, b: f64| {
+        progress(1);
+        a.total_cmp(&b)
+    };
+    sorted.sort_by(|a, b| order(a.y, b.y).then(order(a.x, b.x)));
     let mut cells = HashMap::<_, Vec<Coord>>::new();
     let index = |value: f64, step: f64| {
         (if tolerance > 0.0 { (value / tolerance).floor() } else { value } + step).to_bits()
@@ -155,7 +160,7 @@ fn thinned_points(points: &[Shape], tolerance: f64) -> PgResult<Vec<Shape>> {
             kept.push(at);
         }
     }
-    kept.sort_by(|a, b| a.x.total_cmp(&b.x));
+    kept.sort_by(|a, b| order(a.x, b.x));
     Ok(kept.into_iter().map(|at| Shape::Point(Some(at))).collect())
 }
 
@@ -178,7 +183,7 @@ fn snapped(g: Geometry, origin: Coord, cell: Coord) -> Geometry {
 
 fn filtered(mut g: Geometry, min: f64, max: f64, keeps_m: bool) -> PgResult<Geometry> {
     if min > max {
-        return Err(error("Min-value cannot be larger than Max value"));
+        return Err(error("the range of M ends before it begins"));
     }
     if g.dims.m {
         shorten(&mut g.shape, &|path| path.retain(|at| (min..=max).contains(&at.m)));

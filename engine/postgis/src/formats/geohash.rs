@@ -1,7 +1,7 @@
 //! Geohashes: each bit halves the longitudes or the latitudes in turn, and five bits make a letter.
 
 use crate::boxes::{Bounds, BoxValue};
-use crate::calls::error;
+use crate::calls::{error, paced};
 use crate::model::{Coord, Dims, Geometry};
 use crate::scalar;
 use crate::stored::Stored;
@@ -54,7 +54,7 @@ fn encode(bounds: Bounds, letters: i32) -> PgResult<String> {
     let Bounds { min, max } = bounds;
     if min.x < -180.0 || min.y < -90.0 || max.x > 180.0 || max.y > 90.0 {
         return Err(error(format!(
-            "Geohash requires inputs in decimal degrees, got ({} {}, {} {}).",
+            "BOX({} {},{} {}) is beyond the longitudes and latitudes of a geohash",
             min.x, min.y, max.x, max.y
         )));
     }
@@ -92,11 +92,13 @@ fn bits(at: [f64; 2]) -> impl Iterator<Item = usize> {
 fn decode(hash: Option<&str>, letters: Option<i32>) -> PgResult<Option<Bounds>> {
     let Some(hash) = hash else { return Ok(None) };
     let (mut cell, mut axis) = (WORLD, 0);
-    for letter in hash.chars().take(letters.and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX)) {
+    for letter in
+        paced(hash.chars()).take(letters.and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX))
+    {
         let value = LETTERS
             .iter()
             .position(|known| char::from(*known) == letter.to_ascii_lowercase())
-            .ok_or_else(|| error(format!("decode_geohash_bbox: Invalid character '{letter}'")))?;
+            .ok_or_else(|| error(format!("\"{letter}\" is not a letter of a geohash")))?;
         for shift in (0..5).rev() {
             cell[axis][1 - (value >> shift & 1)] = cell[axis][0].midpoint(cell[axis][1]);
             axis = 1 - axis;

@@ -2,7 +2,7 @@
 
 use super::number::{DECIMALS, push_all, separated};
 use super::{check_kinds, operand, system_name};
-use crate::calls::error;
+use crate::calls::{error, guard, progress};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84, deeper};
 use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
@@ -10,8 +10,8 @@ use redoubt_extensions::calls::{call, invalid_parameter};
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::extension::FromDatum;
 use redoubt_functions::{CallContext, Datum, Env, RecordValue, io, memory, types};
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Deserializer, Value};
 use std::collections::BTreeMap;
 
 const BOX: i32 = 1;
@@ -54,16 +54,14 @@ pub(super) fn define(x: &mut Definition) {
 pub(crate) fn to_json(value: &Datum, env: &dyn Env) -> PgResult<String> {
     let g = Geometry::from_datum(value)?;
     let is_known = g.srid != 0 && spatial::authority(env, g.srid)?.is_some();
-    write(&g, DECIMALS, if is_known { SHORT_CRS } else { 0 }, env)
+    guard(|| write(&g, DECIMALS, if is_known { SHORT_CRS } else { 0 }, env))
 }
 
 pub(crate) fn read(text: &str, default_srid: i32, env: &dyn Env) -> PgResult<Geometry> {
     memory::claim(8 * text.len())?;
-    let (object, mut reader) = (Object::read(text)?, Reader { dims: Dims::XY });
+    let (object, mut reader) = (Object::read(document(text)?)?, Reader { dims: Dims::XY });
     let shape = reader.object(&object, 0)?;
-    let crs: Value =
-        object.get("crs").and_then(|crs| serde_json::from_str(crs.get()).ok()).unwrap_or_default();
-    let srid = match crs["properties"]["name"].as_str() {
+    let srid = match object.system_name() {
         Some(name) => {
             let mut parts = name.trim_start_matches("urn:ogc:def:crs:").split(':');
             match (parts.next(), parts.next_back().and_then(|code| code.parse().ok())) {
@@ -79,7 +77,7 @@ pub(crate) fn read(text: &str, default_srid: i32, env: &dyn Env) -> PgResult<Geo
 }
 
 fn write(g: &Geometry, decimals: i32, options: i32, env: &dyn Env) -> PgResult<String> {
-    check_kinds(&g.shape, "lwgeom_to_geojson", &[Kind::Triangle, Kind::Tin])?;
+    check_kinds(&g.shape, "GeoJSON", &[Kind::Triangle, Kind::Tin])?;
     let (mut members, dims) = (String::new(), Dims { m: false, ..g.dims });
     if (options & (SHORT_CRS | LONG_CRS) != 0 || options & CRS_UNLESS_WGS84 != 0 && g.srid != WGS84)
         && let Some(name) = system_name(env, g.srid, options & LONG_CRS != 0)?
@@ -131,7 +129,7 @@ fn feature(
         properties.push(format!("{}: {json}", Value::from(&*attribute.name)));
     }
     let (geometry, properties) = (
-        geometry.ok_or_else(|| invalid_parameter("geometry column is missing"))?,
+        geometry.ok_or_else(|| invalid_parameter("the row has no such column of geometry or geography"))?,
         properties.join(separator),
     );
     Ok(format!(r#"{{"type": "Feature", "geometry": {geometry}, "properties": {{{properties}}}}}"#))
@@ -189,19 +187,47 @@ fn list<T>(out: &mut String, items: impl IntoIterator<Item = T>, write: impl FnM
 /// Members stay text, because `serde_json` does not round every number correctly.
 struct Object<'a>(BTreeMap<String, &'a RawValue>);
 
+/// One pass that builds nothing. After it, [`items`] can take the text apart.
+fn document(text: &str) -> PgResult<&RawValue> {
+    serde_json::from_str(text).map_err(|fault| {
+        if fault.is_eof() {
+            return error(format!("unexpected end of data (at offset {})", text.len()));
+        }
+        let before: usize =
+            text.split_inclusive('\n').take(fault.line().saturating_sub(1)).map(str::len).sum();
+        error(format!("unexpected character (at offset {})", before + fault.column().saturating_sub(1)))
+    })
+}
+
+/// The elements of an array, or the names and values of an object in turn. None unless it opens with this bracket.
+fn items(json: &RawValue, bracket: char) -> Option<impl Iterator<Item = &RawValue>> {
+    let mut rest = json.get().strip_prefix(bracket)?;
+    Some(std::iter::from_fn(move || {
+        rest = rest.trim_ascii_start();
+        if rest.starts_with([']', '}']) {
+            return None;
+        }
+        let mut values =
+            Deserializer::from_str(rest.strip_prefix([',', ':']).unwrap_or(rest)).into_iter::<&RawValue>();
+        let item = values.next()?.ok()?;
+        progress(values.byte_offset());
+        rest = &rest[usize::from(rest.starts_with([',', ':'])) + values.byte_offset()..];
+        Some(item)
+    }))
+}
+
 impl<'a> Object<'a> {
-    fn read(text: &'a str) -> PgResult<Self> {
-        serde_json::from_str(text).map(Object).map_err(|fault| {
-            if fault.is_data() {
-                return invalid();
-            }
-            if fault.is_eof() {
-                return error(format!("unexpected end of data (at offset {})", text.len()));
-            }
-            let before: usize =
-                text.split_inclusive('\n').take(fault.line().saturating_sub(1)).map(str::len).sum();
-            error(format!("unexpected character (at offset {})", before + fault.column().saturating_sub(1)))
-        })
+    fn read(json: &'a RawValue) -> PgResult<Self> {
+        let (mut items, mut members) = (items(json, '{').ok_or_else(invalid)?, BTreeMap::new());
+        while let Some((name, value)) = items.next().zip(items.next()) {
+            members.insert(serde_json::from_str(name.get()).map_err(|_| invalid())?, value);
+        }
+        Ok(Object(members))
+    }
+
+    fn system_name(&self) -> Option<String> {
+        let properties = Object::read(self.get("crs")?).ok()?.get("properties")?;
+        serde_json::from_str(Object::read(properties).ok()?.get("name")?.get()).ok()
     }
 
     fn get(&self, name: &str) -> Option<&'a RawValue> {
@@ -222,18 +248,19 @@ impl Reader {
         redoubt_functions::interrupts::check()?;
         let written = object
             .get("type")
-            .ok_or_else(|| if object.0.is_empty() { invalid() } else { error("unknown GeoJSON type") })?
+            .ok_or_else(|| {
+                if object.0.is_empty() { invalid() } else { error("a GeoJSON object lacks its \"type\"") }
+            })?
             .get()
             .trim_matches('"');
         match Kind::ALL[..7].iter().find(|(_, name)| name.eq_ignore_ascii_case(written)) {
             Some((Kind::GeometryCollection, _)) => {
                 let members = elements(object.require("geometries")?)?
-                    .into_iter()
-                    .map(|member| self.object(&Object::read(member.get())?, deeper(depth)?));
+                    .map(|member| self.object(&Object::read(member)?, deeper(depth)?));
                 Ok(Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?))
             }
             Some((kind, _)) => self.coordinates(*kind, object.require("coordinates")?),
-            None => Err(error("invalid GeoJson representation")),
+            None => Err(error("the \"type\" of a GeoJSON object is not a geometry")),
         }
     }
 
@@ -241,7 +268,6 @@ impl Reader {
         Ok(match (kind, kind.plain_member()) {
             (_, Some(member)) => {
                 let mut members = elements(json)?
-                    .into_iter()
                     .map(|json| self.coordinates(member, json))
                     .collect::<PgResult<Vec<_>>>()?;
                 members.retain(|member| kind == Kind::MultiLineString || !member.is_empty());
@@ -266,7 +292,7 @@ impl Reader {
     }
 
     fn path(&mut self, json: &RawValue) -> PgResult<Vec<Coord>> {
-        elements(json)?.into_iter().filter_map(|json| self.position(json).transpose()).collect()
+        elements(json)?.filter_map(|json| self.position(json).transpose()).collect()
     }
 
     fn position(&mut self, json: &RawValue) -> PgResult<Option<Coord>> {
@@ -274,11 +300,12 @@ impl Reader {
             "null" => Ok(0.0),
             text => text.trim_matches('"').parse().map_err(|_| invalid()),
         };
-        match elements(json)?[..] {
-            [] => Ok(None),
-            [_] => Err(error("Too few ordinates in GeoJSON")),
-            [x, y] => Ok(Some(Coord::xy(number(x)?, number(y)?))),
-            [x, y, z, ..] => {
+        let mut ordinates = elements(json)?.fuse();
+        match [(); 3].map(|()| ordinates.next()) {
+            [None, ..] => Ok(None),
+            [_, None, _] => Err(error("a GeoJSON position needs two numbers or more")),
+            [Some(x), Some(y), None] => Ok(Some(Coord::xy(number(x)?, number(y)?))),
+            [Some(x), Some(y), Some(z)] => {
                 self.dims.z = true;
                 Ok(Some(Coord { x: number(x)?, y: number(y)?, z: number(z)?, m: 0.0 }))
             }
@@ -286,9 +313,8 @@ impl Reader {
     }
 }
 
-fn elements(json: &RawValue) -> PgResult<Vec<&RawValue>> {
-    serde_json::from_str(json.get())
-        .map_err(|_| error("The 'coordinates' in GeoJSON are not sufficiently nested"))
+fn elements(json: &RawValue) -> PgResult<impl Iterator<Item = &RawValue>> {
+    items(json, '[').ok_or_else(|| error("The 'coordinates' in GeoJSON are not sufficiently nested"))
 }
 
 fn invalid() -> PgError {

@@ -89,7 +89,7 @@ fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option
         return Ok(None);
     } else {
         if !is_3 {
-            check_kinds(&g.shape, "lwgeom_to_gml2", &[])?;
+            check_kinds(&g.shape, "GML 2", &[])?;
         }
         style.shape(&mut xml, &g.shape, None, &system)?;
     }

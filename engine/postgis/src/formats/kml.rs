@@ -33,7 +33,7 @@ fn write(g: Geometry, decimals: i32, prefix: &str, env: &dyn Env) -> PgResult<Op
     if g.is_empty() {
         return Ok(None);
     }
-    check_kinds(&g.shape, "lwgeom_to_kml2", &[Kind::Triangle, Kind::Tin])?;
+    check_kinds(&g.shape, "KML", &[Kind::Triangle, Kind::Tin])?;
     let mut xml = Writer::new(prefix);
     write_shape(&mut xml, &g.shape, g.dims, decimals).map(|()| Some(xml.out))
 }

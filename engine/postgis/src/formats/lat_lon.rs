@@ -8,8 +8,7 @@ use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 
 const MAX_TEMPLATE_BYTES: usize = 1024;
-const UNITS: [(char, &str); 3] =
-    [('D', "degrees (DD.DDD)"), ('M', "minutes (MM.MMM)"), ('S', "seconds (SS.SSS)")];
+const UNITS: [(char, &str); 3] = [('D', "degrees"), ('M', "minutes"), ('S', "seconds")];
 
 pub(super) fn define(x: &mut Definition) {
     x.function(
@@ -20,11 +19,11 @@ pub(super) fn define(x: &mut Definition) {
 
 fn write(g: Stored<'_>, template: &str) -> PgResult<String> {
     if g.kind != Kind::Point {
-        return Err(error(format!("Only points are supported, you tried type {}.", g.kind.name())));
+        return Err(error(format!("ST_AsLatLonText takes a point, not a {}", g.kind.name())));
     }
-    let at = g.point().ok_or_else(|| error("Cannot convert an empty point into formatted text."))?;
+    let at = g.point().ok_or_else(|| error("an empty point has no latitude and longitude"))?;
     if template.len() > MAX_TEMPLATE_BYTES {
-        return Err(error(format!("Bad format, exceeds maximum length ({MAX_TEMPLATE_BYTES}).")));
+        return Err(error(format!("the template is longer than {MAX_TEMPLATE_BYTES} bytes")));
     }
     let template = if template.is_empty() { "D°M'S.SSS\"C" } else { template };
     let is_past_pole = crate::types::longitude(at.y).abs() > 90.0;
@@ -40,17 +39,17 @@ fn angle(degrees: f64, template: &str, directions: [&str; 2]) -> PgResult<String
     for (at, (letter, name)) in UNITS.into_iter().enumerate() {
         let Some((first, last)) = template.find(letter).zip(template.rfind(letter)) else {
             if at == 0 {
-                return Err(error(format!("Bad format, must include {name}.")));
+                return Err(error(format!("the template has no field for {name}")));
             }
             continue;
         };
         let field = &template[first..=last];
         if !matches!(field.trim_matches(letter), "" | ".") {
-            return Err(error(format!("Bad format, cannot include {name} more than once.")));
+            return Err(error(format!("the template has several fields for {name}")));
         }
         if fields.len() < at {
             return Err(error(format!(
-                "Bad format, cannot include {name} without including {}.",
+                "the template has a field for {name}, but none for {}",
                 UNITS[at - 1].1
             )));
         }

@@ -1,11 +1,13 @@
 //! Numbers as PostGIS prints them: the shortest digits that read back, rounded half to even at a number of decimals.
 
+use crate::calls::progress;
 use std::fmt::Write;
 
 /// The decimals of most text forms.
 pub(crate) const DECIMALS: i32 = 15;
 
 pub(crate) fn push(out: &mut String, value: f64, decimals: i32) {
+    progress(1);
     if value.is_infinite() {
         return out.push_str(if value < 0.0 { "-Infinity" } else { "Infinity" });
     }

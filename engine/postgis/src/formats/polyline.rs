@@ -1,7 +1,7 @@
 //! Google's encoded polylines: steps in latitude and longitude, five bits to a letter.
 
 use super::twkb::{unzigzag, zigzag};
-use crate::calls::error;
+use crate::calls::{error, paced};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84};
 use crate::scalar;
 use redoubt_error::PgResult;
@@ -32,10 +32,7 @@ fn encode(g: &Geometry, scale: f64) -> PgResult<String> {
         return Err(error("Only SRID 4326 is supported."));
     }
     if !matches!(g.kind(), Kind::LineString | Kind::MultiPoint) {
-        return Err(error(format!(
-            "lwgeom_to_encoded_polyline: '{}' geometry type not supported",
-            g.kind().name()
-        )));
+        return Err(error(format!("a {} cannot be written as an encoded polyline", g.kind().name())));
     }
     let (mut out, mut pen) = (String::new(), [0; 2]);
     for (axis, value) in g.shape.coords().flat_map(|at| [(0, at.y), (1, at.x)]) {
@@ -56,7 +53,8 @@ fn decode(text: &str, scale: f64) -> PgResult<Geometry> {
         unzigzag(letters.iter().rfold(0, |sum, letter| sum << 5 | u64::from(letter.wrapping_sub(FIRST) & 31)))
             as f64
     };
-    let steps = Vec::from_iter(text.as_bytes().split_inclusive(|letter| *letter < FIRST + MORE).map(step));
+    let steps =
+        Vec::from_iter(paced(text.as_bytes().split_inclusive(|letter| *letter < FIRST + MORE)).map(step));
     if steps.len() % 2 != 0
         || text.bytes().any(|letter| !(FIRST..=b'~').contains(&letter))
         || text.bytes().next_back() >= Some(FIRST + MORE)
@@ -64,7 +62,7 @@ fn decode(text: &str, scale: f64) -> PgResult<Geometry> {
         return Err(error("invalid encoded polyline"));
     }
     let (mut x, mut y) = (0.0, 0.0);
-    let mut path = Vec::from_iter(steps.chunks(2).map(|step| {
+    let mut path = Vec::from_iter(paced(steps.chunks(2)).map(|step| {
         (x, y) = (x + step[1], y + step[0]);
         Coord::xy(x / scale, y / scale)
     }));

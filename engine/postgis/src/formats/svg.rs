@@ -14,7 +14,7 @@ pub(super) fn define(x: &mut Definition) {
             &format!("st_assvg({arguments}) text"),
             scalar!(ctx, |g: &Datum, relative: Option<i32>, decimals: Option<i32>| {
                 let (mut out, shape) = (String::new(), operand(ctx, g)?.shape);
-                check_kinds(&shape, "lwgeom_to_svg", &[])?;
+                check_kinds(&shape, "SVG", &[])?;
                 Writer { is_relative: relative.unwrap_or(0) != 0, decimals: decimals.unwrap_or(DECIMALS) }
                     .shape(&mut out, &shape);
                 out

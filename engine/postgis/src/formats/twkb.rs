@@ -1,7 +1,7 @@
 //! Tiny well-known binary (version 0.23): steps between rounded positions, as integers of variable length.
 
 use super::{check_kinds, is_closed};
-use crate::calls::{Geometries, argument, error, guard};
+use crate::calls::{Geometries, argument, error, guard, progress};
 use crate::edit::collections::collect;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
 use crate::{scalar, spatial};
@@ -45,7 +45,7 @@ fn write(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>> {
     let (g, ids, options) = match args {
         [Datum::Array(shapes), Datum::Array(ids), options @ ..] => {
             if shapes.elems.len() != ids.elems.len() {
-                return Err(error("size of geometry[] and integer[] arrays must match"));
+                return Err(error("ST_AsTWKB needs as many identifiers as geometries"));
             }
             let pairs =
                 shapes.elems.iter().zip(ids.elems.iter()).filter(|(g, id)| !g.is_null() && !id.is_null());
@@ -58,7 +58,7 @@ fn write(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>> {
         _ => return Ok(None),
     };
     let Some(g) = g else { return Ok(None) };
-    check_kinds(&g.shape, "ST_AsTWKB", &[Kind::Triangle, Kind::Tin])?;
+    check_kinds(&g.shape, "TWKB", &[Kind::Triangle, Kind::Tin])?;
     let plane = match argument(options, 0)? {
         Some(decimals) => decimals,
         None if g.srid != 0 && spatial::is_geographic(ctx.env, g.srid)? => 5,
@@ -70,10 +70,10 @@ fn write(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>> {
         argument::<Option<i32>>(options, 2)?.unwrap_or(0),
     ];
     if !(-7..=7).contains(&plane) {
-        return Err(error("X/Y precision cannot be greater than 7 or less than -7"));
+        return Err(error("TWKB keeps from -7 to 7 decimals of X and Y"));
     }
     if g.dims != Dims::XY && decimals[1..].iter().any(|decimals| !(0..=7).contains(decimals)) {
-        return Err(error("Z and M precision cannot be negative or greater than 7"));
+        return Err(error("TWKB keeps from 0 to 7 decimals of Z and M"));
     }
     let flag = |at, flag| {
         argument::<Option<bool>>(options, at).map(|is_set| if is_set == Some(true) { flag } else { 0 })
@@ -182,6 +182,7 @@ impl Writer {
     }
 
     fn rounded(&self, at: Coord) -> [i64; 4] {
+        progress(1);
         let mut ordinates =
             at.zip(scales(self.decimals), |value, scale| (value * scale).round()).ordinates(self.dims);
         [(); 4].map(|()| ordinates.next().unwrap_or(0.0) as i64)
@@ -201,11 +202,11 @@ impl Reader<'_> {
         let (first, flags) = (self.byte()?, self.byte()?);
         let kind = Kind::from_number(first & 15)
             .filter(|kind| *kind <= Kind::GeometryCollection)
-            .ok_or_else(|| error("Unknown WKB type"))?;
+            .ok_or_else(|| error("TWKB has no type of this number"))?;
         let more = if flags & HAS_DIMS == 0 { 0 } else { i32::from(self.byte()?) };
         let dims = Dims { z: more & 1 != 0, m: more & 2 != 0 };
         if depth > 0 && dims != self.dims {
-            return Err(error("Dimensions mismatch in lwcollection"));
+            return Err(error("the members of a collection must agree in having Z and M"));
         }
         (self.dims, self.pen) = (dims, [0; 4]);
         self.scales = scales([unzigzag((first >> 4).into()) as i32, more >> 2 & 7, more >> 5]);
@@ -220,7 +221,7 @@ impl Reader<'_> {
         }
         let count = self.number()?;
         Ok(match kind {
-            Kind::LineString if count == 1 => return Err(error("LineString must have at least two points")),
+            Kind::LineString if count == 1 => return Err(error("a LineString needs two points or more")),
             Kind::LineString => Shape::LineString((0..count).map(|_| self.coord()).collect::<PgResult<_>>()?),
             Kind::Polygon => Shape::Polygon((0..count).map(|_| self.ring()).collect::<PgResult<_>>()?),
             _ => {
@@ -239,11 +240,7 @@ impl Reader<'_> {
         if !is_closed(&ring) {
             ring.extend(ring.first().copied());
         }
-        if ring.len() < 4 {
-            Err(error("Polygon must have at least four points in each ring"))
-        } else {
-            Ok(ring)
-        }
+        if ring.len() < 4 { Err(error("a Polygon needs rings of four points or more")) } else { Ok(ring) }
     }
 
     fn coord(&mut self) -> PgResult<Coord> {
@@ -259,6 +256,7 @@ impl Reader<'_> {
     }
 
     fn number(&mut self) -> PgResult<u64> {
+        progress(1);
         let bytes = self
             .rest
             .iter()
@@ -270,10 +268,11 @@ impl Reader<'_> {
     }
 
     fn byte(&mut self) -> PgResult<u8> {
+        progress(1);
         self.rest.split_off_first().copied().ok_or_else(too_short)
     }
 }
 
 fn too_short() -> PgError {
-    error("TWKB structure does not match expected size!")
+    error("TWKB ends too early")
 }

@@ -1,7 +1,7 @@
 //! Well-known binary, as ISO 13249 has it and as PostGIS extends it.
 
 use super::{Dialect, is_closed};
-use crate::calls::error;
+use crate::calls::{error, paced, progress};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::memory;
@@ -24,38 +24,34 @@ pub(crate) fn write(g: &Geometry, dialect: Dialect, order: Option<&str>) -> Vec<
     writer.out
 }
 
-pub(crate) fn write_hex(g: &Geometry, order: Option<&str>) -> String {
+pub(crate) fn write_hex(g: &Geometry, order: Option<&str>) -> PgResult<String> {
     let bytes = write(g, Dialect::Extended, order);
-    bytes
-        .iter()
+    memory::claim(4 * bytes.len())?;
+    Ok(paced(&bytes)
         .flat_map(|byte| [byte >> 4, byte & 15])
         .map(|digit| char::from(b"0123456789ABCDEF"[usize::from(digit)]))
-        .collect()
+        .collect())
 }
 
 /// Reads either dialect, and refuses open rings and too short lines. The SRID is as written.
 pub(crate) fn read(bytes: &[u8]) -> PgResult<Geometry> {
     let g = read_unchecked(bytes)?;
     let flawed = g.shape.leaves().find_map(|leaf| Some((leaf.kind(), flaw(leaf)?)));
-    flawed.map_or(Ok(g), |(kind, lack)| Err(error(format!("{} must have {lack}", kind.name()))))
+    flawed.map_or(Ok(g), |(kind, lack)| Err(error(format!("a {} needs {lack}", kind.name()))))
 }
 
 /// Takes whatever can be stored, since dumps are in this form.
 pub(crate) fn read_hex(text: &str) -> PgResult<Geometry> {
     let (pairs, []) = text.as_bytes().as_chunks() else {
-        return Err(error(format!(
-            "Invalid hex string, length ({}) has to be a multiple of two!",
-            text.len()
-        )));
+        return Err(error(format!("hexadecimal WKB has an odd number of digits: {}", text.len())));
     };
     let digit = |byte: u8| {
         char::from(byte)
             .to_digit(16)
-            .ok_or_else(|| error(format!("Invalid hex character ({}) encountered", char::from(byte))))
+            .ok_or_else(|| error(format!("\"{}\" is not a hexadecimal digit", char::from(byte))))
     };
     read_unchecked(
-        &pairs
-            .iter()
+        &paced(pairs)
             .map(|&[high, low]| Ok((digit(high)? << 4 | digit(low)?) as u8))
             .collect::<PgResult<Vec<u8>>>()?,
     )
@@ -69,14 +65,16 @@ fn read_unchecked(bytes: &[u8]) -> PgResult<Geometry> {
 fn flaw(leaf: &Shape) -> Option<&'static str> {
     match leaf {
         Shape::Polygon(rings) if rings.iter().any(|ring| ring.len() < 4) => {
-            Some("at least four points in each ring")
+            Some("rings of four points or more")
         }
         _ if leaf.is_empty() => None,
-        Shape::LineString(path) if path.len() < 2 => Some("at least two points"),
-        Shape::CircularString(path) if path.len() < 3 => Some("at least three points"),
+        Shape::LineString(path) if path.len() < 2 => Some("two points or more"),
+        Shape::CircularString(path) if path.len() < 3 => Some("three points or more"),
         Shape::CircularString(path) if path.len() % 2 == 0 => Some("an odd number of points"),
-        Shape::Triangle(ring) if ring.len() < 4 => Some("at least four points"),
-        Shape::Polygon(_) | Shape::Triangle(_) if !leaf.paths().all(is_closed) => Some("closed rings"),
+        Shape::Triangle(ring) if ring.len() < 4 => Some("four points or more"),
+        Shape::Polygon(_) | Shape::Triangle(_) if !leaf.paths().all(is_closed) => {
+            Some("rings that end where they begin")
+        }
         _ => None,
     }
 }
@@ -132,10 +130,12 @@ impl Writer {
     }
 
     fn coord(&mut self, at: Coord) {
+        progress(1);
         at.ordinates(self.dims).for_each(|value| self.put(value.to_le_bytes()));
     }
 
     fn count(&mut self, count: usize) {
+        progress(1);
         self.put((count as u32).to_le_bytes());
     }
 
@@ -155,7 +155,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn geometry(&mut self, depth: usize) -> PgResult<Geometry> {
         let [order @ 0..=1] = self.take()? else {
-            return Err(error("Invalid endian flag value encountered."));
+            return Err(error("the byte order of WKB must be 0 or 1"));
         };
         self.is_big_endian = order == 0;
         let full = u32::from_le_bytes(self.take()?);
@@ -163,7 +163,7 @@ impl Reader<'_> {
         let (kind, _) = Kind::ALL
             .into_iter()
             .find(|(kind, _)| type_code(*kind) == code && iso < 4)
-            .ok_or_else(|| error(format!("Unknown WKB type ({code})! Full WKB type number was ({full}).")))?;
+            .ok_or_else(|| error(format!("WKB has no type of the number {full}")))?;
         let dims = Dims { z: full & HAS_Z != 0 || iso & 1 != 0, m: full & HAS_M != 0 || iso & 2 != 0 };
         let srid = if full & HAS_SRID == 0 { 0 } else { i32::from_le_bytes(self.take()?) };
         let path = |reader: &mut Self| reader.list(|reader| reader.coord(dims));
@@ -176,7 +176,7 @@ impl Reader<'_> {
             Kind::Polygon => Shape::Polygon(self.list(path)?),
             Kind::Triangle => match self.list(path)? {
                 rings if rings.len() > 1 => {
-                    return Err(error(format!("Triangle has wrong number of rings: {}", rings.len())));
+                    return Err(error(format!("a Triangle has one ring, not {}", rings.len())));
                 }
                 rings => Shape::Triangle(rings.concat()),
             },
@@ -187,7 +187,7 @@ impl Reader<'_> {
                     if member.dims == dims {
                         Ok(member.shape)
                     } else {
-                        Err(error("Dimensions mismatch in lwcollection"))
+                        Err(error("the members of a collection must agree in having Z and M"))
                     }
                 })?,
             ),
@@ -197,7 +197,7 @@ impl Reader<'_> {
 
     /// Nothing is reserved for the count, which may be false.
     fn list<T>(&mut self, item: impl Fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
-        (0..u32::from_le_bytes(self.take()?)).map(|_| item(self)).collect()
+        paced(0..u32::from_le_bytes(self.take()?)).map(|_| item(self)).collect()
     }
 
     fn coord(&mut self, dims: Dims) -> PgResult<Coord> {
@@ -220,5 +220,5 @@ impl Reader<'_> {
 }
 
 fn too_short() -> PgError {
-    error("WKB structure does not match expected size!")
+    error("WKB ends too early")
 }

@@ -2,7 +2,7 @@
 
 use super::Dialect;
 use super::number::{push_all, separated};
-use crate::calls::error;
+use crate::calls::{error, progress};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::memory;
@@ -126,7 +126,7 @@ impl Parser<'_> {
             }
             Kind::Point => match self.path()?[..] {
                 [at] => Shape::Point(Some(at)),
-                _ => return Err(self.fault("geometry has too many points")),
+                _ => return Err(self.fault("a Point has only one position")),
             },
             Kind::LineString => Shape::LineString(self.path()?),
             Kind::CircularString => Shape::CircularString(self.path()?),
@@ -147,6 +147,7 @@ impl Parser<'_> {
     fn list<T>(&mut self, item: impl Fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
         let mut items = Vec::new();
         while self.eat(if items.is_empty() { "(" } else { "," }) {
+            progress(1);
             items.push(item(self)?);
         }
         if !items.is_empty() && self.eat(")") { Ok(items) } else { Err(self.unexpected()) }
@@ -190,7 +191,7 @@ impl Parser<'_> {
         let end = self.text.len() - self.rest.len();
         let (dots, start) = if end > 40 { ("...", self.text.ceil_char_boundary(end - 37)) } else { ("", 0) };
         let near = &self.text[start..end];
-        error(message).hint(format!("\"{dots}{near}\" <-- parse error at position {end} within geometry"))
+        error(message).hint(format!("Reading stopped at byte {end}, after \"{dots}{near}\"."))
     }
 }
 
@@ -202,7 +203,9 @@ fn flaw(shape: &Shape) -> Option<&'static str> {
         Shape::CircularString(path) if path.len() % 2 == 0 => {
             Some("geometry must have an odd number of points")
         }
-        Shape::Triangle(ring) if ring.len() != 4 => Some("triangle must have exactly 4 points"),
+        Shape::Triangle(ring) if ring.len() != 4 => {
+            Some("a Triangle needs its three corners and the first again")
+        }
         Shape::Triangle(_) | Shape::Collection(Kind::PolyhedralSurface, _) => {
             shape.paths().any(|ring| !crate::accessors::ends_meet(ring.iter().copied())).then_some(OPEN)
         }

@@ -1,12 +1,14 @@
 //! What GML and KML need of XML. Nothing outside the text is read, and no declared entity is expanded.
 
+use crate::calls::{paced, progress};
 use crate::model::{Coord, Dims, MAX_DEPTH};
-use quick_xml::NsReader;
+use quick_xml::Reader;
 use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
-use quick_xml::name::{NamespaceResolver, QName, ResolveResult};
+use quick_xml::name::{PrefixDeclaration, QName};
 use redoubt_error::PgResult;
 use redoubt_functions::memory;
+use std::collections::HashMap;
 
 const XLINK: &str = "http://www.w3.org/1999/xlink";
 
@@ -23,28 +25,32 @@ pub(super) struct Element {
 impl Element {
     /// The root of a document that is well-formed and not too deep. Undeclared prefixes count as those of `namespace`.
     pub(super) fn read(text: &str, namespace: &str) -> Option<Element> {
-        let (mut reader, mut open) = (NsReader::from_str(text), vec![Element::default()]);
+        let (mut reader, mut open) = (Reader::from_str(text), vec![Element::default()]);
+        let mut prefixes = Prefixes::default();
         reader.config_mut().expand_empty_elements = true;
         loop {
-            match reader.read_resolved_event().ok()? {
-                (_, Event::Start(_)) if open.len() > MAX_DEPTH => return None,
-                (ResolveResult::Bound(other), Event::Start(_))
-                    if !other.0.starts_with(namespace.as_bytes()) =>
-                {
-                    open.push(Element::default())
+            progress(1);
+            match reader.read_event().ok()? {
+                Event::Start(_) if open.len() > MAX_DEPTH => return None,
+                Event::Start(start) => {
+                    prefixes.open(&start, namespace)?;
+                    open.push(match prefixes.vocabulary(start.name()) {
+                        Vocabulary::Own => Element::of(&start, &prefixes)?,
+                        _ => Element::default(),
+                    });
                 }
-                (_, Event::Start(start)) => open.push(Element::of(&start, reader.resolver(), namespace)?),
-                (_, Event::End(_)) => {
+                Event::End(_) => {
+                    prefixes.close();
                     let closed = open.pop()?;
                     open.last_mut()?.children.push(closed);
                 }
-                (_, Event::Text(text)) => open.last_mut()?.text += &text.decode().ok()?,
-                (_, Event::CData(text)) => open.last_mut()?.text += &text.decode().ok()?,
-                (_, Event::GeneralRef(name)) => open
+                Event::Text(text) => open.last_mut()?.text += &text.decode().ok()?,
+                Event::CData(text) => open.last_mut()?.text += &text.decode().ok()?,
+                Event::GeneralRef(name) => open
                     .last_mut()?
                     .text
                     .push(name.resolve_char_ref().ok()?.unwrap_or(char::REPLACEMENT_CHARACTER)),
-                (_, Event::Eof) => {
+                Event::Eof => {
                     let mut top = open.pop()?;
                     return top.children.pop().filter(|_| {
                         open.is_empty() && top.children.is_empty() && top.text.trim().is_empty()
@@ -56,17 +62,11 @@ impl Element {
     }
 
     /// Attributes of other vocabularies are left out, except for links.
-    fn of(start: &BytesStart<'_>, resolver: &NamespaceResolver, namespace: &str) -> Option<Element> {
+    fn of(start: &BytesStart<'_>, prefixes: &Prefixes) -> Option<Element> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let is_foreign = |name: QName<'_>| match resolver.resolve_attribute(name).0 {
-            ResolveResult::Bound(own) => {
-                ![namespace, XLINK].iter().any(|known| own.0.starts_with(known.as_bytes()))
-            }
-            _ => false,
-        };
-        let attributes = start
-            .attributes()
-            .with_checks(false)
+        let is_foreign =
+            |name: QName<'_>| name.prefix().is_some() && prefixes.vocabulary(name) == Vocabulary::Foreign;
+        let attributes = paced(start.attributes().with_checks(false))
             .filter(|one| !one.as_ref().is_ok_and(|one| is_foreign(one.key)))
             .map(|one| {
                 let one = one.ok()?;
@@ -77,18 +77,79 @@ impl Element {
     }
 
     pub(super) fn attribute(&self, name: &str) -> Option<&str> {
-        self.attributes.iter().find(|(key, _)| key == name).map(|(_, value)| &**value)
+        let (_, value) = paced(&self.attributes).find(|(key, _)| key == name)?;
+        progress(value.len());
+        Some(value)
     }
 
     pub(super) fn children_named(&self, names: &[&str]) -> Vec<&Element> {
-        self.children.iter().filter(|child| names.contains(&&*child.name)).collect()
+        paced(&self.children).filter(|child| names.contains(&&*child.name)).collect()
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Vocabulary {
+    Own,
+    Links,
+    Foreign,
+}
+
+/// The namespaces in force. `quick_xml`'s resolver would search all declarations for each name.
+#[derive(Default)]
+struct Prefixes {
+    /// By prefix, the innermost declaration last. The default namespace has the empty prefix.
+    meanings: HashMap<Vec<u8>, Vec<Vocabulary>>,
+    /// For each open element, the prefixes that it has declared.
+    declared: Vec<Vec<Vec<u8>>>,
+}
+
+impl Prefixes {
+    fn open(&mut self, start: &BytesStart<'_>, own: &str) -> Option<()> {
+        let mut declared = Vec::new();
+        for attribute in paced(start.attributes().with_checks(false)) {
+            let attribute = attribute.ok()?;
+            let prefix = match attribute.key.as_namespace_binding() {
+                Some(PrefixDeclaration::Named(prefix)) => prefix.to_vec(),
+                Some(PrefixDeclaration::Default) => Vec::new(),
+                None => continue,
+            };
+            self.meanings.entry(prefix.clone()).or_default().push(match &*attribute.value {
+                name if name.is_empty() || name.starts_with(own.as_bytes()) => Vocabulary::Own,
+                name if name.starts_with(XLINK.as_bytes()) => Vocabulary::Links,
+                _ => Vocabulary::Foreign,
+            });
+            declared.push(prefix);
+        }
+        self.declared.push(declared);
+        Some(())
+    }
+
+    fn close(&mut self) {
+        for prefix in paced(self.declared.pop().unwrap_or_default()) {
+            self.meanings.get_mut(&prefix).and_then(Vec::pop);
+        }
+    }
+
+    fn vocabulary(&self, name: QName<'_>) -> Vocabulary {
+        match name.prefix().map_or(&[][..], |prefix| prefix.into_inner()) {
+            b"xml" | b"xmlns" => Vocabulary::Foreign,
+            prefix => {
+                self.meanings.get(prefix).and_then(|all| all.last().copied()).unwrap_or(Vocabulary::Own)
+            }
+        }
     }
 }
 
 /// Two or three numbers.
 pub(super) fn position<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<(Coord, Dims)> {
     let number = |word: &str| word.trim().parse().ok().filter(|value: &f64| value.is_finite());
-    match words.into_iter().map(number).collect::<Option<Vec<_>>>()?[..] {
+    match words
+        .into_iter()
+        .take(4)
+        .inspect(|word| progress(word.len()))
+        .map(number)
+        .collect::<Option<Vec<_>>>()?[..]
+    {
         [x, y] => Some((Coord::xy(x, y), Dims::XY)),
         [x, y, z] => Some((Coord { x, y, z, m: 0.0 }, Dims::XYZ)),
         _ => None,
@@ -97,7 +158,7 @@ pub(super) fn position<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<(
 
 /// Positions as in `1,2 3,4`.
 pub(super) fn tuples(text: &str) -> Option<Vec<(Coord, Dims)>> {
-    let tight = Vec::from_iter(text.split(',').map(str::trim)).join(",");
+    let tight = String::from_iter(paced(text.split(',')).flat_map(|part| [",", part.trim()]).skip(1));
     tight.split_whitespace().map(|tuple| position(tuple.split(','))).collect()
 }
 
@@ -123,6 +184,7 @@ impl Writer {
         content: impl FnOnce(&mut Self) -> PgResult<()>,
     ) -> PgResult<()> {
         memory::claim(2 * names.len() * self.prefix.len() + attributes.len())?;
+        progress(self.prefix.len() + attributes.len() + 1);
         for (at, name) in names.iter().enumerate() {
             self.out.extend(["<", &self.prefix, name, if at == 0 { attributes } else { "" }, ">"]);
         }
@@ -134,6 +196,7 @@ impl Writer {
     }
 
     pub(super) fn empty(&mut self, name: &str, attributes: &str) {
+        progress(self.prefix.len() + attributes.len() + 1);
         self.out.extend(["<", &self.prefix, name, attributes, "/>"]);
     }
 

@@ -3,6 +3,7 @@
 use super::distance::{Pair, between, shortest};
 use super::segments::{distance, nearest_on, turn};
 use crate::boxes::circle_through;
+use crate::calls::progress;
 use crate::model::Shape;
 use geo::{Coord, Line, Vector2DOps};
 use redoubt_error::PgResult;
@@ -37,6 +38,7 @@ fn pieces(shape: &Shape) -> Vec<Piece> {
         for vertices in
             leaf.paths().flat_map(|path| path.windows(path.len().clamp(1, step + 1)).step_by(step))
         {
+            progress(1);
             let circle = vertices.try_into().ok().and_then(circle_through);
             let arc = circle.map(|(center, radius)| Arc {
                 center: center.into(),

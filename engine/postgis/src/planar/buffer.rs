@@ -9,9 +9,10 @@ use super::overlay::{Operation, overlay, union_polygons};
 use super::parts::{Parts, interior_on_left, reversed_if, rings};
 use super::segments::{distance, magnitude, midpoint, segment_tree, segments, turn, without_repeats};
 use super::{check_range, check_vertices};
+use crate::calls::paced;
 use geo::{BoundingRect, Coord, Line, LineString, Orientation, Polygon, Vector2DOps};
 use redoubt_error::PgResult;
-use redoubt_functions::interrupts;
+use redoubt_functions::{interrupts, memory};
 use rustc_hash::FxHashMap;
 use std::f64::consts::{FRAC_PI_2, PI, TAU};
 
@@ -376,8 +377,9 @@ impl Outline {
     fn arc(&mut self, center: Coord, from: Coord, start: f64, angle: f64) -> PgResult<()> {
         let steps = (angle / (FRAC_PI_2 / self.style.quadrant_segments as f64)).round() as usize;
         check_vertices(self.vertices.len() + steps)?;
+        memory::claim(steps * size_of::<Coord>())?;
         self.vertices.push(center + from);
-        self.vertices.extend((1..steps).map(|step| {
+        self.vertices.extend(paced(1..steps).map(|step| {
             let (y, x) = (start - step as f64 * (angle / steps as f64)).sin_cos();
             center + Coord { x, y } * self.width
         }));

@@ -1,6 +1,7 @@
 //! Concave hulls by eroding a triangulation, as PostGIS's manual defines them. `geo`'s are another shape, without holes.
 
 use super::graph::merge_lines;
+use crate::calls::progress;
 use geo::{Coord, LineString, Polygon, Winding};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
@@ -77,5 +78,6 @@ impl Hull {
 }
 
 fn length(edge: Edge<'_>) -> f64 {
+    progress(1);
     edge.length_2().sqrt()
 }

@@ -3,7 +3,7 @@
 use super::parts::{Parts, rings};
 use super::segments::{Segment, distance, fraction_on, key, magnitude, segment_tree};
 use super::{check_range, claim_vertices};
-use crate::calls::error;
+use crate::calls::{error, progress};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use geo::{LineString, Polygon};
 use redoubt_error::PgResult;
@@ -77,6 +77,7 @@ fn is_curved(shape: &Shape) -> bool {
 
 /// The dimension of its kind, even if it is empty. None for a collection without members.
 pub fn dimension(shape: &Shape) -> Option<usize> {
+    progress(1);
     match (shape, shape.kind()) {
         (Shape::Collection(_, members), Kind::GeometryCollection) => {
             members.iter().filter_map(dimension).max()
@@ -90,18 +91,22 @@ pub fn dimension(shape: &Shape) -> Option<usize> {
 
 /// A lone vertex is doubled, so that every path has a segment.
 pub fn flat(path: &[Coord]) -> LineString {
+    progress(path.len());
     path.iter().cycle().take(path.len().max(2)).copied().collect()
 }
 
 pub fn path(line: &LineString) -> Vec<Coord> {
+    progress(line.0.len());
     line.coords().map(|at| Coord::from(*at)).collect()
 }
 
 pub fn point(at: impl Into<Coord>) -> Shape {
+    progress(1);
     Shape::Point(Some(at.into()))
 }
 
 pub fn interpolate(from: Coord, to: Coord, fraction: f64) -> Coord {
+    progress(1);
     if fraction >= 1.0 { to } else { from.zip(to, |a, b| a + (b - a) * fraction) }
 }
 
@@ -147,6 +152,7 @@ pub fn result_from(inputs: &[&Geometry], mut shape: Shape) -> PgResult<Geometry>
     if elevated.is_empty() {
         return Ok(flat_result(srid, shape));
     }
+    claim_vertices(elevated.iter().map(|shape| shape.coords().count()).sum())?;
     let paths: Vec<&[Coord]> = elevated.iter().flat_map(|shape| shape.paths()).collect();
     let known: FxHashMap<_, _> =
         paths.iter().copied().flatten().rev().map(|at| (key((*at).into()), at.z)).collect();

@@ -5,7 +5,8 @@ use super::convert::path;
 use super::distance_3d::triangle_area;
 use super::noding::node;
 use super::parts::{interior_on_left, reversed_if, rings};
-use super::segments::{Window, turn};
+use super::segments::{Paced, Site, Window, site_tree, turn};
+use crate::calls::progress;
 use crate::model::Coord;
 use geo::{LineString, Orientation, Polygon};
 use redoubt_error::PgResult;
@@ -35,7 +36,7 @@ pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgR
     // Once they are noded, only a vertex can be in the way of a cut.
     let mut all = node(&Vec::from_iter(sided.map(|(ring, is_left)| reversed_if(is_left == is_outer, ring))))?;
     all.iter_mut().for_each(|ring| ring.0.truncate(ring.0.len().max(2) - 1));
-    let mut vertices = RTree::bulk_load(all.iter().flatten().map(|at| [at.x, at.y]).collect());
+    let mut vertices = site_tree(all.iter().flatten().copied());
     for (ring, given) in all.iter_mut().zip(polygons.iter().flat_map(rings)) {
         let wanted = (((given.0.len() - 1) as f64 * fraction).ceil() as usize).max(4) - 1;
         *ring = without_left_turns(ring, wanted, &mut vertices)?;
@@ -52,11 +53,7 @@ pub fn polygon_hulls(polygons: &[Polygon], fraction: f64, is_outer: bool) -> PgR
 }
 
 /// Cuts corners off an open ring, except those that hold another of the vertices.
-fn without_left_turns(
-    ring: &LineString,
-    wanted: usize,
-    vertices: &mut RTree<[f64; 2]>,
-) -> PgResult<LineString> {
+fn without_left_turns(ring: &LineString, wanted: usize, vertices: &mut RTree<Site>) -> PgResult<LineString> {
     let path = path(ring);
     let (mut corners, mut kept, mut before) = (Corners::new(&path), BTreeSet::from_iter(0..path.len()), 0);
     // A cut may free a corner that was blocked.
@@ -67,16 +64,16 @@ fn without_left_turns(
         {
             interrupts::check()?;
             let (b, [a, c]) = (ring[at], corners.neighbours[at].map(|other| ring[other]));
-            let holds = |other: &&[f64; 2]| {
+            let holds = |other: &&Site| {
                 [(a, b), (b, c), (c, a)]
                     .iter()
-                    .all(|side| turn(side.0, side.1, (**other).into()) != Orientation::Clockwise)
+                    .all(|side| turn(side.0, side.1, other.0.into()) != Orientation::Clockwise)
             };
             let window = Window::from_points(&[a, b, c].map(|at| [at.x, at.y]));
             if turn(a, b, c) != Orientation::Clockwise
                 && vertices.locate_in_envelope(window).filter(holds).nth(3).is_none()
             {
-                vertices.remove(&[b.x, b.y]);
+                vertices.remove(&Paced([b.x, b.y]));
                 corners.remove(at);
                 kept.remove(&at);
             }
@@ -104,6 +101,7 @@ impl Corners<'_> {
     }
 
     fn offer(&mut self, at: usize) {
+        progress(1);
         let [before, after] = self.neighbours[at];
         self.queue.remove(&(self.areas[at].to_bits(), at));
         let area = triangle_area([at, before, after].map(|at| self.path[at]));

@@ -3,6 +3,7 @@
 
 use super::parts::{Indexed, Parts};
 use super::segments::{Segment, distance, gap, nearest_on, widened};
+use crate::calls::paced;
 use geo::line_intersection::line_intersection;
 use geo::{Coord, Intersects, Line, LineIntersection};
 use redoubt_error::PgResult;
@@ -97,6 +98,20 @@ pub fn hausdorff(a: &Indexed, b: &Indexed, steps: usize) -> PgResult<f64> {
         }
     }
     Ok(most)
+}
+
+/// The discrete Fréchet distance (Eiter and Mannila, 1994). `geo`'s cannot be cancelled.
+pub fn frechet(a: &[Coord], b: &[Coord]) -> f64 {
+    // The shortest leash to each of `b`, for as much of `a` as has been walked.
+    let mut leashes = vec![f64::INFINITY; b.len()];
+    for (row, from) in a.iter().enumerate() {
+        let (mut diagonal, mut before) = (if row == 0 { 0.0 } else { f64::INFINITY }, f64::INFINITY);
+        for (leash, to) in paced(leashes.iter_mut().zip(b)) {
+            before = (from.x - to.x).hypot(from.y - to.y).max(leash.min(diagonal).min(before));
+            diagonal = std::mem::replace(leash, before);
+        }
+    }
+    leashes.last().copied().unwrap_or(0.0)
 }
 
 /// The shortest step from a vertex to another vertex, or to a segment that does not end there.

@@ -1,6 +1,7 @@
 //! Nearest and farthest points in space, by trying all pairs. A polygon is taken to lie in one plane.
 
 use super::convert::interpolate;
+use crate::calls::{paced, progress};
 use crate::model::{Coord, Shape};
 use geo::{Intersects, LineString, Polygon};
 use redoubt_error::PgResult;
@@ -10,6 +11,7 @@ use redoubt_functions::interrupts;
 pub type Pair = [Coord; 2];
 
 pub fn span([a, b]: Pair) -> f64 {
+    progress(1);
     dot(minus(a, b), minus(a, b)).sqrt()
 }
 
@@ -83,7 +85,7 @@ fn cross(a: Coord, b: Coord) -> Coord {
 
 fn segments(shape: &Shape) -> Vec<Pair> {
     let ends = shape.paths().flat_map(|path| path.windows(path.len().clamp(1, 2)));
-    ends.map(|ends| [ends[0], ends[ends.len() - 1]]).collect()
+    paced(ends).map(|ends| [ends[0], ends[ends.len() - 1]]).collect()
 }
 
 /// The candidates for the nearest points of two segments.

@@ -1,62 +1,209 @@
-//! Polygons from noded rings, by `i_overlay`.
+//! Polygons from noded rings. A sweep finds how often the rings wind around each side of each segment; the segments with
+//! a filled and an empty side are then joined.
 //!
-//! `geo` calls the same library with 32-bit integers, which moves every vertex. Here it gets 60 bits and rings that are
-//! noded already, so each vertex of the result is looked up and comes out as it went in.
+//! `geo`'s overlay moves every vertex, cannot be cancelled, and may take far more memory than its input.
 
+use super::claim_vertices;
 use super::noding::{Nodes, node};
-use super::segments::{Key, key, scale_to_bits};
-use geo::{Coord, Line, LineString, Polygon};
-use i_overlay::core::overlay::{ContourDirection, IntOverlayOptions, Overlay, ShapeType};
-use i_overlay::i_float::int::point::IntPoint;
-use redoubt_error::PgResult;
+use super::segments::{Key, by_angle, by_position, key, segments, turn};
+use crate::calls::{error, paced};
+use geo::{Coord, Line, LineString, Orientation, Polygon};
+use redoubt_error::{PgError, PgResult};
 use rustc_hash::FxHashMap;
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
-pub use i_overlay::core::fill_rule::FillRule;
-pub use i_overlay::core::overlay_rule::OverlayRule;
-
-const GRID_BITS: i32 = 60;
+/// How often two sets of rings wind around a place, counterclockwise.
+type Windings = [i32; 2];
+/// Whether a place around which rings wind so often is filled.
+pub type FillRule = fn(i32) -> bool;
 
 /// Where clockwise rings outnumber the others.
-pub const CLOCKWISE: FillRule = FillRule::Negative;
+pub const CLOCKWISE: FillRule = |winding| winding < 0;
+pub const NON_ZERO: FillRule = |winding| winding != 0;
 
-/// Combines the area of the first `subjects` rings with that of the rest. Shells come out clockwise.
-pub fn combine(rings: &[LineString], subjects: usize, rule: OverlayRule, fill: FillRule) -> Vec<Polygon> {
-    let scale = scale_to_bits(rings, GRID_BITS);
-    let options = IntOverlayOptions {
-        preserve_input_collinear: true,
-        output_direction: ContourDirection::Clockwise,
-        preserve_output_collinear: true,
-        min_output_area: 0,
-        ogc: true,
-    };
-    let vertices = rings.iter().map(|ring| ring.0.len()).sum();
-    let mut overlay = Overlay::<i64>::new_custom(vertices, options, Default::default());
-    let restored = |x: i64, y: i64| Coord { x: x as f64 / scale, y: y as f64 / scale };
-    let mut inexact = FxHashMap::default();
-    for (index, ring) in rings.iter().enumerate() {
-        let points = ring.coords().skip(1).map(|at| {
-            let (x, y) = ((at.x * scale).round() as i64, (at.y * scale).round() as i64);
-            if restored(x, y) != *at {
-                inexact.insert((x, y), *at);
-            }
-            IntPoint::new(x, y)
-        });
-        overlay.add_path_iter(points, if index < subjects { ShapeType::Subject } else { ShapeType::Clip });
+/// The area that is filled, by the windings of the first `subjects` rings and of the rest. Shells come out clockwise.
+pub fn combine(
+    rings: &[LineString],
+    subjects: usize,
+    is_filled: impl Fn(Windings) -> bool,
+) -> PgResult<Vec<Polygon>> {
+    claim_vertices(rings.iter().map(|ring| ring.0.len()).sum())?;
+    let borders = borders(&edges(rings, subjects), is_filled);
+    let mut rings =
+        Vec::from_iter(trace(&borders)?.into_iter().map(|ring| (ring.iter().min().copied(), ring)));
+    rings.sort_unstable_by_key(|ring| ring.0);
+    let (mut polygons, mut owners) = (Vec::<Polygon>::new(), vec![None; borders.len()]);
+    for (first, ring) in rings {
+        // The inside of a ring lies above its first border.
+        let first = &borders[first.ok_or_else(not_noded)?];
+        let mut outline = LineString::from_iter(paced(&ring).map(|border| borders[*border].line.start));
+        outline.close();
+        let owner = if first.is_filled_above {
+            polygons.push(Polygon::new(outline, Vec::new()));
+            polygons.len() - 1
+        } else {
+            let owner: usize = first.floor.and_then(|floor| owners[floor]).ok_or_else(not_noded)?;
+            polygons[owner].interiors_push(outline);
+            owner
+        };
+        ring.into_iter().for_each(|border| owners[border] = Some(owner));
     }
-    let coord = |at: &IntPoint<i64>| inexact.get(&(at.x, at.y)).copied().unwrap_or(restored(at.x, at.y));
-    let shapes = overlay.overlay(rule, fill);
-    let polygons = shapes.iter().filter_map(|parts| {
-        let mut rings = parts.iter().map(|ring| ring.iter().map(coord).collect::<LineString>());
-        Some(Polygon::new(rings.next()?, rings.collect()))
-    });
-    polygons.collect()
+    Ok(polygons)
 }
 
 /// The area that rings enclose, however they cross.
 pub fn enclosed(rings: &[LineString], fill: FillRule, start: Start) -> PgResult<Vec<Polygon>> {
     let rings = node(rings)?;
-    let polygons = combine(&rings, rings.len(), OverlayRule::Subject, fill);
+    let polygons = combine(&rings, rings.len(), |[winding, _]| fill(winding))?;
     Ok(in_input_order(polygons, &rings, &Nodes::of(&rings), start))
+}
+
+/// Orientations are not exact where products of coordinates underflow.
+pub fn not_noded() -> PgError {
+    error("could not find all crossings of this geometry")
+}
+
+/// Equal segments, from their lesser end to the greater. The left of a vertical one counts as above it.
+struct Edge {
+    line: Line,
+    /// The windings above it less those below.
+    step: Windings,
+}
+
+/// In the order of the sweep: by their lesser ends, and upwards where those are equal.
+fn edges(rings: &[LineString], subjects: usize) -> Vec<Edge> {
+    let mut edges = Vec::from_iter(segments(rings).filter_map(|segment| {
+        let Line { start, end } = segment.line;
+        let (line, step) = match by_position(&start, &end) {
+            Ordering::Less => (segment.line, 1),
+            Ordering::Greater => (Line::new(end, start), -1),
+            Ordering::Equal => return None,
+        };
+        Some(Edge { line, step: if segment.path < subjects { [step, 0] } else { [0, step] } })
+    }));
+    edges.sort_by(|a, b| by_position(&a.line.start, &b.line.start).then_with(|| height(a.line, b.line.end)));
+    edges.dedup_by(|next, kept| {
+        let is_same = next.line == kept.line;
+        if is_same {
+            kept.step = sum(kept.step, next.step);
+        }
+        is_same
+    });
+    edges.retain(|edge| edge.step != [0; 2]);
+    edges
+}
+
+fn sum(a: Windings, b: Windings) -> Windings {
+    [a[0] + b[0], a[1] + b[1]]
+}
+
+/// Less if the line passes below the point.
+fn height(line: Line, at: Coord) -> Ordering {
+    match turn(line.start, line.end, at) {
+        Orientation::CounterClockwise => Ordering::Less,
+        Orientation::Clockwise => Ordering::Greater,
+        Orientation::Collinear => Ordering::Equal,
+    }
+}
+
+/// An edge that the sweep has reached and not yet passed, with its number. Such edges do not cross, so they have an order.
+struct Swept<'a>(usize, &'a Line);
+
+impl Ord for Swept<'_> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        match self.0.cmp(&other.0) {
+            order if self.1.start == other.1.start => order,
+            Ordering::Greater => height(*other.1, self.1.start).reverse(),
+            _ => height(*self.1, other.1.start),
+        }
+    }
+}
+
+impl PartialOrd for Swept<'_> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Swept<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.0 == other.0
+    }
+}
+
+impl Eq for Swept<'_> {}
+
+/// An edge with one filled side.
+struct Border {
+    /// That side is on its right.
+    line: Line,
+    is_filled_above: bool,
+    /// An earlier border that can be reached from just below this one without crossing another.
+    floor: Option<usize>,
+}
+
+fn borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<Border> {
+    let mut by_end = Vec::from_iter(0..edges.len());
+    by_end.sort_by(|a, b| by_position(&edges[*a].line.end, &edges[*b].line.end));
+    let (mut by_end, mut swept, mut borders) = (by_end.into_iter().peekable(), BTreeSet::new(), Vec::new());
+    // For each edge, the windings and the floor of what lies just above it.
+    let mut above: Vec<(Windings, Option<usize>)> = Vec::with_capacity(edges.len());
+    for (number, Edge { line, step }) in edges.iter().enumerate() {
+        while let Some(passed) =
+            by_end.next_if(|other| by_position(&edges[*other].line.end, &line.start).is_le())
+        {
+            swept.remove(&Swept(passed, &edges[passed].line));
+        }
+        let beneath = swept.range(..Swept(number, line)).next_back();
+        let (below, mut floor) = beneath.map_or(([0; 2], None), |other: &Swept<'_>| above[other.0]);
+        let (windings, is_filled_above) = (sum(below, *step), is_filled(sum(below, *step)));
+        if is_filled_above != is_filled(below) {
+            let line = if is_filled_above { Line::new(line.end, line.start) } else { *line };
+            borders.push(Border { line, is_filled_above, floor });
+            floor = Some(borders.len() - 1);
+        }
+        above.push((windings, floor));
+        swept.insert(Swept(number, line));
+    }
+    borders
+}
+
+/// Walks around each filled face, and cuts off a ring whenever the walk is back at a vertex. So no ring touches itself,
+/// and no interior is disconnected.
+fn trace(borders: &[Border]) -> PgResult<Vec<Vec<usize>>> {
+    // End `2b` is the start of border `b`, and `2b + 1` its other end.
+    let position =
+        |end: usize| if end & 1 == 0 { borders[end / 2].line.start } else { borders[end / 2].line.end };
+    let mut ends = Vec::from_iter((0..2 * borders.len()).map(|end| (position(end), end)));
+    ends.sort_by(|a, b| by_position(&a.0, &b.0));
+    let (mut next, mut origins) = (vec![None; borders.len()], vec![0; borders.len()]);
+    for (vertex, around) in paced(ends.chunk_by_mut(|a, b| a.0 == b.0)).enumerate() {
+        if around.len() > 2 {
+            around.sort_by(|a, b| by_angle(a.0, position(a.1 ^ 1), position(b.1 ^ 1)));
+        }
+        for (&(_, end), &(_, following)) in around.iter().zip(around.iter().cycle().skip(1)) {
+            match (end & 1, following & 1) {
+                (1, 0) => (next[end / 2], origins[following / 2]) = (Some(following / 2), vertex),
+                (0, 1) => {}
+                _ => return Err(not_noded()),
+            }
+        }
+    }
+    let (mut rings, mut walk, mut visited) = (Vec::new(), Vec::new(), vec![None; borders.len()]);
+    for mut border in paced(0..borders.len()) {
+        while let Some(following) = next[border].take() {
+            visited[origins[border]] = Some(walk.len());
+            walk.push(border);
+            if let Some(since) = visited[origins[following]] {
+                let ring = walk.split_off(since);
+                paced(&ring).for_each(|border| visited[origins[*border]] = None);
+                rings.push(ring);
+            }
+            border = following;
+        }
+    }
+    Ok(rings)
 }
 
 /// The vertex of its first edge at which a ring starts.

@@ -42,17 +42,6 @@ fn check_one_srid(all: &[Geometry], function: &str) -> PgResult<()> {
     all.iter().try_for_each(|one| all[0].check_same_srid(one, function))
 }
 
-/// The shorter complaint about mixed SRIDs, which overlays have.
-fn check_srids(a: &Geometry, b: &Geometry, function: &str) -> PgResult<()> {
-    if a.srid != b.srid {
-        return Err(error(format!(
-            "{function}: Operation on mixed SRID geometries ({} != {})",
-            a.srid, b.srid
-        )));
-    }
-    Ok(())
-}
-
 fn require(holds: bool, complaint: &str) -> PgResult<()> {
     if holds { Ok(()) } else { Err(error(complaint)) }
 }

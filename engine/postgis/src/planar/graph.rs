@@ -1,7 +1,8 @@
 //! Lines as a graph that meets at their ends: merging them, and the faces between them.
 
 use super::parts::Indexed;
-use super::segments::{Key, Window, by_angle, by_position, key, window_of, without_repeats};
+use super::segments::{Key, Paced, Window, by_angle, by_position, key, tree_of, window_of, without_repeats};
+use crate::calls::progress;
 use geo::{Area, Coord, LineString, Polygon, Winding};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
@@ -10,11 +11,11 @@ use rstar::{Envelope, RTree};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 /// An R-tree of boxes, each with the number of what it stands for.
-pub type BoxTree = RTree<GeomWithData<Rectangle<[f64; 2]>, usize>>;
+pub type BoxTree = RTree<Paced<GeomWithData<Rectangle<[f64; 2]>, usize>>>;
 
 pub fn box_tree<'a>(shapes: impl IntoIterator<Item = &'a Indexed>) -> BoxTree {
     let filled = shapes.into_iter().enumerate().filter(|(_, parts)| parts.vertices > 0);
-    RTree::bulk_load(filled.map(|(index, parts)| GeomWithData::new(parts.window.into(), index)).collect())
+    tree_of(filled.map(|(index, parts)| GeomWithData::new(parts.window.into(), index)))
 }
 
 /// Joins lines where exactly two of them end, except at stops. If `directed`, none is turned around.
@@ -95,6 +96,7 @@ impl Graph {
     }
 
     fn vertex(&self, half: usize, index: usize) -> Coord {
+        progress(1);
         let edge = &self.edges[half / 2].0;
         edge[if half % 2 == 1 { edge.len() - 1 - index } else { index }]
     }

@@ -34,11 +34,26 @@ pub fn hull_corners(parts: &Parts) -> Vec<Coord> {
         {
             vec![first, last]
         }
-        ref mut all => geo::convex_hull::graham_hull(all, false).0.into_iter().skip(1).rev().collect(),
+        ref all => [half_hull(all.iter()), half_hull(all.iter().rev())].concat(),
     };
     let transposed = |index: &usize| Coord { x: corners[*index].y, y: corners[*index].x };
     let lowest = (0..corners.len()).min_by(|a, b| by_position(&transposed(a), &transposed(b)));
     corners.rotate_left(lowest.unwrap_or(0));
+    corners
+}
+
+/// The corners on the left of the way from the first site to the last, without the last (Andrew, 1979).
+fn half_hull<'a>(sites: impl Iterator<Item = &'a Coord>) -> Vec<Coord> {
+    let mut corners = Vec::new();
+    for &next in sites {
+        while let [.., before, at] = corners[..]
+            && turn(before, at, next) != Orientation::Clockwise
+        {
+            corners.pop();
+        }
+        corners.push(next);
+    }
+    corners.pop();
     corners
 }
 

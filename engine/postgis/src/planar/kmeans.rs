@@ -1,10 +1,11 @@
 //! Lloyd's k-means of points in space, whose M is their weight. `geo`'s has neither Z nor weights, and cannot be cancelled.
 
 use super::distance_3d::{span, weighted_mean};
+use super::segments::tree_of;
 use crate::model::Coord;
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
-use rstar::RTree;
+
 use rstar::primitives::GeomWithData;
 
 const MAX_ROUNDS: usize = 300;
@@ -34,7 +35,7 @@ fn clusters(points: &[Coord], members: &[usize], count: usize) -> PgResult<Vec<V
     for _ in 0..MAX_ROUNDS {
         let numbered =
             centers.iter().enumerate().map(|(number, at)| GeomWithData::new(position(*at), number));
-        let (tree, mut next) = (RTree::bulk_load(numbered.collect()), vec![Vec::new(); centers.len()]);
+        let (tree, mut next) = (tree_of(numbered), vec![Vec::new(); centers.len()]);
         for &member in members {
             interrupts::check()?;
             next[tree.nearest_neighbor(position(points[member])).map_or(0, |found| found.data)].push(member);

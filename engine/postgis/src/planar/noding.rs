@@ -3,29 +3,49 @@
 //! A crossing has to be rounded, which bends both segments and may make new crossings. So the changed segments are
 //! noded again. If that does not settle, snap rounding on a fine grid does.
 
-use super::parts::Indexed;
+use super::fill::not_noded;
 use super::runs::close_pairs;
 use super::segments::{
-    Key, Segment, by_position, distance, key, scale_to_bits, segments, widened, without_repeats,
+    Key, Paced, Segment, by_position, distance, key, scale_to_bits, segments, site_tree, widened,
+    without_repeats,
 };
-use super::{MAX_VERTICES, check_limit, check_vertices, claim_vertices};
+use super::{check_vertices, claim_vertices};
 use geo::line_intersection::line_intersection;
 use geo::{Coord, Intersects, Line, LineIntersection, LineString, MapCoords, Rect, Vector2DOps};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
-use rstar::{RTree, RTreeObject};
+use rstar::RTreeObject;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 const MAX_ROUNDS: usize = 6;
 /// Crossings that agree in so many leading bits are one.
 const CROSSING_BITS: i32 = 49;
-const FALLBACK_GRID_BITS: i32 = 44;
+const FALLBACK_GRID_BITS: [i32; 3] = [44, 40, 32];
 
 /// A new vertex for a segment.
 type Cut = (Segment, Coord);
 
 /// The same paths, noded.
 pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
+    if let Some(noded) = settled(paths)? {
+        return Ok(noded);
+    }
+    for scale in FALLBACK_GRID_BITS.map(|bits| scale_to_bits(paths, bits)) {
+        let scaled: Vec<LineString> = paths.iter().map(|path| path.map_coords(|at| at * scale)).collect();
+        if let Some(noded) = settled(&snap_round(&scaled)?)? {
+            return Ok(noded.iter().map(|path| path.map_coords(|at| at / scale)).collect());
+        }
+    }
+    Err(not_noded())
+}
+
+/// Noded on the grid of integers, except where a crossing was too imprecise to find its cell.
+pub fn node_on_grid(paths: &[LineString]) -> PgResult<Vec<LineString>> {
+    node(&snap_round(paths)?)
+}
+
+/// None if the last round still finds crossings.
+fn settled(paths: &[LineString]) -> PgResult<Option<Vec<LineString>>> {
     let mut noded: Vec<LineString> = paths.iter().map(without_repeats).collect();
     let mut crossings = Crossings::new(paths);
     let mut added = FxHashSet::default();
@@ -34,31 +54,29 @@ pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
             |line: Line| round == 0 || added.contains(&key(line.start)) || added.contains(&key(line.end));
         let cuts = find_cuts(&noded, is_new, &mut crossings)?;
         if cuts.is_empty() {
-            return Ok(noded);
+            return Ok(Some(noded));
         }
         added = cuts.iter().map(|cut| key(cut.1)).collect();
         insert_vertices(&mut noded, cuts);
     }
-    let scale = scale_to_bits(paths, FALLBACK_GRID_BITS);
-    let scaled: Vec<LineString> = paths.iter().map(|path| path.map_coords(|at| at * scale)).collect();
-    Ok(snap_round(&scaled)?.iter().map(|path| path.map_coords(|at| at / scale)).collect())
+    Ok(None)
 }
 
 /// Nodes on the grid of integers (Hobby, 1999). A cell with a vertex or a crossing is hot, and a segment that passes
 /// through a hot cell is led through its center.
-pub fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
+fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     let crossings = find_cuts(paths, |_| true, &mut Crossings::new(paths))?;
     let mut cuts: Vec<Cut> = crossings.into_iter().map(|(segment, at)| (segment, rounded(at))).collect();
     let mut result: Vec<LineString> = paths.iter().map(|path| path.map_coords(rounded)).collect();
     let mut hot: Vec<Coord> = result.iter().flatten().copied().chain(cuts.iter().map(|cut| cut.1)).collect();
     hot.sort_by(by_position);
     hot.dedup();
-    let hot: RTree<[f64; 2]> = RTree::bulk_load(hot.into_iter().map(Into::into).collect());
+    let hot = site_tree(hot);
     for segment in segments(paths) {
         interrupts::check()?;
         check_vertices(cuts.len())?;
         let ends = [segment.line.start, segment.line.end].map(rounded);
-        for &[x, y] in hot.locate_in_envelope(widened(segment.envelope(), 0.5)) {
+        for &Paced([x, y]) in hot.locate_in_envelope(widened(segment.envelope(), 0.5)) {
             let cell = Rect::new((x - 0.5, y - 0.5), ((x + 0.5).next_down(), (y + 0.5).next_down()));
             if !ends.contains(&Coord { x, y }) && cell.intersects(&segment.line) {
                 cuts.push((segment, Coord { x, y }));
@@ -67,25 +85,6 @@ pub fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     }
     insert_vertices(&mut result, cuts);
     Ok(result.iter().map(without_repeats).collect())
-}
-
-/// `geo`'s own noding cannot be cancelled, so what would take it too long is refused beforehand.
-pub fn check_crossings(a: &Indexed, b: &Indexed) -> PgResult<()> {
-    let (small, large) = if a.vertices < b.vertices { (a, b) } else { (b, a) };
-    if small.vertices * large.vertices > MAX_VERTICES {
-        let mut close_pairs = 0;
-        for segment in small.parts.segments() {
-            interrupts::check()?;
-            close_pairs += large.tree().locate_in_envelope_intersecting(segment.envelope()).count();
-            // Each segment is close to itself and to its neighbours.
-            check_limit(
-                close_pairs.saturating_sub(3 * small.vertices),
-                MAX_VERTICES,
-                "pairs of close segments",
-            )?;
-        }
-    }
-    Ok(())
 }
 
 /// The nearest point of the grid of integers; halves go up.

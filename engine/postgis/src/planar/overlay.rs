@@ -3,8 +3,8 @@
 //! Both shapes are noded together. `fill` makes the polygons of the result; each edge and each point is then kept or
 //! not by the inputs that it lies in, unless a part of a higher dimension covers it.
 
-use super::fill::{FillRule, OverlayRule, Start, combine, in_input_order};
-use super::noding::{Nodes, node, rounded, snap_round};
+use super::fill::{Start, combine, in_input_order};
+use super::noding::{Nodes, node, node_on_grid, rounded};
 use super::parts::{Indexed, Parts, interior_on_left, reversed_if};
 use super::segments::{Key, Window, by_position, edge_key, key, midpoint, segments, window_of};
 use geo::coordinate_position::CoordPos;
@@ -31,15 +31,6 @@ impl Operation {
             Operation::SymmetricDifference => in_a != in_b,
         }
     }
-
-    fn rule(self) -> OverlayRule {
-        match self {
-            Operation::Intersection => OverlayRule::Intersect,
-            Operation::Union => OverlayRule::Union,
-            Operation::Difference => OverlayRule::Difference,
-            Operation::SymmetricDifference => OverlayRule::Xor,
-        }
-    }
 }
 
 pub fn overlay(a: &Parts, b: &Parts, operation: Operation) -> PgResult<Parts> {
@@ -57,7 +48,7 @@ pub fn overlay_on_grid(a: &Parts, b: &Parts, operation: Operation, size: f64) ->
         Parts { points: scaled.points.into_iter().map(rounded).collect(), ..scaled }
     });
     super::check_range(a.coords().chain(b.coords()))?;
-    Ok(overlay_with([&a, &b], operation, snap_round)?.map(|at| at * by / times))
+    Ok(overlay_with([&a, &b], operation, node_on_grid)?.map(|at| at * by / times))
 }
 
 /// Points and lines with their vertices on a grid. Lines that collapse are dropped.
@@ -173,7 +164,7 @@ fn overlay_with(inputs: [&Parts; 2], operation: Operation, noder: Noder) -> PgRe
     let mut remaining = paths.iter().cloned();
     let noded = inputs.map(|parts| with_paths(parts, &mut remaining));
     let rings: Vec<LineString> = (0..2).flat_map(|side| oriented_rings(inputs[side], &noded[side])).collect();
-    let polygons = combine(&rings, noded[0].rings().count(), operation.rule(), FillRule::NonZero);
+    let polygons = combine(&rings, noded[0].rings().count(), |[a, b]| operation.keeps(a != 0, b != 0))?;
     let area = Parts::of_polygons(in_input_order(polygons, &paths, &nodes, Start::SecondVertex));
     let is_intersection = operation == Operation::Intersection;
     if !is_intersection && inputs.iter().all(|parts| parts.points.is_empty() && parts.lines.is_empty()) {

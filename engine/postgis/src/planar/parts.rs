@@ -1,13 +1,11 @@
 //! A geometry as a set of points in the plane, with indexes that are built when they pay.
 
+use super::area::AreaIndex;
 use super::segments::{Segment, Window, segments, window, window_of};
+use crate::calls::{paced, progress};
 use geo::coordinate_position::CoordPos;
-use geo::indexed::IntervalTreeMultiPolygon;
-use geo::orient::Direction;
-use geo::{
-    Area, Contains, Coord, CoordinatePosition, Intersects, Line, LineString, MapCoords, MultiPolygon, Orient,
-    Polygon,
-};
+
+use geo::{Area, Coord, CoordinatePosition, Intersects, Line, LineString, MapCoords, MultiPolygon, Polygon};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use rstar::{Envelope, RTree, RTreeObject};
@@ -85,10 +83,11 @@ impl Parts {
 
     /// Lines, then rings.
     pub fn paths(&self) -> impl Iterator<Item = &LineString> {
-        self.lines.iter().chain(self.rings())
+        self.lines.iter().inspect(|line| progress(line.0.len())).chain(self.rings())
     }
 
     pub fn coords(&self) -> impl Iterator<Item = &Coord> {
+        progress(self.points.len());
         self.points.iter().chain(self.paths().flatten())
     }
 
@@ -99,7 +98,7 @@ impl Parts {
 
     /// With a segment of no length for each point.
     pub fn segments(&self) -> impl Iterator<Item = Segment> {
-        let points = self.points.iter().enumerate();
+        let points = paced(&self.points).enumerate();
         segments(self.paths()).chain(points.map(|(index, at)| Segment {
             line: Line::new(*at, *at),
             path: usize::MAX,
@@ -135,7 +134,7 @@ impl Parts {
 
 /// The shell, then the holes.
 pub fn rings(polygon: &Polygon) -> impl Iterator<Item = &LineString> {
-    std::iter::once(polygon.exterior()).chain(polygon.interiors())
+    std::iter::once(polygon.exterior()).chain(polygon.interiors()).inspect(|ring| progress(ring.0.len()))
 }
 
 /// For each ring, whether the interior is on its left. Of one that crosses itself, the larger side counts.
@@ -154,7 +153,7 @@ pub struct Indexed {
     pub window: Window,
     pub vertices: usize,
     scans: Cell<usize>,
-    area: OnceCell<IntervalTreeMultiPolygon<f64>>,
+    area: OnceCell<AreaIndex>,
     tree: OnceCell<RTree<Segment>>,
 }
 
@@ -176,22 +175,14 @@ impl Indexed {
             return CoordPos::Outside;
         }
         if self.should_scan() {
+            progress(self.vertices);
             let positions = polygons.iter().map(|polygon| polygon.coordinate_position(&at));
             let found = positions.filter(|position| *position != CoordPos::Outside);
             return found
                 .max_by_key(|position| *position == CoordPos::OnBoundary)
                 .unwrap_or(CoordPos::Outside);
         }
-        let area = self.area.get_or_init(|| {
-            IntervalTreeMultiPolygon::new(
-                &polygons.iter().map(|one| one.orient(Direction::Default)).collect(),
-            )
-        });
-        match () {
-            () if area.contains(&at) => CoordPos::Inside,
-            () if area.intersects(&at) => CoordPos::OnBoundary,
-            () => CoordPos::Outside,
-        }
+        self.area.get_or_init(|| AreaIndex::new(polygons)).locate(at)
     }
 
     pub fn area_covers(&self, at: Coord) -> bool {

@@ -2,7 +2,7 @@
 //! geometry again and again.
 
 use super::parts::{Indexed, Parts};
-use super::relate::{Layer, layers};
+use super::relate::layers;
 use crate::model::Kind;
 use crate::stored::Stored;
 use redoubt_error::PgResult;
@@ -91,16 +91,19 @@ pub struct Prepared {
     /// Whether it is a collection whose members may hide each other's boundaries.
     pub may_overlap: bool,
     has_arc: bool,
-    layers: OnceCell<Vec<Layer>>,
+    layers: OnceCell<Vec<Indexed>>,
 }
 
 impl Prepared {
-    /// What `geo` relates.
-    pub fn layers(&self) -> PgResult<&[Layer]> {
+    /// At least one, by rising dimension: its parts of that dimension, without what those of a higher one cover.
+    pub fn layers(&self) -> PgResult<&[Indexed]> {
+        if !self.may_overlap {
+            return Ok(std::slice::from_ref(&self.indexed));
+        }
         if let Some(known) = self.layers.get() {
             return Ok(known);
         }
-        let made = layers(self)?;
+        let made = layers(self.indexed.parts.clone())?;
         Ok(self.layers.get_or_init(|| made))
     }
 }

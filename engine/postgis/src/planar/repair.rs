@@ -1,6 +1,6 @@
 //! Areas from lines, and valid polygons from invalid ones. `geo`'s repair moves vertices and loses collapsed parts.
 
-use super::fill::{FillRule, Start, enclosed};
+use super::fill::{NON_ZERO, Start, enclosed};
 use super::graph::{UnionFind, faces};
 use super::overlay::{Operation, dissolve, overlay, union_polygons};
 use super::parts::{Indexed, Parts, rings};
@@ -38,7 +38,7 @@ pub fn by_linework(parts: &Parts) -> PgResult<Parts> {
 /// Fills each ring, takes holes from their shells, and unites the polygons. A hole outside its shell becomes a shell.
 pub fn by_structure(polygons: &[Polygon], keep_collapsed: bool) -> PgResult<Parts> {
     let inside = |ring: &LineString| {
-        enclosed(std::slice::from_ref(ring), FillRule::NonZero, Start::FirstVertex).map(Parts::of_polygons)
+        enclosed(std::slice::from_ref(ring), NON_ZERO, Start::FirstVertex).map(Parts::of_polygons)
     };
     let mut all = Parts::default();
     for polygon in polygons {

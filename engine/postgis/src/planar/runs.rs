@@ -1,11 +1,12 @@
 //! Finding the pairs of segments that may meet. A search of an R-tree costs as much as a hundred comparisons of boxes,
 //! so the tree holds runs of consecutive segments.
 
-use super::segments::{Segment, Window, window_of};
+use super::segments::{Segment, Window, tree_of, window_of};
+use crate::calls::progress;
 use geo::{Coord, Line, LineString, Vector2DOps};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
-use rstar::RTree;
+
 use rstar::primitives::{GeomWithData, Rectangle};
 
 const RUN_SEGMENTS: usize = 16;
@@ -21,14 +22,13 @@ pub fn close_pairs(
     for (path, LineString(all)) in paths.iter().enumerate() {
         for first in (0..all.len().saturating_sub(1)).step_by(RUN_SEGMENTS) {
             let vertices = &all[first..all.len().min(first + RUN_SEGMENTS + 1)];
+            progress(RUN_SEGMENTS);
             let wanted = mask(vertices, &is_wanted);
             runs.extend(window_of(vertices).map(|window| Run { path, first, vertices, window, wanted }));
         }
     }
     let wanted = runs.iter().enumerate().filter(|(_, run)| run.wanted != 0);
-    let tree = RTree::bulk_load(
-        wanted.map(|(at, run)| GeomWithData::new(Rectangle::from(run.window), at)).collect(),
-    );
+    let tree = tree_of(wanted.map(|(at, run)| GeomWithData::new(Rectangle::from(run.window), at)));
     for (own, run) in runs.iter().enumerate() {
         interrupts::check()?;
         for other in tree.locate_in_envelope_intersecting(run.window).map(|found| found.data) {
@@ -74,6 +74,7 @@ impl Run<'_> {
         later: &Run<'_>,
         visit: &mut impl FnMut(Segment, Segment) -> PgResult<()>,
     ) -> PgResult<()> {
+        progress(RUN_SEGMENTS);
         let near = later.segments_in(self.window);
         for at in bits(if near == 0 { 0 } else { self.segments_in(later.window) }) {
             let a = self.segment(at);

@@ -1,11 +1,13 @@
 //! Segments, and R-trees of them.
 
+use crate::calls::{paced, progress};
 use geo::kernels::RobustKernel;
 use geo::{Coord, Kernel, Line, LineString, Orientation, Vector2DOps};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
-use rstar::{AABB, PointDistance, RTree, RTreeObject};
+use rstar::{AABB, Envelope, Point, PointDistance, RTree, RTreeObject};
 use std::cmp::Ordering;
+use std::ops::Deref;
 
 /// A bounding box as R-trees have it.
 pub type Window = AABB<[f64; 2]>;
@@ -31,20 +33,68 @@ impl RTreeObject for Segment {
     type Envelope = Window;
 
     fn envelope(&self) -> Window {
+        progress(1);
         window(self.line.start, self.line.end)
     }
 }
 
 impl PointDistance for Segment {
     fn distance_2(&self, point: &[f64; 2]) -> f64 {
+        progress(1);
         let point = Coord::from(*point);
         (nearest_on(self.line, point) - point).magnitude_squared()
     }
 }
 
+/// An item of an R-tree that reports progress when the tree looks at it, so that loading and searching can be cancelled.
+#[derive(PartialEq)]
+pub struct Paced<T>(pub T);
+
+/// A point in an R-tree.
+pub type Site = Paced<[f64; 2]>;
+
+impl<T> Deref for Paced<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T: RTreeObject> RTreeObject for Paced<T> {
+    type Envelope = T::Envelope;
+
+    fn envelope(&self) -> T::Envelope {
+        progress(1);
+        self.0.envelope()
+    }
+}
+
+impl<T: PointDistance> PointDistance for Paced<T> {
+    fn distance_2(&self, point: &PointOf<T>) -> <PointOf<T> as Point>::Scalar {
+        progress(1);
+        self.0.distance_2(point)
+    }
+
+    fn contains_point(&self, point: &PointOf<T>) -> bool {
+        progress(1);
+        self.0.contains_point(point)
+    }
+}
+
+type PointOf<T> = <<T as RTreeObject>::Envelope as Envelope>::Point;
+
+pub fn tree_of<T: RTreeObject>(items: impl IntoIterator<Item = T>) -> RTree<Paced<T>> {
+    RTree::bulk_load(paced(items).map(Paced).collect())
+}
+
+pub fn site_tree(sites: impl IntoIterator<Item = Coord>) -> RTree<Site> {
+    tree_of(sites.into_iter().map(|at| [at.x, at.y]))
+}
+
 pub fn segments<'a>(paths: impl IntoIterator<Item = &'a LineString>) -> impl Iterator<Item = Segment> {
     paths.into_iter().enumerate().flat_map(|(path, vertices)| {
-        vertices.lines().enumerate().map(move |(index, line)| Segment { line, path, index })
+        paced(vertices.lines()).enumerate().map(move |(index, line)| Segment { line, path, index })
     })
 }
 
@@ -61,6 +111,7 @@ pub fn find_pair<T>(
     for a in segments(paths) {
         interrupts::check()?;
         later.extend(tree.locate_in_envelope_intersecting(a.envelope()).filter(|b| b.place() > a.place()));
+        progress(later.len());
         later.sort_by_key(|b| b.place());
         if let Some(found) = later.drain(..).find_map(|b| visit(&a, b)) {
             return Ok(Some(found));
@@ -93,6 +144,7 @@ pub fn gap(a: &Window, b: &Window) -> f64 {
 }
 
 pub fn key(at: Coord) -> Key {
+    progress(1);
     // Adding zero turns -0 into 0.
     ((at.x + 0.0).to_bits(), (at.y + 0.0).to_bits())
 }
@@ -105,6 +157,7 @@ pub fn edge_key(line: Line) -> (Key, Key) {
 
 /// By X, then by Y.
 pub fn by_position(a: &Coord, b: &Coord) -> Ordering {
+    progress(1);
     (a.x + 0.0).total_cmp(&(b.x + 0.0)).then((a.y + 0.0).total_cmp(&(b.y + 0.0)))
 }
 
@@ -119,11 +172,13 @@ pub fn by_angle(center: Coord, a: Coord, b: Coord) -> Ordering {
 }
 
 pub fn turn(a: Coord, b: Coord, c: Coord) -> Orientation {
+    progress(1);
     RobustKernel::orient2d(a, b, c)
 }
 
 /// Not `hypot`, which is slower and differs from PostGIS in the last digit.
 pub fn distance(a: Coord, b: Coord) -> f64 {
+    progress(1);
     (a - b).magnitude_squared().sqrt()
 }
 
@@ -133,6 +188,7 @@ pub fn midpoint(line: Line) -> Coord {
 
 /// How far along the segment its point nearest to `at` lies, from 0 to 1.
 pub fn fraction_on(line: Line, at: Coord) -> f64 {
+    progress(1);
     geo::LineLocatePoint::line_locate_point(&line, &at.into()).unwrap_or(0.0)
 }
 
@@ -144,6 +200,7 @@ pub fn nearest_on(line: Line, at: Coord) -> Coord {
 }
 
 pub fn without_repeats(path: &LineString) -> LineString {
+    progress(path.0.len());
     geo::RemoveRepeatedPoints::remove_repeated_points(path)
 }
 

@@ -2,6 +2,7 @@
 
 use super::convert::flat;
 use super::segments::{Segment, segment_tree, window_of};
+use crate::calls::progress;
 use crate::model::{Coord, Kind, Shape};
 use geo::coordinate_position::{CoordPos, coord_pos_relative_to_ring};
 use geo::line_intersection::line_intersection;
@@ -149,7 +150,10 @@ impl Current {
                 Some(LineIntersection::Collinear { intersection }) => intersection.start != intersection.end,
                 None => false,
             };
-            let is_swept = |at: &geo::Coord| coord_pos_relative_to_ring(*at, &swept) == CoordPos::Inside;
+            let is_swept = |at: &geo::Coord| {
+                progress(swept.0.len());
+                coord_pos_relative_to_ring(*at, &swept) == CoordPos::Inside
+            };
             meets || (other.index == 0 && other.path != path && ends.iter().any(is_swept))
         };
         let originals = self.originals.locate_in_envelope_intersecting(window).filter(remains);

@@ -198,7 +198,8 @@ fn estimated_extent(
             Ok(Some(BoxValue::flat(Bounds { min, max })))
         }
         _ => {
-            let message = format!("stats for \"{}.{column}\" do not exist", names[names.len() - 1]);
+            let message =
+                format!("ANALYZE has recorded no extent of \"{}.{column}\"", names[names.len() - 1]);
             env.notice(PgError::new(code::WARNING, message).with_severity(Severity::Warning));
             Ok(None)
         }

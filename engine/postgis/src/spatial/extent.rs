@@ -2,6 +2,7 @@
 
 use super::sphere::{TOLERANCE, Vector};
 use super::surface::Surface;
+use crate::calls::guard;
 use crate::model::Dims;
 use crate::stored::Stored;
 use redoubt_error::PgResult;
@@ -23,8 +24,11 @@ impl<const N: usize> Extent<N> {
     /// Of a geometry's first `N` ordinates.
     pub fn of_geometry(value: &Datum) -> PgResult<Self> {
         let stored = Stored::from_datum(value)?;
-        let bounds =
-            if N == 2 || stored.dims == Dims::XY { stored.bounds() } else { stored.decode()?.shape.bounds() };
+        let bounds = if N == 2 || stored.dims == Dims::XY {
+            stored.bounds()
+        } else {
+            guard(|| Ok(stored.decode()?.shape.bounds()))?
+        };
         let Some(bounds) = bounds else { return Ok(Self::EMPTY) };
         let [low, high] = [bounds.min, bounds.max].map(|at| [at.x, at.y, at.z, at.m]);
         let has = |axis: usize| [true, true, stored.dims.z, stored.dims.m][axis] && low[axis] <= high[axis];
@@ -87,10 +91,12 @@ impl Extent<3> {
     /// Of a geography on the unit sphere. In space, the poles and the date line are places like any other.
     pub fn of_geography(value: &Datum) -> PgResult<Self> {
         let stored = Stored::from_datum(value)?;
-        let sides = match stored.point().map(Vector::of) {
-            Some(at) => at.0.map(|ordinate| [ordinate; 2]),
-            None => Surface::new(&stored.decode()?.shape).sides(),
-        };
+        let sides = guard(|| {
+            Ok(match stored.point().map(Vector::of) {
+                Some(at) => at.0.map(|ordinate| [ordinate; 2]),
+                None => Surface::new(&stored.decode()?.shape).sides(),
+            })
+        })?;
         let margin = margin_of(value)? + 2.0 * TOLERANCE;
         let is_somewhere = sides.iter().all(|[low, high]| low <= high);
         Ok(if is_somewhere {

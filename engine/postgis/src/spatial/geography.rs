@@ -247,7 +247,7 @@ fn way(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, limit_radians: f64) -> PgRes
 }
 
 fn distance(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, earth: Spheroid) -> PgResult<Option<f64>> {
-    a.check_same_srid(&b, "geography_distance")?;
+    a.check_same_srid(&b, "ST_Distance")?;
     let ends = match a.point().zip(b.point()) {
         None => way(env, a, b, f64::MAX)?.map(|way| (way.0.coord(), way.1.coord())),
         points => points,
@@ -257,7 +257,7 @@ fn distance(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, earth: Spheroid) -> PgR
 
 /// The sphere settles all but the cases near the limit.
 fn is_within(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, meters: f64, earth: Spheroid) -> PgResult<bool> {
-    a.check_same_srid(&b, "geography_dwithin")?;
+    a.check_same_srid(&b, "ST_DWithin")?;
     let (surely, at_most) = (meters / earth.greatest_radius(), meters / earth.least_radius());
     Ok(
         match way(env, a, b, at_most)?
@@ -272,7 +272,7 @@ fn is_within(env: &dyn Env, a: Stored<'_>, b: Stored<'_>, meters: f64, earth: Sp
 }
 
 fn covers(env: &dyn Env, a: Stored<'_>, b: Stored<'_>) -> PgResult<bool> {
-    a.check_same_srid(&b, "geography_covers")?;
+    a.check_same_srid(&b, "ST_Covers")?;
     Surface::of_argument(env, 0, a)?.covers(&*Surface::of_argument(env, 1, b)?)
 }
 

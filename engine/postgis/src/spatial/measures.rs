@@ -49,7 +49,7 @@ pub fn centroid(of: Geometry, earth: Spheroid) -> PgResult<Geometry> {
                 }
             }
         }
-        _ => return Err(error("ST_Centroid(geography) unhandled geography type")),
+        _ => return Err(error("a mixed collection has no centroid on the globe")),
     }
     let at = if sum.length() > 0.0 { sum } else { total(&Vec::from_iter(of.shape.coords())) }.coord();
     Ok(Geometry::point(of.srid, at.x, at.y))
@@ -62,32 +62,30 @@ pub fn azimuth(from: &Shape, to: &Shape, earth: Spheroid) -> PgResult<Option<f64
             let (degrees, _, _) = earth.geodesic().inverse(from.y, from.x, to.y, to.x);
             Ok((!from.same_xy(*to)).then(|| f64::to_radians(degrees).rem_euclid(TAU)))
         }
-        (Shape::Point(_), Shape::Point(_)) => {
-            Err(error("ST_Azimuth(geography, geography) cannot work with empty points"))
-        }
-        _ => Err(error("ST_Azimuth(geography, geography) is only valid for point inputs")),
+        (Shape::Point(_), Shape::Point(_)) => Err(error("an empty point has no direction")),
+        _ => Err(error("directions are measured only between points")),
     }
 }
 
 pub fn project(earth: Spheroid, start: Geometry, meters: f64, azimuth: f64) -> PgResult<Geometry> {
     match start.shape {
-        Shape::Point(None) => Err(error("ST_Project(geography) cannot project from an empty start point")),
+        Shape::Point(None) => Err(error("a course cannot start at an empty point")),
         Shape::Point(_) if meters == 0.0 => Ok(start),
         Shape::Point(_) if meters.abs() > PI * earth.radius() => {
-            Err(error(format!("Distance must not be greater than {:.0}", PI * earth.radius())))
+            Err(error(format!("a course can go at most half around the globe, {:.0} m", PI * earth.radius())))
         }
         Shape::Point(Some(from)) => {
             let (y, x) = earth.geodesic().direct(from.y, from.x, azimuth.to_degrees(), meters);
             Ok(Geometry::point(start.srid, x, y))
         }
-        _ => Err(error("ST_Project(geography) is only valid for point inputs")),
+        _ => Err(error("a course must start at a point")),
     }
 }
 
 /// Halves each edge until its parts span no more than an angle.
 pub fn segmentize(most_radians: f64, mut geography: Geometry) -> PgResult<Geometry> {
     if most_radians <= 0.0 || most_radians.is_nan() {
-        return Err(error("ST_Segmentize: maximum segment length must be positive"));
+        return Err(error("the greatest length of a segment must be above 0"));
     }
     geography.shape.paths().try_for_each(check_path)?;
     let edge = |ends: &[Coord]| Edge(Vector::of(ends[0]), Vector::of(ends[1]));

@@ -2,6 +2,7 @@
 
 use super::COST;
 use super::extent::Extent;
+use crate::calls::guard;
 use crate::model::Geometry;
 use crate::planar::measure_near;
 use crate::scalar;
@@ -76,7 +77,7 @@ pub fn define(x: &mut Definition) {
         1.0,
         scalar!(|a: &Datum, b: &Datum| Extent::<2>::of_geometry(a)?.distance(Extent::of_geometry(b)?, 2)),
     );
-    distance("centroid_nd", "<<->>", COST, distance_nd);
+    distance("centroid_nd", "<<->>", COST, |ctx, args| guard(|| distance_nd(ctx, args)));
     distance("cpa", "|=|", COST, |ctx, args| call(ctx, "postgis:st_distancecpa(geometry,geometry)", args));
 }
 

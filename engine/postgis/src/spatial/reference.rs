@@ -121,7 +121,7 @@ pub fn srid_of(env: &dyn Env, name: &str, code: i32) -> PgResult<Option<i32>> {
 /// ST_Transform.
 pub fn transform(env: &dyn Env, geometry: Geometry, srid: i32) -> PgResult<Geometry> {
     match srid {
-        0 => Err(error("ST_Transform: 0 is an invalid target SRID")),
+        0 => Err(error("cannot transform to the unknown system, SRID 0")),
         _ if srid == geometry.srid => Ok(geometry),
         _ => between(env, [source(env, &geometry)?, system(env, srid)?], geometry, srid),
     }

@@ -1,5 +1,6 @@
 //! Points, arcs of great circles and rings on the unit sphere, as vectors in space.
 
+use crate::calls::{paced, progress};
 use crate::model::Coord;
 use std::array::from_fn;
 use std::cell::OnceCell;
@@ -39,12 +40,14 @@ pub struct Ring {
 impl Vector {
     /// Of a longitude and a latitude in degrees.
     pub fn of(at: Coord) -> Vector {
+        progress(1);
         let ((sin_x, cos_x), (sin_y, cos_y)) = (at.x.to_radians().sin_cos(), at.y.to_radians().sin_cos());
         Vector([cos_y * cos_x, cos_y * sin_x, sin_y])
     }
 
     /// The inverse of [`Vector::of`], for any length.
     pub fn coord(self) -> Coord {
+        progress(1);
         let [x, y, z] = self.0;
         Coord::xy(y.atan2(x).to_degrees(), z.atan2(x.hypot(y)).to_degrees())
     }
@@ -112,6 +115,7 @@ impl Edge {
 
     /// The pole on its left, unless it is a point. Taking the difference first keeps short edges precise.
     pub fn pole(self) -> Option<Vector> {
+        progress(1);
         let normal = (self.0 + self.1).cross(self.1 - self.0);
         (normal.length() > TOLERANCE).then(|| normal.unit())
     }
@@ -168,7 +172,7 @@ impl Edge {
 
 /// The edges of a path. A single point is one.
 pub fn edges(points: &[Vector]) -> impl Iterator<Item = Edge> {
-    points.iter().zip(&points[usize::from(points.len() > 1)..]).map(|(from, to)| Edge(*from, *to))
+    paced(points).zip(&points[usize::from(points.len() > 1)..]).map(|(from, to)| Edge(*from, *to))
 }
 
 impl Ring {

@@ -98,16 +98,15 @@ fn parts(datum: &Datum) -> PgResult<([f64; 2], &str)> {
 }
 
 fn input(text: &str, _: i32, _: &dyn Env) -> PgResult<Datum> {
-    let rest = text
-        .strip_prefix("SPHEROID")
-        .ok_or_else(|| error("SPHEROID parser - doesn't start with SPHEROID"))?;
     let parse = || {
+        let rest = text.strip_prefix("SPHEROID")?;
         let (name, rest) = rest.strip_prefix(['[', '('])?.strip_prefix('"')?.split_once("\",")?;
         let mut numbers =
             rest.split([',', ']', ')']).map(|number| number.trim().parse().ok().map(f64::to_le_bytes));
         Some([&numbers.next()??, &numbers.next()??, name.as_bytes()].concat())
     };
-    Datum::extension(&parse().ok_or_else(|| error("SPHEROID parser - couldnt parse the spheroid"))?, &[])
+    let invalid = || error("a spheroid is written as SPHEROID[\"name\",radius,inverse flattening]");
+    Datum::extension(&parse().ok_or_else(invalid)?, &[])
 }
 
 fn output(datum: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {

@@ -2,7 +2,7 @@
 
 use super::extent::{gap, halve, spans};
 use super::sphere::{AXES, Edge, Ring, TOLERANCE, Vector, edges};
-use crate::calls::error;
+use crate::calls::{error, paced, progress};
 use crate::model::{Coord, Shape};
 use crate::stored::Stored;
 use redoubt_error::{PgError, PgResult};
@@ -146,7 +146,7 @@ impl Surface {
     }
 
     fn encloses(&self, at: Vector) -> bool {
-        self.polygons.iter().any(|(sides, rings)| {
+        paced(&self.polygons).any(|(sides, rings)| {
             distance(*sides, at.0.map(|ordinate| [ordinate; 2])) <= TOLERANCE
                 && rings[0].contains(at)
                 && !rings[1..].iter().any(|hole| hole.contains(at))
@@ -175,6 +175,7 @@ impl Node {
                 halves: None,
             };
         }
+        progress(edges.len());
         let half = halve(edges, |edge| (edge.0 + edge.1).0);
         let halves = <[_; 2]>::from(edges.split_at_mut(half)).map(Node::new);
         Node {
@@ -211,13 +212,13 @@ impl Node {
 /// Refuses a path whose course is not defined.
 pub fn check_path(path: &[Coord]) -> PgResult<()> {
     if path.iter().any(|at| !(at.x + at.y).is_finite()) {
-        return Err(error("Coordinate values are not finite"));
+        return Err(error("a longitude or latitude is infinite or NaN"));
     }
     let is_antipodal = |ends: &[Coord]| {
         (ends[0].y + ends[1].y).abs() < 1e-9 && Edge(Vector::of(ends[0]), Vector::of(ends[1])).is_antipodal()
     };
     if path.windows(2).any(is_antipodal) {
-        Err(error("Antipodal (180 degrees long) edge detected!"))
+        Err(error("an edge joins two antipodes, so its course is not defined"))
     } else {
         Ok(())
     }

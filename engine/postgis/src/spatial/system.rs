@@ -9,7 +9,7 @@ use crate::calls::{error, notice};
 use crate::model::{Coord, Geometry};
 use proj4rs::Proj;
 use proj4rs::errors::Error;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Env, interrupts};
 use std::borrow::Cow;
 use std::cell::{Cell, OnceCell};
@@ -19,6 +19,8 @@ use std::sync::LazyLock;
 /// `proj4rs` would pass over these and compute something else.
 const UNKNOWN_PARAMETERS: [&str; 6] = ["R_A", "hyperbolic", "geoidgrids", "init", "step", "z_0"];
 const NAD27: i32 = 4267;
+/// Real ones have a few hundred.
+const MAX_PROJ_STRING_BYTES: usize = 65_536;
 
 /// `proj4rs` shifts nothing to or from a system without a datum.
 static UNPROJECTED: LazyLock<Proj> =
@@ -64,6 +66,10 @@ impl System {
         if text.contains('[') {
             return Err(PgError::unsupported("a reference system that is defined by WKT alone")
                 .hint("Give it a PROJ string."));
+        }
+        if text.len() > MAX_PROJ_STRING_BYTES {
+            return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "PROJ string is too long")
+                .detail(format!("The limit is {MAX_PROJ_STRING_BYTES} bytes.")));
         }
         let everywhere = |parameter: &str| {
             Cow::from(vec![Shift {
@@ -222,8 +228,8 @@ fn step(from: &Proj, to: &Proj, mut at: Position) -> PgResult<Position> {
     match proj4rs::transform::transform(from, to, &mut at) {
         Ok(()) if (at.0 + at.1).is_finite() => Ok(at),
         Ok(()) | Err(Error::CoordinateOutOfRange | Error::LatitudeOutOfRange) => {
-            Err(error("transform: Invalid coordinate (2049)"))
+            Err(error("a position is outside the range of its reference system"))
         }
-        Err(cause) => Err(error(format!("transform: {cause}"))),
+        Err(cause) => Err(error(format!("could not transform a position: {cause}"))),
     }
 }

@@ -1,7 +1,7 @@
 //! The types `box2d` and `box3d`, and the functions of bounding boxes.
 
 use crate::boxes::{Bounds, BoxValue};
-use crate::calls::{aggregate, argument, error};
+use crate::calls::{aggregate, argument, error, guard};
 use crate::formats::number::{DECIMALS, push_all, separated};
 use crate::formats::wkt::after_word;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
@@ -29,7 +29,7 @@ static BOX3D: ExtensionType = ExtensionType {
     io: TypeIo {
         input: |text, _, _| {
             if !text.starts_with("BOX3D(") {
-                return Err(error("BOX3D parser - doesn't start with BOX3D("));
+                return Err(error(BAD_3D));
             }
             [Dims::XYZ, Dims::XY]
                 .into_iter()
@@ -45,9 +45,8 @@ static BOX3D: ExtensionType = ExtensionType {
     to_json: None,
 };
 
-const BAD_2D: &str = "box2d parser - couldn't parse.  It should look like: BOX(xmin ymin,xmax ymax)";
-const BAD_3D: &str = "BOX3D parser - couldn't parse.  It should look like: BOX3D(xmin ymin zmin,xmax ymax zmax) \
-                      or BOX3D(xmin ymin,xmax ymax)";
+const BAD_2D: &str = "a box2d is written as BOX(x y,x y)";
+const BAD_3D: &str = "a box3d is written as BOX3D(x y z,x y z), with or without z";
 
 pub(super) fn define(x: &mut Definition) {
     x.text_only_type(&BOX2D);
@@ -120,7 +119,9 @@ fn define_growth(x: &mut Definition) {
     {
         x.function(&format!("st_expand({arguments}) geometry"), |_, args| {
             let (g, by) = (argument::<Geometry>(args, 0)?, margins(args)?);
-            g.shape.bounds().map(|bounds| g.with(bounds.expanded(by).polygon())).unwrap_or(g).into_datum()
+            guard(|| {
+                g.shape.bounds().map(|bounds| g.with(bounds.expanded(by).polygon())).unwrap_or(g).into_datum()
+            })
         });
     }
     let combinations: [(&str, ScalarFn); 3] = [
@@ -201,7 +202,7 @@ fn combined(a: Option<BoxValue>, b: Option<BoxValue>) -> Option<BoxValue> {
 }
 
 fn box3d(g: Stored<'_>) -> PgResult<Option<BoxValue>> {
-    let bounds = if g.dims.z { g.decode()?.shape.bounds() } else { g.bounds() };
+    let bounds = if g.dims.z { guard(|| Ok(g.decode()?.shape.bounds()))? } else { g.bounds() };
     Ok(bounds.map(|bounds| BoxValue { bounds, srid: g.srid }))
 }
 
@@ -219,12 +220,12 @@ fn ordered(Bounds { min, max }: Bounds) -> Bounds {
 fn between(a: Stored<'_>, b: Stored<'_>, function: &str) -> PgResult<Bounds> {
     a.check_same_srid(&b, function)?;
     if a.kind != Kind::Point || b.kind != Kind::Point {
-        return Err(error(format!("{function}: arguments must be points")));
+        return Err(error("the corners of a box must be points"));
     }
     a.point()
         .zip(b.point())
         .map(|(min, max)| Bounds { min, max })
-        .ok_or_else(|| error(format!("{function}: args can not be empty points")))
+        .ok_or_else(|| error("a corner of a box is empty"))
 }
 
 fn native(bounds: Bounds) -> Datum {
@@ -236,7 +237,7 @@ fn parse(text: &str, opening: &str, dims: Dims) -> Option<BoxValue> {
     let (first, second) = after_word(text, opening)?.split(')').next()?.split_once(',')?;
     let corner = |text: &str| {
         let numbers: Vec<f64> =
-            text.split_whitespace().map(|word| word.parse().ok()).collect::<Option<_>>()?;
+            text.split_whitespace().take(4).map(|word| word.parse().ok()).collect::<Option<_>>()?;
         (numbers.len() == dims.count()).then(|| Coord::from_ordinates(dims, numbers))
     };
     Some(BoxValue { bounds: ordered(Bounds { min: corner(first)?, max: corner(second)? }), srid: 0 })

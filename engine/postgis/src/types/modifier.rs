@@ -55,21 +55,21 @@ pub(super) fn enforce(value: Datum, typmod: i32) -> PgResult<Datum> {
     }
     if column.srid != 0 && g.srid != column.srid {
         return Err(invalid_parameter(format!(
-            "Geometry SRID ({}) does not match column SRID ({})",
+            "the value has SRID {}, but its column requires {}",
             g.srid, column.srid
         )));
     }
     if let Some(kind) = column.kind.filter(|kind| *kind != g.kind) {
         return Err(invalid_parameter(format!(
-            "Geometry type ({}) does not match column type ({})",
+            "the value is a {}, but its column requires a {}",
             g.kind.name(),
             kind.name()
         )));
     }
     for (letter, in_column, in_value) in [('Z', column.dims.z, g.dims.z), ('M', column.dims.m, g.dims.m)] {
         if in_column != in_value {
-            let (has, lacks) = if in_column { ("Column", "geometry") } else { ("Geometry", "column") };
-            return Err(invalid_parameter(format!("{has} has {letter} dimension but {lacks} does not")));
+            let (has, does) = if in_column { ("lacks", "requires") } else { ("has", "does not allow") };
+            return Err(invalid_parameter(format!("the value {has} {letter}, which its column {does}")));
         }
     }
     Ok(value)
@@ -109,7 +109,7 @@ fn parse(words: &ArrayValue, env: &dyn Env, checked: fn(i32, &dyn Env) -> PgResu
     let word = |at: usize, default| words.elems.get(at).map_or(Ok(default), Datum::as_str);
     let name = word(0, "")?;
     let Modifier { kind, dims, .. } = Modifier::named(name)
-        .ok_or_else(|| invalid_parameter(format!("Invalid geometry type modifier: {name}")))?;
+        .ok_or_else(|| invalid_parameter(format!("\"{name}\" is not a kind of geometry")))?;
     let srid = checked(io::input(types::INT4, -1, word(1, "0")?, env)?.as_int4()?, env)?;
     Ok(srid << 8 | kind.map_or(0, |kind| kind as i32) << 2 | i32::from(dims.flags()))
 }

@@ -1,6 +1,6 @@
 //! Reading GML's simple features. Links may lead only to elements of the same text.
 
-use crate::calls::error;
+use crate::calls::{error, paced};
 use crate::formats::is_closed;
 use crate::formats::xml::{Element, position, tuples};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, deeper};
@@ -32,7 +32,7 @@ pub(super) fn read(text: &str, srid: i32, env: &dyn Env) -> PgResult<Geometry> {
                 .and_modify(|twice| *twice = None)
                 .or_insert(Some(element));
         }
-        pending.extend(&element.children);
+        pending.extend(paced(&element.children));
     }
     let shape = reader.shape(&root, Scope::default())?;
     Ok(Geometry { srid: reader.srid, dims: if shape.is_empty() { Dims::XY } else { reader.dims }, shape })
@@ -74,7 +74,7 @@ impl<'a> Reader<'a> {
                 || name.starts_with("http://www.opengis.net/gml/srs/epsg.xml#");
             scope.srid = name.rsplit([':', '#']).next().and_then(|code| code.parse().ok()).unwrap_or(0);
             if !is_known || spatial::authority(self.env, scope.srid)?.is_none() {
-                return Err(error("unknown spatial reference system"));
+                return Err(error("srsName names no system of spatial_ref_sys"));
             }
             scope.is_latitude_first = is_urn && spatial::is_north_first(self.env, scope.srid)?;
             if self.srid == 0 {
@@ -161,7 +161,7 @@ impl<'a> Reader<'a> {
 
     fn path(&mut self, element: &'a Element, scope: Scope) -> PgResult<Vec<Coord>> {
         let mut path = Vec::new();
-        for child in &element.children {
+        for child in paced(&element.children) {
             if matches!(&*child.name, "pointProperty" | "pointRep") {
                 let point = child.children_named(&["Point"]).pop().ok_or_else(invalid)?;
                 path.push(self.shape(point, scope)?.coords().next().ok_or_else(invalid)?);
@@ -194,7 +194,7 @@ fn positions(element: &Element) -> Option<Vec<(Coord, Dims)>> {
                 .parse()
                 .ok()
                 .filter(|count| (2..=3).contains(count))?;
-            let words = Vec::from_iter(element.text.split_whitespace());
+            let words = Vec::from_iter(paced(element.text.split_whitespace()));
             if words.len() % count != 0 || element.name == "pos" && words.len() != count {
                 return None;
             }
@@ -220,7 +220,7 @@ fn positions(element: &Element) -> Option<Vec<(Coord, Dims)>> {
             let usual = |letter| {
                 marks.iter().position(|mark| *mark == letter).map_or(letter, |at| [' ', ',', '.'][at])
             };
-            tuples(&String::from_iter(element.text.trim().chars().map(usual)))
+            tuples(&String::from_iter(paced(element.text.trim().chars()).map(usual)))
         }
         _ => Some(Vec::new()),
     }
@@ -241,5 +241,5 @@ fn joined(segments: Vec<Shape>, dims: Dims) -> Option<Shape> {
 }
 
 fn invalid() -> PgError {
-    error("invalid GML representation")
+    error("the text is not a geometry in GML")
 }

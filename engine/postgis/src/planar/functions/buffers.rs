@@ -31,7 +31,7 @@ pub fn define(x: &mut Definition) {
 
 /// `ST_Buffer`, with options such as `quad_segs=4 endcap=flat`.
 fn buffer(g: &Geometry, radius: f64, options: &str) -> PgResult<Geometry> {
-    require(radius.is_finite(), "distance must be a finite value")?;
+    require(radius.is_finite(), "the width is infinite or NaN")?;
     let area = outline::buffer(&Parts::of(&g.shape)?, radius, style(options)?)?;
     Ok(flat_result(g.srid, Parts::of_polygons(area).shape_or_empty(Kind::Polygon)))
 }
@@ -40,9 +40,9 @@ pub fn offset_curve(g: Geometry, width: f64, options: &str) -> PgResult<Geometry
     if width == 0.0 || g.is_empty() {
         return Ok(g);
     }
-    require(width.is_finite(), "distance must be a finite value")?;
+    require(width.is_finite(), "the width is infinite or NaN")?;
     let (parts, style) = (Parts::of(&g.shape)?, style(options)?);
-    require(!parts.lines.is_empty(), "lwgeom_offsetcurve: input is not linear")?;
+    require(!parts.lines.is_empty(), "only lines have offset curves")?;
     let curves: Vec<_> =
         parts.lines.iter().map(|line| outline::offset_curve(line, width, style)).collect::<PgResult<_>>()?;
     Ok(flat_result(g.srid, Parts::of_lines(curves.concat()).shape_or_empty(Kind::LineString)))
@@ -52,33 +52,32 @@ fn style(options: &str) -> PgResult<Style> {
     let mut style = Style::default();
     for option in options.split_whitespace() {
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
-        let invalid = |what: &str, given: &str, accepted: &str| {
-            error(format!("Invalid {what}: {given} (accept: {accepted})"))
-        };
-        let number = || value.parse::<f64>().map_err(|_| invalid(name, value, "a number"));
+        let invalid =
+            |accepted: &str| error(format!("the buffer option {name} takes {accepted}, not \"{value}\""));
+        let number = || value.parse::<f64>().map_err(|_| invalid("a number"));
         match (name, value) {
-            (_, "") => return Err(error(format!("Missing value for buffer parameter {name}"))),
+            (_, "") => return Err(error(format!("the buffer option {name} lacks its value"))),
             ("quad_segs", _) => style.quadrant_segments = (number()? as u32).max(1) as usize,
             ("mitre_limit" | "miter_limit", _) => style.mitre_limit = number()?,
             ("endcap", "round") => style.cap = Cap::Round,
             ("endcap", "flat" | "butt") => style.cap = Cap::Flat,
             ("endcap", "square") => style.cap = Cap::Square,
             ("endcap", _) => {
-                return Err(invalid("buffer end cap style", value, "'round', 'flat', 'butt' or 'square'"));
+                return Err(invalid("round, square, flat or butt"));
             }
             ("join", "round") => style.join = Join::Round,
             ("join", "mitre" | "miter") => style.join = Join::Mitre,
             ("join", "bevel") => style.join = Join::Bevel,
             ("join", _) => {
-                return Err(invalid("buffer join style", value, "'round', 'mitre', 'miter' or 'bevel'"));
+                return Err(invalid("round, bevel, mitre or miter"));
             }
             ("side", "both") => style.side = Side::Both,
             ("side", "left") => style.side = Side::Left,
             ("side", "right") => style.side = Side::Right,
-            ("side", _) => return Err(invalid("side parameter", value, "'right', 'left', 'both'")),
+            ("side", _) => return Err(invalid("both, left or right")),
             _ => {
-                let names = "'endcap', 'join', 'mitre_limit', 'miter_limit', 'quad_segs' and 'side'";
-                return Err(invalid("buffer parameter", name, names));
+                return Err(error(format!("there is no buffer option {name}"))
+                    .hint("The options are quad_segs, side, endcap, join and mitre_limit."));
             }
         }
     }

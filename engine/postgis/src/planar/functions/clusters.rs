@@ -43,7 +43,7 @@ struct Neighbourhood {
 
 impl Neighbourhood {
     fn new(members: impl Iterator<Item = PgResult<Parts>>, reach: f64) -> PgResult<Neighbourhood> {
-        require(reach >= 0.0, "Tolerance must be a positive number")?;
+        require(reach >= 0.0, "the distance within a cluster is negative or NULL")?;
         let members: Vec<Indexed> = members.map(|parts| parts.map(Indexed::new)).collect::<PgResult<_>>()?;
         Ok(Neighbourhood { tree: box_tree(&members), members, reach })
     }
@@ -130,8 +130,7 @@ fn by_density(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
     let Some(first) = rows.first() else { return Ok(Vec::new()) };
     let (reach, least): (Option<f64>, Option<i32>) = (argument(first, 1)?, argument(first, 2)?);
     let members = Neighbourhood::new(rows.iter().map(|row| parts_of_row(row)), reach.unwrap_or(-1.0))?;
-    let least =
-        usize::try_from(least.unwrap_or(-1)).map_err(|_| error("Minpoints must be a positive number"))?;
+    let least = usize::try_from(least.unwrap_or(-1)).map_err(|_| error("minpoints is negative or NULL"))?;
     let labels =
         members.labels(least)?.into_iter().zip(rows).map(|(label, row)| label.filter(|_| !row[0].is_null()));
     let mut number = numbering();
@@ -162,6 +161,6 @@ fn weighted_center(g: &Geometry) -> PgResult<Option<Coord>> {
     let center = if g.dims.z { bounds.min.zip(bounds.max, f64::midpoint) } else { centroid.0.into() };
     let weight = if g.dims.m && g.kind() == Kind::Point { bounds.min.m } else { 1.0 };
     require(weight > 0.0, "ST_ClusterKMeans: the weight in M must be greater than 0")?;
-    require(center.z.abs() + weight <= MAX_COORDINATE, "Geometry contains invalid coordinates")?;
+    require(center.z.abs() + weight <= MAX_COORDINATE, "cannot compute with these coordinates")?;
     Ok(Some(Coord { m: weight, ..center }))
 }

@@ -86,7 +86,7 @@ fn start_at_least(LineString(ring): &mut LineString) {
 }
 
 fn subdivide(g: &Geometry, most: i32, grid: Option<f64>) -> PgResult<Vec<Geometry>> {
-    require(most >= 5, "lwgeom_subdivide_prec: cannot subdivide to fewer than 5 vertices per output")?;
+    require(most >= 5, "maxvertices must be 5 or more")?;
     let (parts, mut pieces) = (Parts::of(&g.shape)?, Vec::new());
     let highest = parts.dimension().unwrap_or(0);
     let mut pending: Vec<(Parts, usize)> = singles(parts.only(highest)).rev().map(|one| (one, 0)).collect();
@@ -156,15 +156,15 @@ fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
             (Shape::LineString(line), Some(0)) => pieces.extend(split_at_points(line, &cutting.points)),
             (Shape::LineString(_), Some(_)) => {
                 let shared = overlay(&parts, &edges, Operation::Intersection)?.lines;
-                require(shared.is_empty(), "Splitter line has linear intersection with input")?;
+                require(shared.is_empty(), "the blade runs along the line that it is to split")?;
                 pieces.extend(overlay(&parts, &edges, Operation::Difference)?.members());
             }
             (Shape::Polygon(_), Some(1)) => pieces.extend(split_area(parts, &edges)?),
             (Shape::LineString(_) | Shape::Polygon(_), _) => {
-                let what = if leaf.kind() == Kind::Polygon { "Polygon" } else { "Line" };
-                return Err(error(format!("Splitting a {what} by a {} is unsupported", blade.kind().name())));
+                let what = if leaf.kind() == Kind::Polygon { "Polygon" } else { "LineString" };
+                return Err(error(format!("a {} cannot split a {what}", blade.kind().name())));
             }
-            _ => return Err(error(format!("Splitting of {} geometries is unsupported", leaf.kind().name()))),
+            _ => return Err(error(format!("a {} cannot be split", leaf.kind().name()))),
         }
     }
     let pieces = Shape::Collection(Kind::GeometryCollection, pieces);
@@ -175,7 +175,7 @@ fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
 fn wrapped(mut g: Geometry, at: f64, by: f64) -> PgResult<Geometry> {
     let Some(Bounds { min, max }) = g.shape.bounds().filter(|_| by != 0.0) else { return Ok(g) };
     if let Some(kind) = g.shape.kind_outside(&[]) {
-        return Err(error(format!("Wrapping of {} geometries is unsupported", kind.name())));
+        return Err(error(format!("a {} cannot be wrapped", kind.name())));
     }
     let mut shift = |piece: &mut Shape| {
         let past = piece.bounds().map_or(0.0, |own| (own.min.x.midpoint(own.max.x) - at) * by.signum());

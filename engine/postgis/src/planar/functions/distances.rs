@@ -9,16 +9,12 @@ use crate::planar::distance::{self as plane, Pair, samples, span};
 use crate::planar::parts::Parts;
 use crate::planar::prepared::{Operand, of_operands};
 use crate::planar::segments::{gap, window};
-use crate::planar::{arcs, check_limit, check_vertices, distance_3d as space, is_in_range};
+use crate::planar::{arcs, check_vertices, claim_vertices, distance_3d as space, is_in_range};
 use crate::scalar;
-use geo::line_measures::FrechetDistance;
-use geo::{Euclidean, LineString};
+
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::Env;
-
-/// `geo` compares every pair and cannot be cancelled.
-const MAX_FRECHET_PAIRS: usize = 400_000_000;
 
 pub fn define(x: &mut Definition) {
     x.function(&format!("st_distance({PAIR}) float8"), of_operands!(|a, b| distance(a, b)));
@@ -149,7 +145,7 @@ fn farthest(a: Operand, b: Operand) -> PgResult<Option<Pair>> {
 }
 
 fn is_within(a: Operand, b: Operand, limit: f64) -> PgResult<bool> {
-    a.stored.check_same_srid(&b.stored, "LWGEOM_dwithin")?;
+    a.stored.check_same_srid(&b.stored, "ST_DWithin")?;
     if let (Some(a), Some(b)) = (a.stored.point(), b.stored.point()) {
         return at_most(Some(distance_2d(a, b)), limit);
     }
@@ -159,7 +155,7 @@ fn is_within(a: Operand, b: Operand, limit: f64) -> PgResult<bool> {
 }
 
 fn at_most(distance: Option<f64>, limit: f64) -> PgResult<bool> {
-    require(limit >= 0.0 || limit.is_nan(), "Tolerance cannot be less than zero")?;
+    require(limit >= 0.0 || limit.is_nan(), "the distance is negative")?;
     Ok(distance.is_some_and(|distance| distance <= limit))
 }
 
@@ -170,25 +166,24 @@ fn line(srid: i32, ends: impl IntoIterator<Item = geo::Coord>) -> Geometry {
 /// Into how many steps each segment is divided. None if either geometry is empty.
 fn steps(a: Operand, b: Operand, fraction: f64, function: &str) -> PgResult<Option<usize>> {
     a.stored.check_same_srid(&b.stored, function)?;
-    require(fraction > 0.0 && fraction <= 1.0, "Fraction is not in range (0.0 - 1.0]")?;
+    require(fraction > 0.0 && fraction <= 1.0, "the fraction must be above 0 and at most 1")?;
     Ok((!a.stored.is_empty() && !b.stored.is_empty()).then_some(fraction.recip().round() as usize))
 }
 
 fn hausdorff(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
-    let Some(steps) = steps(a, b, fraction, "hausdorffdistance")? else { return Ok(None) };
+    let Some(steps) = steps(a, b, fraction, "ST_HausdorffDistance")? else { return Ok(None) };
     plane::hausdorff(&a.prepared()?.indexed, &b.prepared()?.indexed, steps).map(Some)
 }
 
 fn frechet(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f64>> {
     let Some(steps) = steps(a, b, fraction, "ST_FrechetDistance")? else { return Ok(None) };
-    let sampled = |of: Operand| -> PgResult<LineString> {
+    let sampled = |of: Operand| -> PgResult<Vec<geo::Coord>> {
         let indexed = &of.prepared()?.indexed;
         check_vertices(indexed.vertices.saturating_mul(steps))?;
+        claim_vertices(indexed.vertices * steps)?;
         Ok(samples(&indexed.parts, steps).collect())
     };
-    let (a, b) = (sampled(a)?, sampled(b)?);
-    check_limit(a.0.len() * b.0.len(), MAX_FRECHET_PAIRS, "pairs of vertices")?;
-    Ok(Some(Euclidean.frechet_distance(&a, &b)))
+    Ok(Some(plane::frechet(&sampled(a)?, &sampled(b)?)))
 }
 
 type Search = fn(&Shape, &Shape) -> PgResult<Option<space::Pair>>;
@@ -200,10 +195,7 @@ fn in_space(env: &dyn Env, a: &Geometry, b: &Geometry, search: Search) -> PgResu
     if a.dims.z && b.dims.z {
         return search(&first, &second);
     }
-    notice(
-        env,
-        "One or both of the geometries is missing z-value. The unknown z-value will be regarded as \"any value\"",
-    );
+    notice(env, "a geometry without Z is taken to be at every height");
     // M is interpolated but not measured, so it can carry the height.
     for shape in [&mut first, &mut second] {
         shape.to_mut().edit_coords(|at| (at.z, at.m) = (0.0, at.z));

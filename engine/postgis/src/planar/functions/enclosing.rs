@@ -2,6 +2,7 @@
 
 use super::require;
 use super::triangles::mesh;
+use crate::calls::paced;
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::concave::eroded;
 use crate::planar::convert::{flat_result, point, result_from};
@@ -73,7 +74,7 @@ fn circle_row(
 }
 
 fn concave_hull(parts: Parts, ratio: f64, allow_holes: bool) -> PgResult<Parts> {
-    require((0.0..=1.0).contains(&ratio), "Edge length ratio must be in range [0,1]")?;
+    require((0.0..=1.0).contains(&ratio), "the ratio of a concave hull must be from 0 to 1")?;
     let (convex, sites) = (convex_hull(&parts), sites(&parts));
     if ratio == 1.0 || convex.polygons.is_empty() {
         return Ok(convex);
@@ -99,7 +100,7 @@ fn polygon_around_circle(g: &Geometry, quadrant_segments: i32) -> PgResult<Shape
     if radius == 0.0 {
         return Ok(point(center));
     }
-    require(quadrant_segments > 0, "Need at least one segment per quarter-circle.")?;
+    require(quadrant_segments > 0, "segs_per_quarter must be 1 or more")?;
     let sides = 4 * quadrant_segments as usize;
     check_vertices(sides)?;
     claim_vertices(sides)?;
@@ -107,7 +108,7 @@ fn polygon_around_circle(g: &Geometry, quadrant_segments: i32) -> PgResult<Shape
     let corner = |index: usize| {
         center + geo::Coord::from((index as f64 * step).sin_cos()) * (radius / (step / 2.0).cos())
     };
-    Ok(Shape::Polygon(vec![(0..sides).chain([0]).map(|index| corner(index).into()).collect()]))
+    Ok(Shape::Polygon(vec![paced(0..sides).chain([0]).map(|index| corner(index).into()).collect()]))
 }
 
 /// Of points and lines, the largest empty circle with its center in their convex hull.

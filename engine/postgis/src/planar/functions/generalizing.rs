@@ -1,13 +1,13 @@
 //! Removing, adding and snapping the vertices of lines and rings.
 
-use super::{PAIR, check_srids, require};
+use super::{PAIR, require};
 use crate::calls::error;
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::convert::{distance_2d, flat, interpolate, result_from, straightened};
 use crate::planar::corners::{effective_areas, polygon_hulls};
 use crate::planar::hulls::sites;
 use crate::planar::parts::Parts;
-use crate::planar::segments::{fraction_on, key, segment_tree, widened, window_of};
+use crate::planar::segments::{Paced, Site, fraction_on, key, segment_tree, site_tree, widened, window_of};
 use crate::planar::simplify::{Role, map_paths, simplify, simplify_preserving_topology};
 use crate::planar::{check_vertices, claim_vertices};
 use crate::scalar;
@@ -58,7 +58,7 @@ pub fn define(x: &mut Definition) {
 }
 
 fn preserving(g: &Geometry, tolerance: f64) -> PgResult<Geometry> {
-    require(tolerance >= 0.0, "Tolerance must be non-negative")?;
+    require(tolerance >= 0.0, "the tolerance is negative")?;
     Parts::of(&g.shape)?;
     Ok(g.with(match simplify_preserving_topology(&*straightened(&g.shape)?, tolerance)? {
         Shape::Collection(kind, mut members) if members.len() == 1 && kind <= Kind::MultiPolygon => {
@@ -89,7 +89,10 @@ fn by_area(g: &Geometry, threshold: f64, sets_m: bool) -> PgResult<Geometry> {
 
 fn polygon_hull(g: Geometry, fraction: f64, is_outer: bool) -> PgResult<Geometry> {
     let kind = straightened(&g.shape)?.kind();
-    require(matches!(kind, Kind::Polygon | Kind::MultiPolygon), "Input geometry must be polygonal")?;
+    require(
+        matches!(kind, Kind::Polygon | Kind::MultiPolygon),
+        "ST_SimplifyPolygonHull takes only polygons",
+    )?;
     if fraction >= 1.0 {
         return Ok(g);
     }
@@ -125,7 +128,7 @@ fn smooth(g: &Geometry, rounds: i32, keep_ends: bool) -> PgResult<Geometry> {
 
 fn segmentize(g: &Geometry, longest: f64) -> PgResult<Geometry> {
     if longest <= 0.0 && !matches!(g.kind(), Kind::Point | Kind::MultiPoint) {
-        return Err(error(format!("ST_Segmentize: invalid max_distance {longest} (must be >= 0)")));
+        return Err(error("the greatest length of a segment must be above 0"));
     }
     let mut count: usize = 0;
     let shape = map_paths(&g.shape, &mut |path, _| {
@@ -143,9 +146,14 @@ fn segmentize(g: &Geometry, longest: f64) -> PgResult<Geometry> {
 }
 
 fn snap(g: &Geometry, to: &Geometry, tolerance: f64) -> PgResult<Geometry> {
-    check_srids(g, to, "lwgeom_snap")?;
+    if g.srid != to.srid {
+        return Err(error(format!(
+            "lwgeom_snap: Operation on mixed SRID geometries ({} != {})",
+            g.srid, to.srid
+        )));
+    }
     Parts::of(&g.shape)?;
-    let targets = RTree::bulk_load(sites(&Parts::of(&to.shape)?).into_iter().map(Into::into).collect());
+    let targets = site_tree(sites(&Parts::of(&to.shape)?));
     let mut shape =
         map_paths(&*straightened(&g.shape)?, &mut |path, _| snap_path(path, &targets, tolerance))?;
     shape.edit_leaves(&mut |leaf| {
@@ -156,13 +164,13 @@ fn snap(g: &Geometry, to: &Geometry, tolerance: f64) -> PgResult<Geometry> {
     Ok(g.with(shape))
 }
 
-fn snapped(at: Coord, targets: &RTree<[f64; 2]>, tolerance: f64) -> Option<Coord> {
-    let &[x, y] = targets.nearest_neighbor([at.x, at.y])?;
+fn snapped(at: Coord, targets: &RTree<Site>, tolerance: f64) -> Option<Coord> {
+    let &Paced([x, y]) = targets.nearest_neighbor([at.x, at.y])?;
     Some(Coord { x, y, ..at }).filter(|target| distance_2d(at, *target) < tolerance)
 }
 
 /// Each target draws the nearest vertex. Those that draw none are added to their nearest segment.
-fn snap_path(original: &[Coord], targets: &RTree<[f64; 2]>, tolerance: f64) -> PgResult<Vec<Coord>> {
+fn snap_path(original: &[Coord], targets: &RTree<Site>, tolerance: f64) -> PgResult<Vec<Coord>> {
     let (mut path, mut taken) = (original.to_vec(), FxHashSet::default());
     let mut moves: Vec<_> = (0..path.len())
         .filter_map(|index| Some((index, snapped(path[index], targets, tolerance)?)))
@@ -182,9 +190,8 @@ fn snap_path(original: &[Coord], targets: &RTree<[f64; 2]>, tolerance: f64) -> P
     let tree = segment_tree([&line]);
     let mut places: Vec<(usize, f64, Coord)> =
         path.iter().enumerate().map(|(index, at)| (index, 0.0, *at)).collect();
-    for &[x, y] in targets
-        .locate_in_envelope(widened(window, tolerance))
-        .filter(|at| !taken.contains(&key((**at).into())))
+    for &Paced([x, y]) in
+        targets.locate_in_envelope(widened(window, tolerance)).filter(|at| !taken.contains(&key(at.0.into())))
     {
         interrupts::check()?;
         if let Some((near, squared)) = tree.nearest_neighbor_with_distance_2([x, y])

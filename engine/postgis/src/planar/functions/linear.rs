@@ -3,7 +3,7 @@
 use super::buffers::offset_curve;
 use super::measures::length_3d;
 use super::{PAIR, require};
-use crate::calls::{error, notice};
+use crate::calls::{error, notice, progress};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::planar::convert::{
     distance_2d, interpolate, length_2d, line_of, narrowest, point, point_of, total,
@@ -36,12 +36,12 @@ pub fn define(x: &mut Definition) {
     );
     x.function(
         &format!("st_linelocatepoint({PAIR}) float8"),
-        scalar!(|line: Geometry, at: Geometry| locate(&line, &at, "line_locate_point")?.map(|found| found.0)),
+        scalar!(|line: Geometry, at: Geometry| locate(&line, &at, "ST_LineLocatePoint")?.map(|found| found.0)),
     );
     x.function(
         "st_interpolatepoint(line geometry, point geometry) float8",
         scalar!(|line: Geometry, at: Geometry| {
-            require(line.dims.m, "ST_InterpolatePoint only accepts geometries that have an M dimension")?;
+            require(line.dims.m, "ST_InterpolatePoint needs a line with M")?;
             locate(&line, &at, "ST_InterpolatePoint")?.map(|found| found.1.m)
         }),
     );
@@ -56,14 +56,14 @@ pub fn define(x: &mut Definition) {
     x.function(
         "st_locatebetween(geometry geometry, frommeasure float8, tomeasure float8, leftrightoffset float8 = 0.0) geometry",
         scalar!(|g: Geometry, from: f64, to: f64, offset: f64| {
-            require(g.dims.m, "This function only accepts geometries that have an M dimension.")?;
+            require(g.dims.m, "ST_LocateBetween needs a geometry with M")?;
             if from == to { locate_along(&g, from, offset) } else { offset_curve(locate_between(&g, Ordinate::M, from, to)?, offset, "") }
         }),
     );
     x.function(
         "st_locatebetweenelevations(geometry geometry, fromelevation float8, toelevation float8) geometry",
         scalar!(|g: Geometry, from: f64, to: f64| {
-            require(g.dims.z, "This function only accepts geometries with Z dimensions.")?;
+            require(g.dims.z, "ST_LocateBetweenElevations needs a geometry with Z")?;
             locate_between(&g, Ordinate::Z, from, to)
         }),
     );
@@ -93,6 +93,7 @@ pub enum Ordinate {
 
 impl Ordinate {
     fn of(self, at: Coord) -> f64 {
+        progress(1);
         [at.x, at.y, at.z, at.m][self as usize]
     }
 
@@ -158,8 +159,8 @@ impl Ruler<'_> {
     }
 }
 
-fn check_fraction(fraction: f64, complaint: &str) -> PgResult<()> {
-    require((0.0..=1.0).contains(&fraction), complaint)
+fn check_fraction(fraction: f64) -> PgResult<()> {
+    require((0.0..=1.0).contains(&fraction), "a fraction of a line must be from 0 to 1")
 }
 
 fn point_or_line(path: Vec<Coord>) -> Shape {
@@ -167,8 +168,8 @@ fn point_or_line(path: Vec<Coord>) -> Shape {
 }
 
 fn points_along(g: &Geometry, fraction: f64, repeat: bool, length: Length) -> PgResult<Geometry> {
-    check_fraction(fraction, "line_interpolate_point: 2nd arg isn't within [0,1]")?;
-    let ruler = Ruler::by_length(line_of(g, "line_interpolate_point: 1st arg isn't a line")?, length);
+    check_fraction(fraction)?;
+    let ruler = Ruler::by_length(line_of(g, "points are interpolated only along a linestring")?, length);
     let count = if repeat && fraction > 0.0 { fraction.recip() as usize } else { 1 };
     check_vertices(count)?;
     claim_vertices(count)?;
@@ -180,12 +181,12 @@ fn points_along(g: &Geometry, fraction: f64, repeat: bool, length: Length) -> Pg
 }
 
 fn substring(g: &Geometry, from: f64, to: f64) -> PgResult<Option<Geometry>> {
-    check_fraction(from, "line_interpolate_point: 2nd arg isn't within [0,1]")?;
-    check_fraction(to, "line_interpolate_point: 3rd arg isn't within [0,1]")?;
-    require(from <= to, "2nd arg must be smaller then 3rd arg")?;
+    check_fraction(from)?;
+    check_fraction(to)?;
+    require(from <= to, "the substring ends before it begins")?;
     require(
         matches!(g.kind(), Kind::LineString | Kind::MultiLineString),
-        "line_substring: 1st arg isn't a line",
+        "ST_LineSubstring takes only linestrings",
     )?;
     let (whole, mut before, mut pieces) = (total(g.shape.paths().map(length_2d)), 0.0, Vec::new());
     for path in g.shape.paths().filter(|path| !path.is_empty()) {
@@ -207,8 +208,10 @@ fn substring(g: &Geometry, from: f64, to: f64) -> PgResult<Option<Geometry>> {
 
 /// The first point of the line that is nearest to `at`, with the fraction of the length before it.
 fn locate(line: &Geometry, at: &Geometry, function: &str) -> PgResult<Option<(f64, Coord)>> {
-    let path = line_of(line, &format!("{function}: 1st arg isn't a line"))?;
-    let Some(target) = point_of(at, &format!("{function}: 2nd arg isn't a point"))? else { return Ok(None) };
+    let path = line_of(line, &format!("{function} searches only a linestring"))?;
+    let Some(target) = point_of(at, &format!("{function} searches only for a point"))? else {
+        return Ok(None);
+    };
     line.check_same_srid(at, function)?;
     let foot = |ends: &[Coord]| {
         let (from, to) = (ends[0], ends[ends.len() - 1]);
@@ -224,7 +227,7 @@ fn locate(line: &Geometry, at: &Geometry, function: &str) -> PgResult<Option<(f6
 
 fn add_measure(mut g: Geometry, from: f64, to: f64) -> PgResult<Geometry> {
     let is_line = matches!(g.kind(), Kind::LineString | Kind::MultiLineString);
-    require(is_line, "Only LINESTRING and MULTILINESTRING are supported")?;
+    require(is_line, "ST_AddMeasure takes only linestrings")?;
     // A line of no length is measured by its vertices.
     let has_length = g.shape.paths().any(|path| length_2d(path) > 0.0);
     let length: Length = if has_length { length_2d } else { |path| path.len().saturating_sub(1) as f64 };
@@ -241,7 +244,7 @@ fn add_measure(mut g: Geometry, from: f64, to: f64) -> PgResult<Geometry> {
 fn locate_along(g: &Geometry, measure: f64, offset: f64) -> PgResult<Geometry> {
     require(g.dims.m, "Input geometry does not have a measure dimension")?;
     if let Some(other) = g.shape.leaves().map(Shape::kind).find(|kind| *kind > Kind::LineString) {
-        return Err(error(format!("Only linear geometries are supported, {} provided.", other.name())));
+        return Err(error(format!("ST_LocateAlong cannot search a {}", other.name())));
     }
     let segments = g.shape.paths().flat_map(|path| path.windows(path.len().clamp(1, 2)));
     let mut found = Vec::new();
@@ -262,7 +265,7 @@ fn locate_along(g: &Geometry, measure: f64, offset: f64) -> PgResult<Geometry> {
 
 fn locate_between(g: &Geometry, ordinate: Ordinate, from: f64, to: f64) -> PgResult<Geometry> {
     if let Some(kind) = g.shape.kind_outside(&[Kind::Triangle, Kind::Tin, Kind::PolyhedralSurface]) {
-        return Err(error(format!("This function does not accept {} geometries.", kind.name())));
+        return Err(error(format!("a {} cannot be cut to a range of Z or M", kind.name())));
     }
     let stretches = |path: &[Coord]| clip_to_range(path, ordinate, [from.min(to), from.max(to)]);
     // As the manual warns, joining the stretches of a ring that is not convex may make it invalid.
@@ -312,15 +315,18 @@ fn is_trajectory(env: &dyn Env, g: &Geometry) -> bool {
 fn closest_approach(a: &Geometry, b: &Geometry) -> PgResult<Option<(f64, f64)>> {
     fn timed(g: &Geometry) -> PgResult<Ruler<'_>> {
         require(g.dims.m, "Both input geometries must have a measure dimension")?;
-        let path = line_of(g, "Both input geometries must be linestrings")?;
-        require(path.len() > 1, "Both input lines must have at least 2 points")?;
+        let path = line_of(g, "a trajectory must be a linestring")?;
+        require(path.len() > 1, "a trajectory needs two points or more")?;
         Ok(Ruler { path, marks: path.iter().map(|at| at.m).collect() })
     }
     let (a, b) = (timed(a)?, timed(b)?);
     let shared = a.marks[0].max(b.marks[0])..=a.end().min(b.end());
     let mut times: Vec<f64> =
         a.marks.iter().chain(&b.marks).copied().filter(|time| shared.contains(time)).collect();
-    times.sort_by(f64::total_cmp);
+    times.sort_by(|a, b| {
+        progress(1);
+        a.total_cmp(b)
+    });
     let nearest = times.windows(2).map(|ends| {
         let apart = [ends[0], ends[1]].map(|time| Coord { m: time, ..minus(a.at(time), b.at(time)) });
         let least = interpolate(apart[0], apart[1], space::fraction_on(apart, Coord::default()));

@@ -18,7 +18,7 @@ use redoubt_extensions::definition::Definition;
 use redoubt_functions::interrupts;
 use std::f64::consts::TAU;
 
-const ONLY_POINTS: &str = "Argument must be POINT geometries";
+const ONLY_POINTS: &str = "directions are measured only between points";
 
 pub fn define(x: &mut Definition) {
     for suffix in ["", "2d"] {
@@ -46,8 +46,11 @@ pub fn define(x: &mut Definition) {
     x.function(
         "st_angle(pt1 geometry, pt2 geometry, pt3 geometry, pt4 geometry = 'POINT EMPTY') float8",
         scalar!(|a: Geometry, b: Geometry, c: Geometry, d: Geometry| {
-            require(!(a.is_empty() || b.is_empty() || c.is_empty()), "Empty geometry")?;
-            require(a.srid == c.srid, "Operation on mixed SRID geometries")?;
+            require(
+                !(a.is_empty() || b.is_empty() || c.is_empty()),
+                "ST_Angle needs three points that are not empty",
+            )?;
+            a.check_same_srid(&c, "ST_Angle")?;
             let [a, b, c, d] = if d.is_empty() { [&b, &a, &b, &c] } else { [&a, &b, &c, &d] };
             angle(azimuth_between(a, b)?, azimuth_between(c, d)?)
         }),
@@ -120,8 +123,8 @@ fn azimuth(from: Coord, to: Coord) -> Option<f64> {
 
 fn azimuth_between(a: &Geometry, b: &Geometry) -> PgResult<Option<f64>> {
     let ends = point_of(a, ONLY_POINTS)?.zip(point_of(b, ONLY_POINTS)?);
-    require(a.srid == b.srid, "Operation on mixed SRID geometries")?;
-    ends.map(|(from, to)| azimuth(from, to)).ok_or_else(|| error("Error extracting point"))
+    a.check_same_srid(b, "ST_Azimuth")?;
+    ends.map(|(from, to)| azimuth(from, to)).ok_or_else(|| error("an empty point has no direction"))
 }
 
 /// Clockwise from one azimuth to another.
@@ -140,18 +143,12 @@ fn point_on_surface(g: &Geometry) -> PgResult<Geometry> {
 
 /// Weiszfeld's iteration, with Vardi and Zhang's step away from an input point. M is the weight.
 fn median(g: &Geometry, tolerance: Option<f64>, rounds: i32, must_converge: bool) -> PgResult<Geometry> {
-    require(tolerance.is_none_or(|tolerance| tolerance >= 0.0), "Tolerance must be positive.")?;
-    require(rounds >= 0, "Maximum iterations must be positive.")?;
-    require(
-        matches!(g.kind(), Kind::Point | Kind::MultiPoint),
-        "Unsupported geometry type in ST_GeometricMedian",
-    )?;
+    require(tolerance.is_none_or(|tolerance| tolerance >= 0.0), "the tolerance is negative")?;
+    require(rounds >= 0, "max_iter is negative or NULL")?;
+    require(matches!(g.kind(), Kind::Point | Kind::MultiPoint), "ST_GeometricMedian takes only points")?;
     let weighted = g.shape.coords().map(|at| (at, if g.dims.m { at.m } else { 1.0 }));
     let points: Vec<(Coord, f64)> = weighted.filter(|one| one.1 != 0.0).collect();
-    require(
-        points.iter().all(|one| one.1 > 0.0),
-        "Geometric median input contains points with negative weights",
-    )?;
+    require(points.iter().all(|one| one.1 > 0.0), "a weight in M is negative")?;
     let result = |at| Geometry { srid: g.srid, dims: Dims { m: false, ..g.dims }, shape: Shape::Point(at) };
     let Some(bounds) = g.shape.bounds().filter(|_| !points.is_empty()) else { return Ok(result(None)) };
     let tolerance = tolerance.unwrap_or(span([bounds.min, bounds.max]) * 1e-8);
@@ -169,7 +166,7 @@ fn median(g: &Geometry, tolerance: Option<f64>, rounds: i32, must_converge: bool
     }
     require(
         !must_converge,
-        &format!("Median failed to converge within {tolerance:e} after {rounds} iterations."),
+        &format!("after {rounds} rounds the median still moves by more than {tolerance:e}"),
     )?;
     Ok(result(Some(center)))
 }

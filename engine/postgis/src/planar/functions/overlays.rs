@@ -1,6 +1,6 @@
 //! Overlays, and what is built from noded lines.
 
-use super::{PAIR, check_one_srid, check_srids, require};
+use super::{PAIR, check_one_srid, require};
 use crate::calls::{Geometries, aggregate, argument, gather};
 use crate::formats::wkt;
 use crate::model::{Geometry, Kind, Shape};
@@ -81,7 +81,7 @@ fn define_for_lines(x: &mut Definition) {
     x.function(
         "st_node(g geometry) geometry",
         scalar!(|g: Geometry| {
-            require(dimension(&g.shape) == Some(1), "Noding geometries of dimension != 1 is unsupported")?;
+            require(dimension(&g.shape) == Some(1), "ST_Node takes only lines")?;
             result_from(&[&g], noded(Parts::of(&g.shape)?.only(1))?.shape_or_empty(Kind::MultiLineString))
         }),
     );
@@ -141,12 +141,12 @@ pub fn overlay_at(a: &Parts, b: &Parts, operation: Operation, grid: Option<f64>)
 fn binary(a: &Geometry, b: &Geometry, operation: Operation, grid: Option<f64>) -> PgResult<Geometry> {
     let (of_a, of_b) = (dimension(&a.shape), dimension(&b.shape));
     let (function, dimension, if_b_is_empty, if_a_is_empty) = match operation {
-        Operation::Intersection => ("lwgeom_intersection_prec", of_a.min(of_b), b, a),
-        Operation::Difference => ("lwgeom_difference_prec", of_a, a, a),
-        Operation::Union => ("lwgeom_union_prec", of_a.max(of_b), if a.is_empty() { b } else { a }, b),
-        Operation::SymmetricDifference => ("lwgeom_symdifference_prec", of_a.max(of_b), a, b),
+        Operation::Intersection => ("ST_Intersection", of_a.min(of_b), b, a),
+        Operation::Difference => ("ST_Difference", of_a, a, a),
+        Operation::Union => ("ST_Union", of_a.max(of_b), if a.is_empty() { b } else { a }, b),
+        Operation::SymmetricDifference => ("ST_SymDifference", of_a.max(of_b), a, b),
     };
-    check_srids(a, b, function)?;
+    a.check_same_srid(b, function)?;
     let Some((a_bounds, b_bounds)) = a.shape.bounds().zip(b.shape.bounds()) else {
         return Ok(if b.is_empty() { if_b_is_empty } else { if_a_is_empty }.clone());
     };
@@ -235,8 +235,8 @@ fn polygonize(all: &[Geometry]) -> PgResult<Option<Geometry>> {
 }
 
 fn shared_paths(a: &Geometry, b: &Geometry) -> PgResult<Geometry> {
-    check_srids(a, b, "lwgeom_sharedpaths")?;
-    require([a, b].iter().all(|g| dimension(&g.shape) == Some(1)), "Geometry is not lineal")?;
+    a.check_same_srid(b, "ST_SharedPaths")?;
+    require([a, b].iter().all(|g| dimension(&g.shape) == Some(1)), "ST_SharedPaths takes only lines")?;
     let other = Parts::of(&b.shape)?;
     let tree = segment_tree(&other.lines);
     let runs_along = |path: &LineString| {

@@ -1,9 +1,10 @@
-//! Spatial relationships. Boxes, point location and a search for meeting segments decide most; `geo` relates the rest.
+//! Spatial relationships. Boxes, point location and a search for meeting segments decide most; the rest need a matrix.
 
 use super::{PAIR, require};
 use crate::calls::error;
 use crate::model::Geometry;
 use crate::planar::convert::{flat, line_of};
+use crate::planar::matrix::BoundaryRule;
 use crate::planar::parts::{Indexed, Parts};
 use crate::planar::prepared::{Operand, Prepared, of_operands};
 use crate::planar::relate;
@@ -12,7 +13,7 @@ use crate::scalar;
 use geo::coordinate_position::CoordPos;
 use geo::relate::IntersectionMatrix;
 use geo::{Intersects, Line, Orientation};
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult};
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::{ScalarFn, interrupts};
 
@@ -20,20 +21,20 @@ pub fn define(x: &mut Definition) {
     use Inclusion::{Contains, Covers, Properly};
     let all: [(&str, ScalarFn); 10] = [
         ("intersects", of_operands!(|a, b| intersects(a, b, "ST_Intersects"))),
-        ("contains", of_operands!(|a, b| includes(a, b, Contains, "contains"))),
-        ("within", of_operands!(|a, b| includes(b, a, Contains, "contains"))),
-        ("covers", of_operands!(|a, b| includes(a, b, Covers, "covers"))),
-        ("coveredby", of_operands!(|a, b| includes(b, a, Covers, "coveredby"))),
-        ("containsproperly", of_operands!(|a, b| includes(a, b, Properly, "containsproperly"))),
-        ("touches", of_operands!(|a, b| intersects(a, b, "touches")? && relate(a, b)?.is_touches())),
-        ("crosses", of_operands!(|a, b| intersects(a, b, "crosses")? && relate(a, b)?.is_crosses())),
-        ("overlaps", of_operands!(|a, b| intersects(a, b, "overlaps")? && relate(a, b)?.is_overlaps())),
+        ("contains", of_operands!(|a, b| includes(a, b, Contains, "ST_Contains"))),
+        ("within", of_operands!(|a, b| includes(b, a, Contains, "ST_Within"))),
+        ("covers", of_operands!(|a, b| includes(a, b, Covers, "ST_Covers"))),
+        ("coveredby", of_operands!(|a, b| includes(b, a, Covers, "ST_CoveredBy"))),
+        ("containsproperly", of_operands!(|a, b| includes(a, b, Properly, "ST_ContainsProperly"))),
+        ("touches", of_operands!(|a, b| intersects(a, b, "ST_Touches")? && relate(a, b)?.is_touches())),
+        ("crosses", of_operands!(|a, b| intersects(a, b, "ST_Crosses")? && relate(a, b)?.is_crosses())),
+        ("overlaps", of_operands!(|a, b| intersects(a, b, "ST_Overlaps")? && relate(a, b)?.is_overlaps())),
         ("equals", of_operands!(|a, b| equals(a, b))),
     ];
     for (name, code) in all {
         with_twin(x, &format!("st_{name}({PAIR}) bool"), code);
     }
-    x.function(&format!("st_disjoint({PAIR}) bool"), of_operands!(|a, b| !intersects(a, b, "disjoint")?));
+    x.function(&format!("st_disjoint({PAIR}) bool"), of_operands!(|a, b| !intersects(a, b, "ST_Disjoint")?));
     for rule in ["", ", int4"] {
         x.function(
             &format!("st_relate({PAIR}{rule}) text"),
@@ -42,7 +43,8 @@ pub fn define(x: &mut Definition) {
                 Some(2) => matrix_by_rule(a, b, |_| true),
                 Some(3) => matrix_by_rule(a, b, |ends| ends > 1),
                 Some(4) => matrix_by_rule(a, b, |ends| ends == 1),
-                Some(rule) => Err(error(format!("Invalid boundary node rule {rule}"))),
+                Some(rule) =>
+                    Err(error(format!("the boundary node rule is {rule}, but must be from 1 to 4"))),
             }),
         );
     }
@@ -134,25 +136,28 @@ fn equals(a: Operand, b: Operand) -> PgResult<bool> {
 }
 
 fn relate(a: Operand, b: Operand) -> PgResult<IntersectionMatrix> {
-    relate::matrix(&*a.prepared()?, &*b.prepared()?)
+    let letters = relate::matrix(&*a.prepared()?, &*b.prepared()?)?;
+    letters.parse().map_err(|_| PgError::internal("an intersection matrix is malformed"))
 }
 
 fn matrix_text(a: Operand, b: Operand) -> PgResult<String> {
-    a.stored.check_same_srid(&b.stored, "relate_full")?;
-    let matrix = relate(a, b)?;
-    Ok(relate::text(|in_a, in_b| matrix.get(in_a, in_b)))
+    a.stored.check_same_srid(&b.stored, "ST_Relate")?;
+    relate::matrix(&*a.prepared()?, &*b.prepared()?)
 }
 
-fn matrix_by_rule(a: Operand, b: Operand, rule: relate::BoundaryRule) -> PgResult<String> {
-    a.stored.check_same_srid(&b.stored, "relate_full")?;
-    relate::text_by_rule(&*a.prepared()?, &*b.prepared()?, rule)
+fn matrix_by_rule(a: Operand, b: Operand, rule: BoundaryRule) -> PgResult<String> {
+    a.stored.check_same_srid(&b.stored, "ST_Relate")?;
+    relate::matrix_by_rule(&*a.prepared()?, &*b.prepared()?, rule)
 }
 
 fn matches(matrix: &str, pattern: &str) -> PgResult<bool> {
     if let Some(wrong) = [matrix, pattern].iter().find(|text| text.len() != 9) {
-        return Err(error(format!("Should be length 9, is [{wrong}] instead")));
+        return Err(error(format!("\"{wrong}\" does not have the nine letters of an intersection matrix")));
     }
-    require(matrix.chars().all(|letter| "TF012*tf".contains(letter)), "Unknown dimension symbol")?;
+    require(
+        matrix.chars().all(|letter| "TF012*tf".contains(letter)),
+        "an intersection matrix has only the letters T, F, 0, 1, 2 and *",
+    )?;
     let fits =
         |(is, wanted): (char, char)| wanted == '*' || wanted == is || (wanted == 'T' && is.is_ascii_digit());
     Ok(matrix.to_uppercase().chars().zip(pattern.chars()).all(fits))
@@ -160,7 +165,7 @@ fn matches(matrix: &str, pattern: &str) -> PgResult<bool> {
 
 /// Negative for left. 1 is one crossing, 2 several that end on that side, 3 several that begin there and come back.
 fn crossing_direction(a: &Geometry, b: &Geometry) -> PgResult<i32> {
-    const ONLY_LINES: &str = "This function only accepts LINESTRING as arguments.";
+    const ONLY_LINES: &str = "ST_LineCrossingDirection takes only linestrings";
     a.check_same_srid(b, "ST_LineCrossingDirection")?;
     line_of(a, ONLY_LINES)?;
     let (crossed, mut crossings) = (Indexed::new(Parts::of(&a.shape)?), Vec::new());

@@ -3,7 +3,7 @@
 use super::cutting::clip;
 use super::require;
 use crate::boxes::BoxValue;
-use crate::calls::{aggregate, argument, error, guard};
+use crate::calls::{aggregate, argument, error, guard, progress};
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{flat_result, point};
 use crate::planar::overlay::{Operation, overlay_on_grid};
@@ -20,7 +20,7 @@ use redoubt_error::PgResult;
 use redoubt_extensions::definition::Definition;
 use redoubt_functions::extension::{FromDatum, IntoDatum};
 use redoubt_functions::{
-    AggState, Attribute, CallContext, Datum, Env, InternalState, Jsonb, RecordValue, io, types,
+    AggState, Attribute, CallContext, Datum, Env, InternalState, Jsonb, RecordValue, io, memory, types,
 };
 use rstar::Envelope;
 use rustc_hash::FxHashMap;
@@ -58,7 +58,7 @@ pub fn define(x: &mut Definition) {
             &format!("st_asmvt({}) bytea", arguments[..count].join(", ")),
             ("pgis_asmvt_transfn", add_row),
             ("pgis_asmvt_finalfn", |_, state, _| {
-                state.get::<Layer>().map_or(Vec::new(), Layer::tile).into_datum()
+                state.get::<Layer>().map_or(Ok(Vec::new()), Layer::tile).into_datum()
             }),
         );
     }
@@ -71,10 +71,10 @@ fn in_tile(
     extent: f64,
     margin: Option<f64>,
 ) -> PgResult<Option<Geometry>> {
-    let bounds = bounds.ok_or_else(|| error("ST_AsMVTGeom: Geometric bounds cannot be null"))?.bounds;
+    let bounds = bounds.ok_or_else(|| error("the bounds of a tile are NULL"))?.bounds;
     let (width, height) = (bounds.max.x - bounds.min.x, bounds.max.y - bounds.min.y);
-    require(width > 0.0 && height > 0.0, "ST_AsMVTGeom: Geometric bounds are too small")?;
-    require(extent > 0.0, "ST_AsMVTGeom: Extent must be greater than 0")?;
+    require(width > 0.0 && height > 0.0, "the bounds of a tile have no area")?;
+    require(extent > 0.0, "the extent of a tile must be 1 or more")?;
     let (across, down) = (extent / width, -extent / height);
     let scaled = |at: geo::Coord| geo::Coord {
         x: at.x * across - bounds.min.x * across,
@@ -115,8 +115,8 @@ fn highest(parts: Parts) -> Parts {
 }
 
 fn add_row(ctx: &CallContext<'_>, state: &mut AggState, row: &[Datum]) -> PgResult<()> {
-    let record = argument::<Option<&RecordValue>>(row, 0)
-        .map_err(|_| error("pgis_asmvt_transfn: parameter row cannot be other than a rowtype"))?;
+    let record =
+        argument::<Option<&RecordValue>>(row, 0).map_err(|_| error("ST_AsMVT aggregates only rows"))?;
     let Some(record) = record else { return Ok(()) };
     guard(|| state.get_or_make(|_| Layer::new(ctx.env, &record.desc.attrs, row))?.add(ctx.env, record))
 }
@@ -140,7 +140,7 @@ impl Layer {
     fn new(env: &dyn Env, columns: &[Attribute], arguments: &[Datum]) -> PgResult<Layer> {
         let text = |position| argument::<Option<&str>>(arguments, position);
         let extent = argument::<Option<i32>>(arguments, 2)?.unwrap_or(DEFAULT_EXTENT);
-        require(extent > 0, "mvt_agg_init_context: extent cannot be 0")?;
+        require(extent > 0, "the extent of a tile must be 1 or more")?;
         let (geometry_name, id_name) = (text(3)?, text(4)?);
         let (mut geometry_column, mut id_column, mut properties) = (None, None, Vec::new());
         let mut keys = Numbered::new(|out, key: &String| put_bytes(out, tag::KEY, key.as_bytes()));
@@ -159,9 +159,9 @@ impl Layer {
             }
         }
         let geometry_column =
-            geometry_column.ok_or_else(|| error("parse_column_keys: no geometry column found"))?;
+            geometry_column.ok_or_else(|| error("the rows of a tile lack their geometry"))?;
         if let (Some(name), None) = (id_name, id_column) {
-            return Err(error(format!("mvt_agg_transfn: Could not find column '{name}' of integer type")));
+            return Err(error(format!("the rows of a tile have no integer \"{name}\" to identify them")));
         }
         let name = text(1)?.unwrap_or("default").into();
         Ok(Layer {
@@ -213,7 +213,8 @@ impl Layer {
         Ok(())
     }
 
-    fn tile(&self) -> Vec<u8> {
+    fn tile(&self) -> PgResult<Vec<u8>> {
+        memory::claim(2 * self.grown_bytes())?;
         let (mut head, mut tail, mut tile) = (Vec::new(), Vec::new(), Vec::new());
         if !self.features.is_empty() {
             put_bytes(&mut head, tag::NAME, self.name.as_bytes());
@@ -222,7 +223,7 @@ impl Layer {
             let fields = [&head[..], &self.features, &self.keys.encoded, &self.values.encoded, &tail];
             put_bytes(&mut tile, tag::LAYER, &fields.concat());
         }
-        tile
+        Ok(tile)
     }
 }
 
@@ -268,6 +269,7 @@ impl<T: Eq + Hash> Numbered<T> {
     }
 
     fn number(&mut self, item: T) -> u32 {
+        progress(1);
         let next = self.numbers.len() as u32;
         *self.numbers.entry(item).or_insert_with_key(|item| {
             (self.encode)(&mut self.encoded, item);

@@ -2,13 +2,15 @@
 
 use super::cutting::clip;
 use super::require;
-use crate::calls::error;
+use crate::calls::{error, paced};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::convert::{flat_result, result_from};
 use crate::planar::hulls::{convex_hull, sites};
 use crate::planar::noding::node;
 use crate::planar::parts::{Indexed, Parts};
-use crate::planar::segments::{Window, by_position, edge_key, key, segments, turn, widened};
+use crate::planar::segments::{
+    Paced, Window, by_position, edge_key, key, segments, site_tree, turn, widened,
+};
 use crate::planar::{check_limit, check_vertices, claim_vertices};
 use crate::scalar;
 use geo::{Area, Line, LineString, Orientation, Triangle};
@@ -56,7 +58,7 @@ pub fn define(x: &mut Definition) {
     x.function(
         "st_generatepoints(area geometry, npoints int4, seed int4) geometry",
         scalar!(|g: Geometry, count: i32, seed: i32| {
-            require(seed > 0, "ST_GeneratePoints: seed must be greater than zero")?;
+            require(seed > 0, "the seed must be 1 or more")?;
             random_points(&g, count, seed as u64)
         }),
     );
@@ -83,6 +85,7 @@ fn edges(triangles: &[Triangle]) -> Vec<Line> {
 /// each time with neighbours in a row (Amenta, Choi and Rote, 2003).
 pub fn mesh(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
     check_limit(sites.len(), MAX_SITES, "points to triangulate")?;
+    claim_vertices(sites.len())?;
     let is_sampled = sites.len() > MAX_BULK_SITES;
     if is_sampled {
         sites.sort_by_cached_key(|at| BuildHasherDefault::<DefaultHasher>::new().hash_one(key(*at)));
@@ -95,7 +98,7 @@ pub fn mesh(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::C
     let mut count = sites.len().min(MAX_BULK_SITES);
     let mut mesh = DelaunayTriangulation::bulk_load_stable(sites[..count].to_vec()).map_err(refused)?;
     while count < sites.len() {
-        for site in RTree::bulk_load(sites[count..].iter().take(count).map(|at| [at.x, at.y]).collect()) {
+        for Paced(site) in site_tree(sites[count..].iter().take(count).copied()) {
             interrupts::check()?;
             mesh.insert(geo::Coord::from(site)).map_err(refused)?;
         }
@@ -118,7 +121,7 @@ fn triangles(mesh: &impl Triangulation<Vertex = geo::Coord>) -> Vec<Triangle> {
 }
 
 fn polygons(triangles: &[Triangle]) -> Shape {
-    Parts::of_polygons(triangles.iter().map(|one| one.to_polygon()).collect())
+    Parts::of_polygons(paced(triangles).map(|one| one.to_polygon()).collect())
         .collection(Kind::GeometryCollection)
 }
 
@@ -150,9 +153,9 @@ fn delaunay(g: &Geometry, tolerance: f64, form: i32) -> PgResult<Shape> {
         }
         2 => {
             let ring = |one: &Triangle| one.to_array().into_iter().cycle().take(4).map(Coord::from).collect();
-            Ok(Shape::Collection(Kind::Tin, triangles.iter().map(ring).map(Shape::Triangle).collect()))
+            Ok(Shape::Collection(Kind::Tin, paced(&triangles).map(ring).map(Shape::Triangle).collect()))
         }
-        _ => Err(error(format!("lwgeom_delaunay_triangulation: invalid output type specified {form}"))),
+        _ => Err(error(format!("flags is {form}, but must be 0 for polygons, 1 for lines or 2 for a TIN"))),
     }
 }
 
@@ -204,10 +207,7 @@ fn voronoi(g: &Geometry, tolerance: Option<f64>, extent: Option<Geometry>, kind:
 }
 
 fn random_points(g: &Geometry, count: i32, seed: u64) -> PgResult<Option<Geometry>> {
-    require(
-        matches!(g.kind(), Kind::Polygon | Kind::MultiPolygon),
-        "ST_GeneratePoints: only polygons are supported",
-    )?;
+    require(matches!(g.kind(), Kind::Polygon | Kind::MultiPolygon), "ST_GeneratePoints fills only polygons")?;
     let (triangles, count) = (triangulate_area(g)?, count.max(0) as usize);
     if count == 0 || triangles.is_empty() {
         return Ok(None);
@@ -219,7 +219,7 @@ fn random_points(g: &Geometry, count: i32, seed: u64) -> PgResult<Option<Geometr
         areas_before.push(whole);
         whole += triangle.unsigned_area();
     }
-    let points = (0..count).map(|index| {
+    let points = paced(0..count).map(|index| {
         let hash = |draw: u8| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, index, draw));
         let [which, u, v] = [0, 1, 2].map(|draw| hash(draw) as f64 / u64::MAX as f64);
         let [a, b, c] =

@@ -28,7 +28,7 @@ pub fn define(x: &mut Definition) {
         "st_isvalid(geometry) bool",
         scalar!(ctx, |g: Geometry| {
             let found = located_flaw(&g, 0)?;
-            let report = |(reason, at)| format!("{reason} at or near point {}", place(&at, 17));
+            let report = |(reason, at)| format!("{reason} around ({})", place(&at, 17));
             found.map(|found| notice(ctx.env, report(found))).is_none()
         }),
     );
@@ -91,7 +91,7 @@ fn flaw(shape: &Shape, flags: i32) -> PgResult<Option<Flaw>> {
     }
     let mut rings = shape.leaves().filter(|leaf| leaf.kind() == Kind::Polygon).flat_map(Shape::paths);
     if let Some(open) = rings.find(|ring| matches!(ring, [first, .., last] if !first.same_xy(*last))) {
-        return Ok(Some(("Ring is not closed", open[0].into())));
+        return Ok(Some(("Ring does not end where it begins", open[0].into())));
     }
     find_flaw(&Parts::of(shape)?, flags & ALLOW_INVERTED_RINGS != 0)
 }
@@ -112,7 +112,7 @@ fn is_simple(shape: &Shape) -> PgResult<bool> {
 
 fn is_ring(g: &Geometry) -> PgResult<bool> {
     let line = g.with(straightened(&g.shape)?.into_owned());
-    let path = line_of(&line, "ST_IsRing() should only be called on a linear feature")?;
+    let path = line_of(&line, "ST_IsRing takes only a single line")?;
     Ok(path[0].same_xy(path[path.len() - 1]) && is_simple(&line.shape)?)
 }
 
@@ -129,7 +129,7 @@ fn method(options: &str) -> PgResult<Method> {
             Some(("method", value @ ("linework" | "structure"))) => by_structure = value == "structure",
             Some(("keepcollapsed", value @ ("true" | "false"))) => keep_collapsed = value == "true",
             _ => {
-                return Err(error(format!("Unsupported option '{option}'")).hint(
+                return Err(error(format!("ST_MakeValid has no option \"{option}\"")).hint(
                     "Use method=linework, method=structure, keepcollapsed=true or keepcollapsed=false.",
                 ));
             }

@@ -1,0 +1,77 @@
+//! Locating many points in the same polygons. `geo`'s index of this kind cannot be cancelled while it is built.
+
+use super::parts::rings;
+use super::segments::{segments, turn};
+use crate::calls::progress;
+use geo::coordinate_position::CoordPos;
+use geo::orient::Direction;
+use geo::{Coord, Line, Orient, Orientation, Polygon};
+
+/// How many sides, or spans of the level below, a span covers.
+const FAN_OUT: usize = 4;
+
+/// The least and the greatest Y.
+type Span = [f64; 2];
+
+/// The sides of polygons by height, under a tree of their spans.
+pub struct AreaIndex {
+    /// Each has the interior on its left.
+    sides: Vec<Line>,
+    /// The first level has a span for each side, and the last has a single one.
+    levels: Vec<Vec<Span>>,
+}
+
+impl AreaIndex {
+    pub fn new(polygons: &[Polygon]) -> AreaIndex {
+        let mut sides = Vec::new();
+        for polygon in polygons {
+            sides.extend(segments(rings(&polygon.orient(Direction::Default))).map(|side| side.line));
+        }
+        sides.sort_by(|a, b| {
+            progress(1);
+            (a.start.y + a.end.y).total_cmp(&(b.start.y + b.end.y))
+        });
+        let span = |Line { start, end }: &Line| [start.y.min(end.y), start.y.max(end.y)];
+        let around = |spans: &[Span]| spans.iter().fold(spans[0], |a, b| [a[0].min(b[0]), a[1].max(b[1])]);
+        let levels = std::iter::successors(Some(Vec::from_iter(sides.iter().map(span))), |below| {
+            (below.len() > 1).then(|| below.chunks(FAN_OUT).map(around).collect())
+        });
+        AreaIndex { levels: levels.collect(), sides }
+    }
+
+    pub fn locate(&self, at: Coord) -> CoordPos {
+        match self.winding(at, self.levels.len() - 1, 0) {
+            None => CoordPos::OnBoundary,
+            Some(0) => CoordPos::Outside,
+            Some(_) => CoordPos::Inside,
+        }
+    }
+
+    /// What the sides under one group of spans add to the turns around a point. None if it is on one of them.
+    fn winding(&self, at: Coord, level: usize, first: usize) -> Option<isize> {
+        progress(1);
+        let mut sum = 0;
+        for (index, [low, high]) in (first..).zip(self.levels[level][first..].iter().take(FAN_OUT)) {
+            if *low <= at.y && at.y <= *high {
+                sum += match level {
+                    0 => crossing(self.sides[index], at)?,
+                    _ => self.winding(at, level - 1, index * FAN_OUT)?,
+                };
+            }
+        }
+        Some(sum)
+    }
+}
+
+/// 1 if a side that spans the point's height rises east of it, and -1 if it falls there. Its upper end does not count.
+fn crossing(Line { start, end }: Line, at: Coord) -> Option<isize> {
+    if start.x.max(end.x) < at.x {
+        return Some(0);
+    }
+    match turn(start, end, at) {
+        Orientation::Collinear if start.x.min(end.x) <= at.x => None,
+        Orientation::CounterClockwise if at.y < end.y => Some(1),
+        Orientation::Clockwise if at.y < start.y => Some(-1),
+        _ => Some(0),
+    }
+}

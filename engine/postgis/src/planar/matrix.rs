@@ -1,0 +1,199 @@
+//! The intersection matrix of two shapes that each have one dimension. `geo`'s takes quadratic time for many parts, cannot
+//! be cancelled, and takes the end of a line for an inner point where the line also passes through it.
+//!
+//! No point is computed, so the matrix is exact. A *node* is a vertex of either shape that lies on both outlines. Along a
+//! path, its place in the other shape changes only at nodes and at crossings.
+
+use super::parts::Indexed;
+use super::segments::{Segment, Site, by_angle, by_position, key, site_tree, window};
+use crate::calls::progress;
+use geo::coordinate_position::CoordPos::{self, Inside, OnBoundary, Outside};
+use geo::dimensions::Dimensions::{self, Empty, OneDimensional, TwoDimensional, ZeroDimensional};
+use geo::{Coord, Intersects, Line, LineString, Winding};
+use rstar::{Envelope, RTreeObject};
+use rustc_hash::FxHashSet;
+
+/// By the place in the first shape, then by that in the second.
+pub type Cells = [[Dimensions; 3]; 3];
+/// Whether a point at which so many lines end is on their boundary.
+pub type BoundaryRule = fn(usize) -> bool;
+/// OGC's rule.
+pub const ODD_ENDS: BoundaryRule = |ends| ends % 2 == 1;
+
+/// The places in one shape of a short stretch, of what is on its left, and of what is on its right.
+type Label = [CoordPos; 3];
+
+pub fn cells(shapes: [&Indexed; 2], rule: BoundaryRule) -> Cells {
+    let (nodes, do_cross) = meetings(shapes);
+    let sides = shapes.map(|shape| Side::new(shape, rule));
+    let mut found = Found([[Empty; 3]; 3]);
+    found.add([Outside; 2], TwoDimensional);
+    let mut rays = [Vec::new(), Vec::new()];
+    for &node in &nodes {
+        sides.iter().zip(&mut rays).for_each(|(side, rays)| side.rays_from(node, rays));
+        let place = |own: usize| match &rays[own][..] {
+            around @ [_, ..] if around.iter().all(|ray| ray.label == [Inside; 3]) => Inside,
+            _ => sides[own].place_on_outline(node),
+        };
+        found.add([place(0), place(1)], ZeroDimensional);
+        for ray in rays.iter().flatten() {
+            found.add_stretch(rays.each_ref().map(|rays| label_toward(node, ray.toward, rays)));
+        }
+    }
+    if do_cross {
+        found.add(sides.each_ref().map(|side| side.label(true)[0]), ZeroDimensional);
+    }
+    let nodes = FxHashSet::from_iter(nodes.into_iter().map(key));
+    for (own, other) in [(0, 1), (1, 0)] {
+        let (side, is_apart) = (&sides[own], |at: &Coord| !nodes.contains(&key(*at)));
+        for at in side.shape.parts.first_vertices().chain(side.ends.iter().copied()).filter(is_apart) {
+            found.add(in_order(own, side.place_on_outline(at), shapes[other].locate(at)), ZeroDimensional);
+        }
+        let has_length = |path: &&LineString| path.coords().any(|at| *at != path[0]);
+        let starts = side.shape.parts.paths().filter(has_length).map(|path| path[0]).filter(is_apart);
+        let across = [Inside, Outside].into_iter().filter(|_| do_cross && sides[other].is_area());
+        for place in starts.map(|at| shapes[other].locate(at)).chain(across) {
+            found.add_stretch(in_order(own, side.label(true), [place; 3]));
+        }
+    }
+    found.0
+}
+
+/// Ordered by position.
+pub fn line_boundary(lines: &[LineString], rule: BoundaryRule) -> Vec<Coord> {
+    let mut ends =
+        Vec::from_iter(lines.iter().flat_map(|line| [line.0.first(), line.0.last()]).flatten().copied());
+    ends.sort_by(by_position);
+    ends.chunk_by(|a, b| a == b).filter(|same| rule(same.len())).map(|same| same[0]).collect()
+}
+
+fn in_order<T>(position: usize, own: T, other: T) -> [T; 2] {
+    if position == 0 { [own, other] } else { [other, own] }
+}
+
+/// The nodes, and whether the outlines cross anywhere else.
+fn meetings(shapes: [&Indexed; 2]) -> (Vec<Coord>, bool) {
+    let (mut nodes, mut seen, mut may_cross) = (Vec::new(), FxHashSet::default(), false);
+    any_pair(shapes, |a, b| {
+        let mut shared = shared_ends(a, b).peekable();
+        may_cross |= shared.peek().is_none();
+        nodes.extend(shared.filter(|at| seen.insert(key(*at))));
+        false
+    });
+    // Two segments may cross just where a third ends.
+    let do_cross = may_cross && {
+        let tree = site_tree(nodes.iter().copied());
+        any_pair(shapes, |a, b| {
+            let is_on_both = |at: &Site| a.intersects(&Coord::from(**at)) && b.intersects(&Coord::from(**at));
+            shared_ends(a, b).next().is_none()
+                && !tree.locate_in_envelope(window(a.start, a.end)).any(is_on_both)
+        })
+    };
+    (nodes, do_cross)
+}
+
+/// Whether a segment of each meet and pass a test, which gets them in either order.
+fn any_pair([a, b]: [&Indexed; 2], mut test: impl FnMut(Line, Line) -> bool) -> bool {
+    let (small, large) = if a.vertices < b.vertices { (a, b) } else { (b, a) };
+    small.window.intersects(&large.window)
+        && small.parts.segments().any(|own| {
+            large.any_segment(own.envelope(), |other| {
+                other.line.intersects(&own.line) && test(own.line, other.line)
+            })
+        })
+}
+
+fn shared_ends(a: Line, b: Line) -> impl Iterator<Item = Coord> {
+    let ends = [(a.start, b), (a.end, b), (b.start, a), (b.end, a)];
+    ends.into_iter().filter(|(end, other)| other.intersects(end)).map(|(end, _)| end)
+}
+
+struct Found(Cells);
+
+impl Found {
+    fn add(&mut self, [in_a, in_b]: [CoordPos; 2], dimension: Dimensions) {
+        progress(1);
+        let cell = &mut self.0[in_a as usize][in_b as usize];
+        *cell = dimension.max(*cell);
+    }
+
+    fn add_stretch(&mut self, [a, b]: [Label; 2]) {
+        for (at, dimension) in [OneDimensional, TwoDimensional, TwoDimensional].into_iter().enumerate() {
+            self.add([a[at], b[at]], dimension);
+        }
+    }
+}
+
+/// One of the two shapes.
+struct Side<'a> {
+    shape: &'a Indexed,
+    /// The boundary of its lines.
+    ends: Vec<Coord>,
+    /// By ring. Empty unless it is an area.
+    is_interior_left: Vec<bool>,
+}
+
+/// A piece of an outline that leaves a node.
+struct Ray {
+    toward: Coord,
+    label: Label,
+}
+
+impl Side<'_> {
+    fn new(shape: &Indexed, rule: BoundaryRule) -> Side<'_> {
+        let rings = shape.parts.polygons.iter().flat_map(|polygon| super::parts::rings(polygon).enumerate());
+        let is_interior_left = rings.map(|(number, ring)| ring.is_ccw() == (number == 0)).collect();
+        Side { shape, ends: line_boundary(&shape.parts.lines, rule), is_interior_left }
+    }
+
+    fn is_area(&self) -> bool {
+        !self.is_interior_left.is_empty()
+    }
+
+    fn place_on_outline(&self, at: Coord) -> CoordPos {
+        let is_end = self.ends.binary_search_by(|end| by_position(end, &at)).is_ok();
+        if self.is_area() || is_end { OnBoundary } else { Inside }
+    }
+
+    /// Of a stretch of its own outline.
+    fn label(&self, is_interior_left: bool) -> Label {
+        match (self.is_area(), is_interior_left) {
+            (false, _) => [Inside, Outside, Outside],
+            (true, true) => [OnBoundary, Inside, Outside],
+            (true, false) => [OnBoundary, Outside, Inside],
+        }
+    }
+
+    /// Replaces the rays by those of a node, counterclockwise.
+    fn rays_from(&self, node: Coord, rays: &mut Vec<Ray>) {
+        rays.clear();
+        self.shape.any_segment(window(node, node), |&Segment { line, path, .. }| {
+            let is_left = self.is_interior_left.get(path) == Some(&true);
+            for (toward, is_left) in [(line.end, is_left), (line.start, !is_left)] {
+                if toward != node && line.intersects(&node) {
+                    rays.push(Ray { toward, label: self.label(is_left) });
+                }
+            }
+            false
+        });
+        rays.sort_by(|a, b| by_angle(node, a.toward, b.toward));
+        // An edge that two polygons share is not valid, but PostGIS takes it for interior.
+        rays.dedup_by(|next, kept| {
+            let is_same = by_angle(node, next.toward, kept.toward).is_eq();
+            if is_same && next.label != kept.label {
+                kept.label = [Inside; 3];
+            }
+            is_same
+        });
+    }
+}
+
+/// Of the stretch that leaves a node in some direction, in the shape that has these rays there.
+fn label_toward(node: Coord, toward: Coord, rays: &[Ray]) -> Label {
+    let up_to = rays.partition_point(|ray| by_angle(node, ray.toward, toward).is_le());
+    match rays[..up_to].last().or(rays.last()) {
+        Some(along) if by_angle(node, along.toward, toward).is_eq() => along.label,
+        Some(on_the_right) => [on_the_right.label[1]; 3],
+        None => [Outside; 3],
+    }
+}
