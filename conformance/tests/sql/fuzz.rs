@@ -2,6 +2,10 @@
 //!
 //! Valid samples from `conformance/fuzz` are mutated under a seed. `make fuzz` sets `FUZZ_SEEDS=a..b`.
 
+mod archive;
+mod ldap;
+mod postgis;
+
 use redoubt_conformance::raw_client::{Message, RawClient, message};
 use redoubt_conformance::{Server, scratch_dir};
 use std::collections::BTreeMap;
@@ -17,6 +21,8 @@ struct Fuzzer {
     server: Server,
     client: RawClient,
     state: u64,
+    /// Whether an error tells of a fault in the server.
+    is_internal: fn(&str) -> bool,
     /// One input for each way of failing.
     findings: BTreeMap<String, String>,
 }
@@ -28,8 +34,13 @@ impl Fuzzer {
             seeds.split("..").map(|bound| bound.parse().expect("FUZZ_SEEDS=a..b")).collect();
         let server = Server::start(&scratch_dir(name).join("data"));
         server.psql(include_str!("../../fuzz/schema.sql"));
-        let mut fuzzer =
-            Fuzzer { client: RawClient::session(server.port), server, state: 0, findings: BTreeMap::new() };
+        let mut fuzzer = Fuzzer {
+            client: RawClient::session(server.port),
+            server,
+            state: 0,
+            is_internal: |error| error.starts_with("XX"),
+            findings: BTreeMap::new(),
+        };
         for seed in bounds[0]..bounds[1] {
             fuzzer.state = seed;
             round(&mut fuzzer);
@@ -103,7 +114,7 @@ impl Fuzzer {
     fn exchange(&mut self, request: &[u8]) -> Vec<Message> {
         self.client.send_bytes(request);
         let answer = self.client.until_ready();
-        let is_bad = |error: &String| error.starts_with("XX") || error.starts_with("57014");
+        let is_bad = |error: &String| (self.is_internal)(error) || error.starts_with("57014");
         let mut finding =
             answer.iter().filter(|message| message.kind == b'E').map(Message::error).find(is_bad);
         if answer.last().is_none_or(|last| last.kind != b'Z') {
