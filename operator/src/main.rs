@@ -8,6 +8,7 @@ mod error;
 mod kubernetes;
 mod manifests;
 mod observe;
+mod quantity;
 mod reconcile;
 mod record;
 mod refusals;

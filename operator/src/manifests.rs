@@ -4,7 +4,7 @@ mod pods;
 #[cfg(test)]
 mod tests;
 
-use crate::api::{Cluster, Role};
+use crate::api::{Archive, Cluster, Role};
 use crate::config;
 use crate::decide::Kind;
 use crate::record::Record;
@@ -48,6 +48,13 @@ impl Kind {
     }
 }
 
+impl Archive {
+    /// Whether access to it comes with the members' service account.
+    fn uses_role(&self) -> bool {
+        self.url.iter().flat_map(|url| url.split(['?', '&'])).any(|option| option == "credentials=role")
+    }
+}
+
 impl Cluster {
     /// The name of one of its objects.
     pub fn child(&self, suffix: &str) -> String {
@@ -73,16 +80,23 @@ impl Manifests<'_> {
             "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": account },
             "subjects": [{ "kind": "ServiceAccount", "name": account }],
         });
+        let (copies, origin) =
+            (self.record.spec.copies, self.record.origin.iter().map(|(archive, _)| archive));
         vec![
             self.retained("v1", "Secret", "metadata", json!({})),
-            self.owned("v1", "ServiceAccount", "member", json!({})),
+            // The final tasks need it then, and a deletion in the foreground takes what is owned first.
+            match self.record.spec.archive.iter().chain(origin).any(Archive::uses_role) {
+                true => self.retained("v1", "ServiceAccount", "member", json!({})),
+                false => self.owned("v1", "ServiceAccount", "member", json!({})),
+            },
             self.owned(RBAC, "Role", "member", json!({ "rules": [rule] })),
             self.owned(RBAC, "RoleBinding", "member", binding),
             self.service("writer"),
             self.service("readers"),
+            // Kubernetes would subtract `maxUnavailable` from the replicas of only those zones that have a pod.
             // A single copy has no quorum to keep, and must not make its machine impossible to drain.
-            self.budget(Kind::Node, ((self.record.spec.copies - 1) / 2).max(1)),
-            self.budget(Kind::Instance, 1),
+            self.budget(Kind::Node, "minAvailable", if copies == 1 { 0 } else { copies / 2 + 1 }),
+            self.budget(Kind::Instance, "maxUnavailable", 1),
         ]
     }
 
@@ -149,12 +163,12 @@ impl Manifests<'_> {
         )
     }
 
-    fn budget(&self, kind: Kind, max_unavailable: i32) -> Value {
+    fn budget(&self, kind: Kind, bound: &str, pods: i32) -> Value {
         // A node that is not ready yet may be part of the write quorum already.
         let unhealthy = if kind == Kind::Node { "IfHealthyBudget" } else { "AlwaysAllow" };
         let spec = json!({
             "selector": { "matchLabels": self.labels(kind.label()) },
-            "maxUnavailable": max_unavailable,
+            bound: pods,
             "unhealthyPodEvictionPolicy": unhealthy,
         });
         self.owned("policy/v1", "PodDisruptionBudget", kind.label(), json!({ "spec": spec }))

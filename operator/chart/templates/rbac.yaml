@@ -22,7 +22,8 @@ rules:
   # It can grant members only what it has itself, hence update.
   - { apiGroups: [""], resources: [secrets], verbs: [get, create, patch, update, deletecollection] }
   - { apiGroups: [""], resources: [configmaps], verbs: [get, list, create, patch, delete] }
-  - { apiGroups: [""], resources: [services, serviceaccounts], verbs: [get, create, patch] }
+  - { apiGroups: [""], resources: [services], verbs: [get, create, patch] }
+  - { apiGroups: [""], resources: [serviceaccounts], verbs: [get, create, patch, delete] }
   - { apiGroups: [""], resources: [namespaces], verbs: [get] }
   - { apiGroups: [apps], resources: [statefulsets], verbs: [get, create, patch] }
   - { apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [get, create, patch] }

@@ -6,6 +6,7 @@ use super::{
 use crate::api::{Archive, Import};
 use crate::config;
 use crate::decide::Kind;
+use crate::quantity::least;
 use crate::record::digest;
 use crate::sql::uri_part;
 use serde_json::{Value, json};
@@ -14,6 +15,8 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The image's user and group `redoubt`.
 const USER_ID: u32 = 999;
+/// What a task requests, and the most that it needs unless it is an import.
+const TASK_RESOURCES: [(&str, &str, &str); 2] = [("cpu", "50m", "500m"), ("memory", "128Mi", "512Mi")];
 
 /// A pod's spec with its one container.
 struct PodSpec {
@@ -234,11 +237,30 @@ impl Manifests<'_> {
     /// It is placed like an instance, but must find room beside those.
     fn task(&self, suffix: &str, mut pod: PodSpec) -> Value {
         pod.pod["restartPolicy"] = json!("OnFailure");
-        pod.container["resources"] = json!({ "requests": { "cpu": "50m", "memory": "128Mi" } });
+        pod.container["resources"] = self.task_resources(matches!(suffix, "import" | "cutover"));
         let mut task = self.owned("v1", "Pod", suffix, json!({ "spec": pod.finish() }));
         task["metadata"]["labels"] = self.labels("task");
         task["metadata"]["annotations"] = json!({ REVISION: digest(task["spec"].to_string()) });
         task
+    }
+
+    /// A ResourceQuota refuses a pod without the limits that it counts, so a task has a limit where the instances have one.
+    fn task_resources(&self, is_import: bool) -> Value {
+        let mut resources = json!({});
+        for (name, request, enough) in TASK_RESOURCES {
+            let of_instances = self
+                .record
+                .spec
+                .instances
+                .as_ref()
+                .and_then(|instances| instances.resources.limits.get(name));
+            resources["requests"][name] = json!(request);
+            if let Some(limit) = of_instances.map(|limit| limit.text()) {
+                resources["requests"][name] = json!(least(request, &limit));
+                resources["limits"][name] = json!(if is_import { &*limit } else { least(enough, &limit) });
+            }
+        }
+        resources
     }
 
     /// A command of `ctl` on an archive. The pod has no owner, because a deletion in the foreground would end it.
@@ -246,6 +268,9 @@ impl Manifests<'_> {
         let mut pod = self.pod(Kind::Instance, &[&["redoubt", "ctl"], words].concat());
         pod.option("from", Some(archive.location(folder)));
         pod.reach(archive);
+        if archive.uses_role() {
+            pod.pod["serviceAccountName"] = json!(self.cluster.child("member"));
+        }
         self.give_keys(&mut pod);
         let mut task = self.task(suffix, pod);
         task["metadata"]["ownerReferences"] = json!([]);

@@ -46,10 +46,72 @@ fn a_restore_takes_its_target_as_text_and_its_end_restarts_nothing() {
 
 #[test]
 fn the_budget_leaves_a_write_quorum() {
-    for (fields, expected) in [("copies: 6", 2), ("copies: 3", 1)] {
+    for (fields, expected) in [("copies: 6", 4), ("copies: 3", 2), ("copies: 1", 0)] {
         let objects = with(&record(fields), |manifests| manifests.surroundings());
         let budget = objects.iter().find(|object| object["metadata"]["name"] == "shop-node").unwrap();
-        assert_eq!(budget["spec"]["maxUnavailable"], expected);
+        assert_eq!(budget["spec"]["minAvailable"], expected);
+        assert!(budget["spec"]["maxUnavailable"].is_null());
+    }
+}
+
+#[test]
+fn tasks_have_the_limits_that_a_quota_asks_of_instances() {
+    let small = json!({ "cpu": "50m", "memory": "128Mi" });
+    for (limits, requests, of_others, of_imports) in [
+        ("{}", &small, json!(null), json!(null)),
+        ("{memory: 8Gi}", &small, json!({ "memory": "512Mi" }), json!({ "memory": "8Gi" })),
+        ("{cpu: 4}", &small, json!({ "cpu": "500m" }), json!({ "cpu": "4" })),
+        (
+            "{cpu: 20m}",
+            &json!({ "cpu": "20m", "memory": "128Mi" }),
+            json!({ "cpu": "20m" }),
+            json!({ "cpu": "20m" }),
+        ),
+    ] {
+        let record = record(&format!(
+            "instances: {{resources: {{limits: {limits}}}}}, archive: {{claim: c}}, source: {{import: {{uriSecret: s, database: d}}}}"
+        ));
+        let tasks = with(&record, |manifests| {
+            let import = |is_cutover| {
+                manifests.import_task(record.spec.import().unwrap(), [127, 0, 0, 1].into(), is_cutover)
+            };
+            [
+                manifests.image_task(),
+                manifests.init_task(),
+                manifests.destroy_archive_task().unwrap(),
+                import(false),
+                import(true),
+            ]
+        });
+        for (task, expected) in
+            tasks.iter().zip([&of_others, &of_others, &of_others, &of_imports, &of_imports])
+        {
+            let resources = &task["spec"]["containers"][0]["resources"];
+            assert_eq!((&resources["requests"], &resources["limits"]), (requests, expected), "{limits}");
+        }
+    }
+}
+
+#[test]
+fn final_tasks_reach_an_archive_as_the_members_do() {
+    for (url, account) in
+        [("s3://b?region=r&credentials=role", json!("shop-member")), ("s3://b?region=r", json!(null))]
+    {
+        let own = record(&format!("archive: {{url: '{url}'}}"));
+        let mut clone = record("");
+        (clone.origin, clone.progress.origin_snapshot) =
+            (own.spec.archive.clone().zip(Some("old".into())), Some("s".into()));
+        for record in [own, clone] {
+            let task = with(&record, |manifests| {
+                manifests.destroy_archive_task().or(manifests.release_origin_task())
+            })
+            .unwrap();
+            assert_eq!(task["spec"]["serviceAccountName"], account);
+            assert_eq!(task["spec"]["automountServiceAccountToken"], false);
+            let objects = with(&record, |manifests| manifests.surroundings());
+            let object = objects.iter().find(|object| object["kind"] == "ServiceAccount").unwrap();
+            assert_eq!(object["metadata"]["ownerReferences"].is_null(), !account.is_null());
+        }
     }
 }
 

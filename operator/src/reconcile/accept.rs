@@ -7,7 +7,7 @@ use crate::error::{Error, Result, refuse_if};
 use crate::manifests::{Manifests, TOPOLOGY_ZONE};
 use crate::observe::{claim_phase, kind_of};
 use crate::record::{Record, digest};
-use crate::{config, refusals};
+use crate::{config, quantity, refusals};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
@@ -85,9 +85,10 @@ impl Pass<'_> {
 
     pub(super) async fn resize_claims(&self, storage: &Storage, dry_run: bool) -> Result {
         for claim in self.facts.claims.values().filter(|claim| claim_phase(claim) == Some("Bound")) {
-            let size =
-                if kind_of(claim) == Some(Kind::Node) { &storage.size } else { &storage.instance_size };
-            if json!(claim.spec)["resources"]["requests"]["storage"] != **size {
+            let is_node = kind_of(claim) == Some(Kind::Node);
+            let [accepted, size] = [&self.record.spec.storage, storage]
+                .map(|storage| if is_node { &storage.size } else { &storage.instance_size });
+            if needs_resizing(claim, accepted, size) {
                 let patch = json!({ "spec": { "resources": { "requests": { "storage": size } } } });
                 self.namespace.merge(claim, patch, dry_run).await?;
             }
@@ -187,5 +188,43 @@ impl Pass<'_> {
         let Some(name) = names.first() else { return Ok(String::new()) };
         let id = self.namespace.secret(name, "AWS_ACCESS_KEY_ID").await?;
         Ok(digest(id + &self.namespace.secret(name, "AWS_SECRET_ACCESS_KEY").await?))
+    }
+}
+
+/// A claim that somebody else has grown beyond `size` stays as it is. Kubernetes judges a spec that takes its own size back.
+fn needs_resizing(claim: &PersistentVolumeClaim, accepted: &str, size: &str) -> bool {
+    let (claim, size) = (json!(claim), quantity::parse(size));
+    let [request, capacity] = ["/spec/resources/requests/storage", "/status/capacity/storage"]
+        .map(|path| quantity::parse(claim.pointer(path)?.as_str()?));
+    let is_taken_back = request == quantity::parse(accepted) || capacity < size;
+    request < size || request > size && is_taken_back
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn claims() {
+        for (request, capacity, accepted, size, expected) in [
+            ("1Gi", "1Gi", "1Gi", "1024Mi", false),
+            ("1Gi", "8Gi", "1Gi", "2Gi", true),
+            // By hand, or by a resizer.
+            ("5Gi", "5Gi", "1Gi", "1Gi", false),
+            ("5Gi", "1Gi", "1Gi", "1Gi", false),
+            ("5Gi", "5Gi", "1Gi", "2Gi", false),
+            ("5Gi", "5Gi", "1Gi", "10Gi", true),
+            // Kubernetes refuses the first, and may allow the second, which is then carried out.
+            ("5Gi", "5Gi", "5Gi", "2Gi", true),
+            ("5Ti", "1Gi", "5Ti", "5Gi", true),
+            ("5Ti", "1Gi", "5Gi", "5Gi", true),
+        ] {
+            let claim = json!({
+                "spec": { "resources": { "requests": { "storage": request } } },
+                "status": { "capacity": { "storage": capacity } },
+            });
+            let outcome = needs_resizing(&serde_json::from_value(claim).unwrap(), accepted, size);
+            assert_eq!(outcome, expected, "{request} {capacity} {accepted} {size}");
+        }
     }
 }

@@ -4,9 +4,9 @@ use super::Pass;
 use crate::api::{DeletionPolicy, Snapshot};
 use crate::decide::Kind;
 use crate::error::{Error, Result};
-use crate::manifests::{MANAGED_BY, MANAGER};
+use crate::manifests::{CLUSTER, MANAGED_BY, MANAGER};
 use crate::observe::kind_of;
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams};
 
@@ -59,6 +59,13 @@ impl Pass<'_> {
                 Err(Error::Refused(why)) => self.event("SnapshotLeft", &why).await,
                 outcome => drop(outcome?),
             }
+        }
+        let is_retained = |account: &ServiceAccount| {
+            account.owner_references().is_empty()
+                && account.labels().get(CLUSTER) == Some(&self.cluster.name_any())
+        };
+        if let Some(account) = self.namespace.get(&self.cluster.child("member")).await?.filter(is_retained) {
+            self.namespace.delete(&account).await?;
         }
         let own =
             ListParams::default().labels(&format!("{},{MANAGED_BY}={MANAGER}", self.cluster.selector()));
