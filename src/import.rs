@@ -20,6 +20,7 @@ mod spelling;
 mod stuck;
 mod tables;
 mod unbuilt;
+mod unused;
 mod way_back;
 
 pub(crate) use check::{Finding, check};

@@ -180,7 +180,7 @@ pub(super) fn contents(source: &mut Connection, schema: &Schema) -> Result<Vec<F
             .filter(|name| !is_known(name))
             .map(|name| format!("{name} is on the target already, and stays as it is")),
     );
-    notes.extend(schema.excluded.iter().map(|name| format!("{name} is left out")));
+    notes.extend(schema.excluded.iter().map(|name| format!("{name} is left out{}", schema.reason_for(name))));
     let mut probes = vec!["SELECT count(lo_get(oid, 0, 0)) FROM pg_largeobject_metadata".to_owned()];
     for table in tables::list(source, schema)? {
         probes.extend(table.is_configuration.then(|| format!("SELECT * FROM {} LIMIT 0", table.name)));

@@ -7,7 +7,7 @@ use super::replication::POLL;
 use super::report::Report;
 use super::schema::{Entry, Schema, Stage};
 use super::tables::{self, Checksum, Following, Table};
-use super::{Import, check, jobs, refusal};
+use super::{Import, check, jobs, refusal, roles};
 use crate::error::{Context, Error, Result};
 use redoubt_error::code;
 use redoubt_functions::quote_literal;
@@ -111,6 +111,7 @@ impl Import<'_> {
         self.target.run("BEGIN")?;
         if !self.options.is_reversed {
             self.create_remaining(schema)?;
+            roles::finish(&mut self.target)?;
             self.target.run(&journal::reach(Phase::Verified))?;
         }
         if let Some((view, error)) = self.refresh_views(schema)?.into_iter().next() {

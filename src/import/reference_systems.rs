@@ -28,6 +28,7 @@ pub(super) fn add(source: &mut Connection, entries: &mut Vec<Entry>) -> Result<(
                 "INSERT INTO {table} SELECT ({}::{table}).* ON CONFLICT DO NOTHING;",
                 quote_literal(&row)
             ),
+            variant: None,
             dependencies: vec![extension],
         });
         entries.splice(at + 1..at + 1, systems);

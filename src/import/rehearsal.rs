@@ -175,7 +175,7 @@ impl Rehearsal<'_, '_> {
         let [planned, here] = [database::name(options), &here].map(schema::database_phrase);
         for entry in entries.into_iter().filter(|entry| !options.assume.contains(&entry.name)) {
             let (Import { target, environment, .. }, sql) =
-                (&mut *self.import, entry.sql.replace(&planned, &here));
+                (&mut *self.import, entry.statements().replace(&planned, &here));
             if entry.depends_on(&self.failed) {
                 self.failed.insert(entry.id);
                 self.untried += 1;

@@ -54,7 +54,7 @@ const PROPERTIES: &str = "
     SELECT rolname, concat(CASE setrole WHEN 0 THEN 'SETTING ' ELSE 'ROLE SETTING ' || rolname || ' ' END,
         lower(split_part(s, '=', 1)), CASE WHEN setdatabase <> 0 THEN ' in the database' END), substr(s, strpos(s, '=') + 1)
     FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) s, pg_database d
-    WHERE setdatabase IN (0, d.oid) AND datname = current_database() AND s !~ '^redoubt[.]';
+    WHERE setdatabase IN (0, d.oid) AND datname = current_database() AND s !~ '^redoubt(_import)?[.]';
     SELECT '', 'the database', concat_ws(' ', 'OWNER', pg_get_userbyid(datdba), 'CONNECTION LIMIT', datconnlimit,
         'ENCODING', pg_encoding_to_char(encoding), 'COMMENT ' || shobj_description(oid, 'pg_database'))
     FROM pg_database WHERE datname = current_database();
@@ -121,7 +121,11 @@ impl Import<'_> {
     }
 
     pub(super) fn new_report(&self, schema: &Schema) -> Report {
-        let lines = schema.excluded.iter().map(|name| format!("Left out: {name}")).collect();
+        let lines = schema
+            .excluded
+            .iter()
+            .map(|name| format!("Left out: {name}{}", schema.reason_for(name)))
+            .collect();
         Report { equal: BTreeMap::new(), lines, sides: self.options.sides() }
     }
 
@@ -231,10 +235,11 @@ impl Import<'_> {
         }
         let present = BTreeSet::from_iter(self.target.column(OBJECTS)?);
         for [object, extension] in undumped.iter().filter(|[object, _]| !present.contains(object)) {
+            let name = format!("EXTENSION {extension}");
             if extension.is_empty() {
                 report.lines.push(format!("Not moved: {object}, which is in a system schema"));
-            } else if object.starts_with("table ")
-                || !schema.excluded.contains(&format!("EXTENSION {extension}"))
+            } else if object.starts_with("table ") && !schema.unused.contains(&name)
+                || !schema.excluded.contains(&name)
             {
                 report.lines.push(format!("Not moved: {object}, which belongs to extension {extension}"));
             }

@@ -1,9 +1,10 @@
-//! The source's roles, their settings and memberships. A role that the target already has stays as it is.
+//! The source's roles, their settings and memberships. A role that the target already has stays as it is, unless an
+//! import that was given up has left it there.
 //!
 //! They are read from the catalogs, because pg_dumpall needs another database and names grantors that 15 does not track.
 
 use super::connection::Connection;
-use super::journal::{Journal, Record};
+use super::journal::{Journal, NAME_PREFIX, Phase, Record};
 use super::schema::{Entry, Stage};
 use crate::error::Result;
 use redoubt_commands::remote::quoted;
@@ -16,6 +17,10 @@ pub(super) const READS_PASSWORDS: &str = "has_table_privilege('pg_authid', 'SELE
 /// Settings whose elements SET would quote again.
 const QUOTED_LISTS: &[&str] =
     &["search_path", "temp_tablespaces", "local_preload_libraries", "session_preload_libraries"];
+
+/// Until the cutover, the roles that an import has made have this setting, with the name of its target database. Roles outlive
+/// that database and its journal.
+const UNFINISHED: &str = "redoubt_import.unfinished";
 
 const SETTINGS: &str = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
 /// From 16 on, a membership has options, and a row for each grantor. Superusers grant in the name of role 10.
@@ -30,13 +35,20 @@ const MEMBERSHIPS: &str = "
 
 /// Their ids are negative, and so differ from the dump's.
 pub(super) fn read(
+    database: &str,
     source: &mut Connection,
     target: &mut Connection,
     journal: &Journal,
 ) -> Result<Vec<Entry>> {
     let existing = target.column("SELECT rolname FROM pg_roles")?;
+    let (definitions, by_grantor) = (definitions(source)?, target.has(Behavior::MembershipsByGrantor));
+    // Later the source's roles may be locked, to stop its writers.
+    let abandoned = match journal.phase() {
+        Phase::New | Phase::Copying => abandoned(target, &definitions)?,
+        Phase::Following | Phase::Verified => BTreeMap::new(),
+    };
     let (mut entries, mut ids) = (Vec::new(), BTreeMap::new());
-    let mut add = |kind: &str, name: &str, stage, sql, dependencies| {
+    let mut add = |kind: &str, name: &str, stage, sql, variant, dependencies| {
         let id = -1 - entries.len() as i64;
         entries.push(Entry {
             id,
@@ -45,32 +57,38 @@ pub(super) fn read(
             name: format!("{kind} {name}"),
             stage,
             sql,
+            variant,
             dependencies,
         });
         id
     };
-    for [role, attributes] in definitions(source)? {
-        if !existing.contains(&role) || journal.has(Record::Created, &format!("ROLE {role}")) {
-            let id = add(
-                "ROLE",
-                &role,
-                Stage::Definition,
-                format!("CREATE ROLE {} {attributes}", quoted(&role)),
-                Vec::new(),
+    for [role, attributes, defaults] in definitions {
+        let (name, clearing) = (quoted(&role), abandoned.get(&role));
+        if !existing.contains(&role)
+            || clearing.is_some()
+            || journal.has(Record::Created, &format!("ROLE {role}"))
+        {
+            let sql = format!("CREATE ROLE {name} {attributes}");
+            let making = clearing.map_or_else(
+                || sql.clone(),
+                |clearing| format!("{clearing} ALTER ROLE {name} {defaults} {attributes}"),
             );
+            let variant =
+                format!("{making}; ALTER ROLE {name} SET {UNFINISHED} TO {}", quote_literal(database));
+            let id = add("ROLE", &role, Stage::Definition, sql, Some(variant), Vec::new());
             ids.insert(role, id);
         }
     }
     for [role, setting] in source.rows(SETTINGS)? {
-        let Some((id, (name, value))) = ids.get(&role).zip(setting.split_once('=')) else { continue };
+        let setting = setting.split_once('=').filter(|(name, _)| *name != UNFINISHED);
+        let Some((id, (name, value))) = ids.get(&role).zip(setting) else { continue };
         let list = split_identifiers(value).filter(|list| QUOTED_LISTS.contains(&name) && !list.is_empty());
         let values: Vec<_> =
             list.unwrap_or_else(|| vec![value.into()]).iter().map(|value| quote_literal(value)).collect();
         let sql = format!("ALTER ROLE {} SET {} TO {}", quoted(&role), quoted(name), values.join(", "));
-        add("ROLE SETTING", &format!("{role} {name}"), Stage::Privilege, sql, vec![*id]);
+        add("ROLE SETTING", &format!("{role} {name}"), Stage::Privilege, sql, None, vec![*id]);
     }
-    let by_grantor = target.has(Behavior::MembershipsByGrantor).to_string();
-    let mut memberships = source.rows(&MEMBERSHIPS.replace("$by_grantor", &by_grantor))?;
+    let mut memberships = source.rows(&MEMBERSHIPS.replace("$by_grantor", &by_grantor.to_string()))?;
     memberships.retain(|[role, member, _, _]| ids.contains_key(role) || ids.contains_key(member));
     let mut admins = BTreeMap::new();
     while !memberships.is_empty() {
@@ -88,7 +106,7 @@ pub(super) fn read(
         }
         let dependencies =
             [&role, &member].iter().filter_map(|name| ids.get(*name).copied()).chain(needed).collect();
-        let id = add("ROLE MEMBERSHIP", &name, Stage::Definition, sql, dependencies);
+        let id = add("ROLE MEMBERSHIP", &name, Stage::Definition, sql, None, dependencies);
         if options.starts_with("ADMIN") {
             admins.entry((role, member)).or_insert(id);
         }
@@ -96,17 +114,53 @@ pub(super) fn read(
     Ok(entries)
 }
 
-/// Names, and what follows them in CREATE ROLE.
-fn definitions(source: &mut Connection) -> Result<Vec<[String; 2]>> {
+/// In the cutover's transaction: from now on no import changes the roles that this one has made.
+pub(super) fn finish(target: &mut Connection) -> Result<()> {
+    let statements = target.column(&format!(
+        "SELECT format('ALTER ROLE %I RESET {UNFINISHED};', rolname) FROM pg_roles
+         WHERE '{UNFINISHED}=' || current_database() = ANY (rolconfig)"
+    ))?;
+    statements.iter().try_for_each(|sql| target.run(sql))
+}
+
+/// The target's unfinished roles whose import no longer follows. With each come the statements that clear its settings, its
+/// expiry, and its memberships among the source's roles.
+fn abandoned(target: &mut Connection, of_source: &[[String; 3]]) -> Result<BTreeMap<String, String>> {
+    let names = Vec::from_iter(of_source.iter().map(|[name, ..]| quote_literal(name))).join(", ");
+    let grantor = match target.has(Behavior::MembershipsByGrantor) {
+        true => "format('GRANTED BY %I CASCADE', pg_get_userbyid(grantor))",
+        false => "''",
+    };
+    let rows = target.rows::<2>(&format!(
+        "WITH shared AS (SELECT oid FROM pg_roles WHERE rolname ~ '^pg_' OR rolname = ANY (ARRAY[{names}]::name[]))
+         SELECT rolname, concat(format('ALTER ROLE %I RESET ALL;', rolname),
+            CASE WHEN rolvaliduntil IS NOT NULL THEN format('ALTER ROLE %I VALID UNTIL ''infinity'';', rolname) END,
+            (SELECT string_agg(format('REVOKE %I FROM %I %s;', pg_get_userbyid(roleid), pg_get_userbyid(member), {grantor}), '')
+             FROM pg_auth_members WHERE r.oid IN (roleid, member) AND roleid IN (TABLE shared) AND member IN (TABLE shared)))
+         FROM pg_roles r, unnest(rolconfig) setting
+         WHERE starts_with(setting, '{UNFINISHED}=') AND setting NOT IN (
+            SELECT '{UNFINISHED}=' || datname FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
+            WHERE starts_with(subname, '{NAME_PREFIX}'))"
+    ))?;
+    Ok(rows.into_iter().map(<(_, _)>::from).collect())
+}
+
+/// Names, what follows them in CREATE ROLE, and the defaults that this leaves unsaid.
+fn definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
     let (catalog, password) =
         if source.holds(READS_PASSWORDS)? { ("pg_authid", "rolpassword") } else { ("pg_roles", "NULL") };
+    let lacks_password = if catalog == "pg_authid" { "rolpassword IS NULL" } else { "false" };
     source.rows(&format!(
         "SELECT rolname, concat_ws(' ', CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN NOT rolinherit THEN 'NOINHERIT' END,
             CASE WHEN rolcreaterole THEN 'CREATEROLE' END, CASE WHEN rolcreatedb THEN 'CREATEDB' END,
             CASE WHEN rolcanlogin THEN 'LOGIN' END, CASE WHEN rolreplication THEN 'REPLICATION' END,
             CASE WHEN rolbypassrls THEN 'BYPASSRLS' END, 'CONNECTION LIMIT ' || rolconnlimit,
             'VALID UNTIL ' || quote_literal(rolvaliduntil), 'PASSWORD ' || quote_literal({password}::text),
-            format('; COMMENT ON ROLE %I IS %L', rolname, shobj_description(oid, 'pg_authid')))
+            format('; COMMENT ON ROLE %I IS %L', rolname, shobj_description(oid, 'pg_authid'))),
+            concat_ws(' ', CASE WHEN NOT rolsuper THEN 'NOSUPERUSER' END, CASE WHEN rolinherit THEN 'INHERIT' END,
+            CASE WHEN NOT rolcreaterole THEN 'NOCREATEROLE' END, CASE WHEN NOT rolcreatedb THEN 'NOCREATEDB' END,
+            CASE WHEN NOT rolcanlogin THEN 'NOLOGIN' END, CASE WHEN NOT rolreplication THEN 'NOREPLICATION' END,
+            CASE WHEN NOT rolbypassrls THEN 'NOBYPASSRLS' END, CASE WHEN {lacks_password} THEN 'PASSWORD NULL' END)
          FROM {catalog} WHERE rolname !~ '^pg_' ORDER BY 1"
     ))
 }

@@ -5,7 +5,7 @@ use super::dump::{self, TocEntry};
 use super::journal::{self, Journal, Phase, Record};
 use super::settings::{Environment, Settings};
 use super::tables::{Following, Table};
-use super::{Options, check, database, refusal, roles};
+use super::{Options, check, database, refusal, roles, unused};
 use crate::error::{Error, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use redoubt_commands::remote::quoted;
@@ -46,6 +46,8 @@ pub(super) struct Entry {
     pub name: String,
     pub stage: Stage,
     pub sql: String,
+    /// What runs in the place of `sql`. It depends on the target, and so is in no digest.
+    pub variant: Option<String>,
     pub dependencies: Vec<i64>,
 }
 
@@ -55,6 +57,8 @@ pub(super) struct Schema {
     pub entries: Vec<Entry>,
     /// Names of what is left out.
     pub excluded: BTreeSet<String>,
+    /// Those of them that nobody asked to leave out: extensions that the target lacks and nothing uses.
+    pub unused: BTreeSet<String>,
     /// One server counts the length of `char(n)` in bytes, and so pads it differently.
     pub ignores_padding: bool,
     /// See [`Settings::for_reading`].
@@ -92,7 +96,7 @@ impl Schema {
             format!("{} ", old_name.ok_or("the dump names no database")?),
             database_phrase(database::name(options)),
         ];
-        let mut all = roles::read(source, target, journal)?;
+        let mut all = roles::read(database::name(options), source, target, journal)?;
         all.extend(dumped.iter().filter_map(|entry| Entry::of_dump(entry, &renaming)));
         super::reference_systems::add(source, &mut all)?;
         let known =
@@ -107,12 +111,16 @@ impl Schema {
                 format!("there is no object \"{name}\"; a name looks like \"TABLE public orders\"").into()
             );
         }
-        let wanted_out = exclusions(options, journal);
+        let mut wanted_out = exclusions(options, journal);
+        let is_substituted =
+            |name: &String| options.assume.contains(name) || journal.has(Record::Created, name);
+        let unused = unused::extensions(source, target, &all, &wanted_out, is_substituted)?;
+        wanted_out.extend(unused.iter().cloned());
         let counts_bytes = "current_setting('server_encoding') = 'SQL_ASCII'";
         let ignores_padding = source.holds(counts_bytes)? || target.holds(counts_bytes)?;
         let set_path = Settings::read(options.sides()[0], &options.source)?.for_reading();
         let mut schema =
-            Schema { entries: Vec::new(), excluded: wanted_out.clone(), ignores_padding, set_path };
+            Schema { entries: Vec::new(), excluded: wanted_out.clone(), unused, ignores_padding, set_path };
         let (mut stages, mut left_out, mut own) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         for mut entry in all {
             let is_own = |kind: &str| entry.name.strip_prefix(kind).is_some_and(journal::is_generated_name);
@@ -148,6 +156,15 @@ impl Schema {
             .map(|name| journal::delete(Record::Created, name) + &journal::insert(Record::Assumed, name, ""));
         let assumed = self.entries.iter().filter(|entry| options.assume.contains(&entry.name));
         excluded.chain(outdated).chain(assumed.map(Entry::record)).collect()
+    }
+
+    /// Goes on from "left out" for one of `excluded`.
+    pub(super) fn reason_for(&self, excluded: &str) -> &'static str {
+        if self.unused.contains(excluded) {
+            ", since the target lacks it and nothing in the database uses it"
+        } else {
+            ""
+        }
     }
 
     /// The OIDs of one kind of object, as an array in SQL.
@@ -285,11 +302,24 @@ impl Entry {
             sql += &format!("\nALTER {object} OWNER TO {};", quoted(&dumped.owner));
         }
         let dependencies = dumped.dependencies.clone();
-        Some(Entry { id: dumped.id, oid: dumped.oid, kind: kind.into(), name, stage, sql, dependencies })
+        Some(Entry {
+            id: dumped.id,
+            oid: dumped.oid,
+            kind: kind.into(),
+            name,
+            stage,
+            sql,
+            variant: None,
+            dependencies,
+        })
     }
 
     pub(super) fn depends_on(&self, ids: &BTreeSet<i64>) -> bool {
         self.dependencies.iter().any(|id| ids.contains(id))
+    }
+
+    pub(super) fn statements(&self) -> &str {
+        self.variant.as_ref().unwrap_or(&self.sql)
     }
 
     /// Runs its statements and enters it in the journal, in the caller's transaction.
@@ -298,7 +328,7 @@ impl Entry {
     }
 
     pub(super) fn run(&self, target: &mut Connection, environment: &Environment) -> Result<()> {
-        self.load(&self.sql, target, environment).map_err(|error| self.refusal(error))
+        self.load(self.statements(), target, environment).map_err(|error| self.refusal(error))
     }
 
     /// A dump is written for an empty search path; under another, a name may find a later overload. So only what reads

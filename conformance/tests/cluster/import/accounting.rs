@@ -270,3 +270,45 @@ fn a_database_that_sets_a_role_moves() {
     servers.succeeds(&["--cutover"], &[]);
     new.check("TABLE stock", "1");
 }
+
+#[test]
+fn a_second_try_makes_the_roles_of_the_first_anew() {
+    const ROLES: &str = "
+        SELECT rolname, rolcanlogin, rolcreatedb, rolconnlimit, rolpassword, shobj_description(a.oid, 'pg_authid'),
+            (SELECT rolconfig FROM pg_roles WHERE oid = a.oid),
+            ARRAY(SELECT roleid::regrole::text FROM pg_auth_members WHERE member = a.oid ORDER BY 1)
+        FROM pg_authid a WHERE rolname IN ('clerk', 'day', 'night') ORDER BY 1";
+    for version in ["--postgres-version=15", "--postgres-version=18"] {
+        let (mut servers, mut old, mut new) = Servers::of(Postgres::start(), version);
+        let target = |servers: &mut Servers, database| servers.target = uri(servers.redoubt.port, database);
+        new.run("CREATE ROLE shared");
+        old.run(
+            "CREATE ROLE shared; CREATE ROLE day; CREATE ROLE night; CREATE USER clerk CREATEDB PASSWORD 'first' IN ROLE day;
+             ALTER ROLE clerk SET search_path = sales; ALTER ROLE clerk SET work_mem = '5MB'; ALTER ROLE shared SET work_mem = '6MB';
+             CREATE TABLE t (n int PRIMARY KEY CHECK (n < 0 OR current_database() = 'postgres')); INSERT INTO t VALUES (1)",
+        );
+        // The first try ends before the roles' settings, and the second after them.
+        target(&mut servers, "shop");
+        servers.fails(&[], &["violates check constraint"]);
+        servers.succeeds(&["--abort"], &[]);
+        new.run("DROP DATABASE shop");
+        old.run("UPDATE t SET n = -1");
+        servers.succeeds(&[], &[]);
+        new.check("SELECT 'search_path=sales' = ANY (rolconfig) FROM pg_roles WHERE rolname = 'clerk'", "t");
+        assert!(!servers.succeeds(&["--check"], &[]).contains("unfinished"));
+        // While it follows, they are its own.
+        target(&mut servers, "other");
+        servers.succeeds(&["--check"], &["ROLE clerk is on the target already"]);
+        target(&mut servers, "shop");
+        servers.succeeds(&["--abort"], &[]);
+
+        old.run(
+            "ALTER ROLE clerk NOCREATEDB CONNECTION LIMIT 9 PASSWORD NULL; ALTER ROLE clerk RESET work_mem; ALTER ROLE day PASSWORD 'new';
+             REVOKE day FROM clerk; GRANT night TO clerk; COMMENT ON ROLE night IS 'late'",
+        );
+        target(&mut servers, "other");
+        servers.succeeds(&["--check"], &["ROLE shared is on the target already"]);
+        servers.succeeds(&["--cutover"], &["Not moved: ROLE SETTING shared work_mem"]);
+        new.check(ROLES, &old.run(ROLES));
+    }
+}

@@ -1,8 +1,8 @@
 //! A database with PostGIS.
 
-use super::Servers;
+use super::{Servers, printed};
 use crate::replication::Postgres;
-use redoubt_conformance::{scratch_dir, start_postgis};
+use redoubt_conformance::{Target, copy_with_postgis, scratch_dir, start_postgis, unused_port};
 
 #[test]
 fn a_live_postgis_database_is_imported() {
@@ -41,4 +41,55 @@ fn a_live_postgis_database_is_imported() {
     new.run("UPDATE places SET shape = 'POINT(7 8)' WHERE id = 2");
     servers.succeeds(&["--go-back"], &[]);
     old.check("SELECT ST_AsText(shape) FROM places WHERE id = 2", "POINT(7 8)");
+}
+
+#[test]
+fn unused_companions_of_postgis_are_left_out() {
+    let home = scratch_dir("import");
+    let suite = copy_with_postgis(&home).expect("PostGIS");
+    // Debian links these when it installs the packages.
+    for name in ["postgis_topology", "postgis_tiger_geocoder"] {
+        let file = |end| suite.root.join(format!("usr/share/postgresql/15/extension/{name}{end}.control"));
+        std::fs::copy(file("-3"), file("")).expect("copied");
+    }
+    let mut target = Target::postgres(&suite, &[], home.join("server"), unused_port());
+    target.settings = &["wal_level=logical"];
+    target.start_fresh().expect("PostgreSQL starts");
+    let (servers, mut old, mut new) = Servers::of(Postgres { target, home }, "--postgres-version=15");
+    old.run(
+        "CREATE EXTENSION postgis; CREATE EXTENSION postgis_topology; CREATE EXTENSION fuzzystrmatch;
+         CREATE EXTENSION postgis_tiger_geocoder;
+         CREATE TABLE places AS SELECT ST_Point(1, 2) AS at, 'x' AS state;
+         CREATE FUNCTION near(g geometry) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN ST_Intersects(ST_Simplify(g, 1), g); END'",
+    );
+    let left_out =
+        |name: &str| format!("EXTENSION {name} is left out, since the target lacks it and nothing");
+    let (topology, geocoder) = ("postgis_topology", "postgis_tiger_geocoder");
+    for (using, undoing, used, unused) in [
+        ("CREATE TABLE plots (shape topology.topogeometry)", "DROP TABLE plots", topology, geocoder),
+        (
+            "INSERT INTO topology.topology VALUES (1, 'city', 0, 0, false)",
+            "DELETE FROM topology.topology",
+            topology,
+            geocoder,
+        ),
+        (
+            "CREATE PROCEDURE find() LANGUAGE plpgsql AS $$BEGIN PERFORM Geocode ('1 Main St'); END$$",
+            "DROP PROCEDURE find",
+            geocoder,
+            topology,
+        ),
+    ] {
+        old.run(using);
+        printed(
+            &mut servers.command(&["--check"]),
+            false,
+            &[&format!("problem: EXTENSION {used}"), &left_out(unused)],
+        );
+        old.run(undoing);
+    }
+    servers.succeeds(&[], &[&left_out(topology), &left_out(geocoder)]);
+    let said = servers.succeeds(&["--cutover"], &["Left out: EXTENSION postgis_topology, since"]);
+    assert!(!said.contains("belongs to extension postgis_t"), "{said}");
+    new.check("SELECT ST_AsText(at), near(at) FROM places", "POINT(1 2)|t");
 }
