@@ -154,7 +154,7 @@ fn changes_without_a_commit_have_a_time() {
         (change, time, state)
     });
     // Clones must pass over a checkpoint whose last commit is early enough.
-    server.psql("SELECT count(setval('q', n)) FROM generate_series(1, 5000) n; SELECT pg_switch_wal()");
+    server.psql("SELECT count(setval('q', n)) FROM generate_series(1, 20000) n; SELECT pg_switch_wal()");
     let heads = folder(&home.0).join("head");
     wait_until("there is a checkpoint", || {
         let mut heads = std::fs::read_dir(&heads).into_iter().flatten().flatten();
