@@ -79,8 +79,15 @@ fn levenshtein(from: &str, to: &str, costs: [i32; 3], most: i32) -> PgResult<i32
 }
 
 fn soundex(text: &str) -> String {
-    const GROUPS: [&str; 6] = ["BFPV", "CGJKQSXZ", "DT", "L", "MN", "R"];
-    let digit = |c: char| ('1'..).zip(GROUPS).find(|(_, group)| group.contains(c)).map(|(digit, _)| digit);
+    let digit = |c: char| match c {
+        'B' | 'F' | 'P' | 'V' => Some('1'),
+        'C' | 'G' | 'J' | 'K' | 'Q' | 'S' | 'X' | 'Z' => Some('2'),
+        'D' | 'T' => Some('3'),
+        'L' => Some('4'),
+        'M' | 'N' => Some('5'),
+        'R' => Some('6'),
+        _ => None,
+    };
     let letters = text.chars().skip_while(|c| !c.is_ascii_alphabetic()).map(|c| c.to_ascii_uppercase());
     let Some(first) = letters.clone().next() else { return String::new() };
     let pairs = letters.clone().zip(letters.skip(1));

@@ -8,7 +8,7 @@ use crate::calls::{array, scalar};
 use crate::definition::Definition;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::Letters;
-use redoubt_functions::{CallContext, Datum, interrupts, types};
+use redoubt_functions::{CallContext, Datum, interrupts, memory, types};
 
 pub(crate) const EXTENSION: Extension = Extension {
     name: "pg_trgm",
@@ -22,6 +22,9 @@ const THRESHOLD: &str = "pg_trgm.similarity_threshold";
 const WORD_THRESHOLD: &str = "pg_trgm.word_similarity_threshold";
 const STRICT_THRESHOLD: &str = "pg_trgm.strict_word_similarity_threshold";
 
+/// About the memory that cutting a word into trigrams takes, for each of its bytes.
+const WORD_BYTES: usize = 16;
+
 /// Three characters of ASCII, or the hash of three others.
 type Trigram = [u8; 3];
 
@@ -31,17 +34,17 @@ fn define(x: &mut Definition) {
         ctx.env.real_parameter(THRESHOLD).map(|limit| Datum::Float4(limit as f32))
     })
     .stable();
-    x.function("show_trgm(text) text[]", scalar!(ctx, |text: &str| array(types::TEXT, show(ctx, text))));
+    x.function("show_trgm(text) text[]", scalar!(ctx, |text: &str| array(types::TEXT, show(ctx, text)?)));
     x.function("similarity(text, text) float4", scalar!(ctx, |a: &str, b: &str| similarity(ctx, a, b)));
     x.function(
         "similarity_op(text, text) bool",
-        scalar!(ctx, |a: &str, b: &str| reaches(ctx, similarity(ctx, a, b), THRESHOLD)),
+        scalar!(ctx, |a: &str, b: &str| reaches(ctx, similarity(ctx, a, b)?, THRESHOLD)),
     )
     .stable()
     .commuting("%", "%");
     x.function(
         "similarity_dist(text, text) float4",
-        scalar!(ctx, |a: &str, b: &str| 1.0 - similarity(ctx, a, b)),
+        scalar!(ctx, |a: &str, b: &str| 1.0 - similarity(ctx, a, b)?),
     )
     .commuting("<->", "<->");
     define_words::<false>(x, "word_similarity", ["<%", "%>"], ["<<->", "<->>"]);
@@ -111,16 +114,29 @@ fn hashed(bytes: &[u8]) -> Trigram {
 }
 
 /// A text's trigrams, sorted and each once.
-fn trigrams(text: &str, letters: Letters) -> Vec<Trigram> {
-    let mut all: Vec<Trigram> =
-        words(text, letters).flat_map(|word| trigrams_of_part(word, true, true)).collect();
+fn trigrams(text: &str, letters: Letters) -> PgResult<Vec<Trigram>> {
+    /// A long text has few distinct trigrams. They are sorted whenever there are so many more.
+    const UNSORTED: usize = 1 << 16;
+    let (mut all, mut sorted) = (Vec::new(), 0);
+    for word in words(text, letters) {
+        memory::claim(word.len() * WORD_BYTES)?;
+        for piece in trigrams_of_part(word, true, true).chunks(UNSORTED) {
+            all.extend_from_slice(piece);
+            if all.len() >= 2 * sorted + UNSORTED {
+                interrupts::check()?;
+                all.sort_unstable();
+                all.dedup();
+                sorted = all.len();
+            }
+        }
+    }
     all.sort_unstable();
     all.dedup();
-    all
+    Ok(all)
 }
 
-fn show(ctx: &CallContext<'_>, text: &str) -> Vec<String> {
-    let mut all = trigrams(text, Letters::of_database(ctx.env));
+fn show(ctx: &CallContext<'_>, text: &str) -> PgResult<Vec<String>> {
+    let mut all = trigrams(text, Letters::of_database(ctx.env))?;
     all.sort_by_key(|trigram| trigram.map(u8::cast_signed));
     let shown = |trigram @ [a, b, c]: Trigram| match trigram
         .iter()
@@ -129,18 +145,18 @@ fn show(ctx: &CallContext<'_>, text: &str) -> Vec<String> {
         true => trigram.into_iter().map(char::from).collect(),
         false => format!("0x{a:02x}{b:02x}{c:02x}"),
     };
-    all.into_iter().map(shown).collect()
+    Ok(all.into_iter().map(shown).collect())
 }
 
 fn ratio(shared: usize, in_either: usize) -> f32 {
     if shared == 0 { 0.0 } else { shared as f32 / in_either as f32 }
 }
 
-fn similarity(ctx: &CallContext<'_>, a: &str, b: &str) -> f32 {
+fn similarity(ctx: &CallContext<'_>, a: &str, b: &str) -> PgResult<f32> {
     let letters = Letters::of_database(ctx.env);
-    let (a, b) = (trigrams(a, letters), trigrams(b, letters));
+    let (a, b) = (trigrams(a, letters)?, trigrams(b, letters)?);
     let shared = a.iter().filter(|trigram| b.binary_search(trigram).is_ok()).count();
-    ratio(shared, a.len() + b.len() - shared)
+    Ok(ratio(shared, a.len() + b.len() - shared))
 }
 
 fn has_similar_word(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool) -> PgResult<bool> {
@@ -164,10 +180,14 @@ struct Occurrence {
 /// PostgreSQL the search is greedy: the start of the stretch never moves back.
 fn word_similarity(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool) -> PgResult<f32> {
     let letters = Letters::of_database(ctx.env);
-    let (sought, distinct) = (trigrams(sought, letters), trigrams(text, letters));
+    let (sought, distinct) = (trigrams(sought, letters)?, trigrams(text, letters)?);
+    memory::claim(text.len() * size_of::<Occurrence>())?;
     let mut sequence = Vec::new();
     for word in words(text, letters).map(|word| trigrams_of_part(word, true, true)) {
         for (at, trigram) in word.iter().enumerate() {
+            if sequence.len() % 4096 == 4095 {
+                interrupts::check()?;
+            }
             let (number, is_sought) =
                 (distinct.partition_point(|other| other < trigram), sought.binary_search(trigram).is_ok());
             let (may_start, may_end) =

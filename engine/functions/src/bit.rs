@@ -4,12 +4,15 @@ use crate::args::{FromDatum, builtins};
 use crate::integer::ops::out_of_range;
 use crate::io::TypeIo;
 use crate::io::binary::{BinaryReader, incorrect};
+use crate::memory::claim;
 use crate::{BitString, Datum};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
 /// The most bits of a bit string (PostgreSQL's `VARBITMAXLEN`).
 const MAX_BITS: usize = i32::MAX as usize - 8;
+/// A loop over bits looks for interrupts after so many.
+const STRIDE_BITS: usize = 1 << 20;
 
 /// `bit`: exactly as long as its modifier says.
 pub(crate) static BIT_IO: TypeIo = TypeIo {
@@ -43,13 +46,22 @@ pub(crate) static VARBIT_IO: TypeIo = TypeIo {
     send,
 };
 
+fn check_stride(at: usize) -> PgResult<()> {
+    if at > 0 && at.is_multiple_of(STRIDE_BITS) { crate::interrupts::check() } else { Ok(()) }
+}
+
 fn datum(value: BitString) -> Datum {
     Datum::Bit(value.into())
 }
 
 fn output(datum: &Datum, _: &dyn crate::Env, out: &mut Vec<u8>) -> PgResult<()> {
     let bits = <&BitString>::from_datum(datum)?;
-    out.extend((0..bits.len()).map(|at| if bits.get(at) { b'1' } else { b'0' }));
+    claim(bits.len())?;
+    for first in (0..bits.len()).step_by(STRIDE_BITS) {
+        check_stride(first)?;
+        let places = first..bits.len().min(first + STRIDE_BITS);
+        out.extend(places.map(|at| if bits.get(at) { b'1' } else { b'0' }));
+    }
     Ok(())
 }
 
@@ -134,12 +146,14 @@ impl BitString {
         BitString { len_bits: len as u32, bytes: bytes.into() }
     }
 
-    fn from_bits(len: usize, bit: impl Fn(usize) -> bool) -> Self {
+    fn from_bits(len: usize, bit: impl Fn(usize) -> bool) -> PgResult<Self> {
+        claim(len / 8)?;
         let mut bytes = vec![0; len.div_ceil(8)];
-        for at in (0..len).filter(|at| bit(*at)) {
-            bytes[at / 8] |= 0x80 >> (at % 8);
+        for at in 0..len {
+            check_stride(at)?;
+            bytes[at / 8] |= u8::from(bit(at)) << (7 - at % 8);
         }
-        BitString { len_bits: len as u32, bytes: bytes.into() }
+        Ok(BitString { len_bits: len as u32, bytes: bytes.into() })
     }
 
     fn len(&self) -> usize {
@@ -192,6 +206,7 @@ fn to_bit(value: &BitString, typmod: i32, explicit: bool) -> PgResult<BitString>
     if !explicit {
         check_exact(value, typmod)?;
     }
+    claim(typmod as usize / 8)?;
     Ok(BitString::from_bytes(value.bytes.to_vec(), typmod as usize))
 }
 
@@ -211,9 +226,10 @@ fn concat(a: &BitString, b: &BitString) -> PgResult<BitString> {
         return Err(too_long());
     }
     if a.len().is_multiple_of(8) {
+        claim(len / 8)?;
         return Ok(BitString::from_bytes([&*a.bytes, &*b.bytes].concat(), len));
     }
-    Ok(BitString::from_bits(len, |at| if at < a.len() { a.get(at) } else { b.get(at - a.len()) }))
+    BitString::from_bits(len, |at| if at < a.len() { a.get(at) } else { b.get(at - a.len()) })
 }
 
 /// Bits from `start` on (counted from 1, maybe before the first), to the end when there is no length.
@@ -225,7 +241,7 @@ fn slice(value: &BitString, start: i32, length: Option<i32>) -> PgResult<BitStri
     let end = length.map_or(len + 1, |length| (i64::from(start) + i64::from(length)).min(len + 1));
     let first = i64::from(start).max(1);
     let count = usize::try_from(end - first).unwrap_or(0);
-    Ok(BitString::from_bits(count, |at| value.get(at + first as usize - 1)))
+    BitString::from_bits(count, |at| value.get(at + first as usize - 1))
 }
 
 fn negative_length() -> PgError {
@@ -291,25 +307,35 @@ fn not(value: &BitString) -> BitString {
 }
 
 /// Shifts to the left, to the right when negative.
-fn shifted(value: &BitString, by: i64) -> BitString {
+fn shifted(value: &BitString, by: i64) -> PgResult<BitString> {
     BitString::from_bits(value.len(), |at| usize::try_from(at as i64 + by).is_ok_and(|from| value.get(from)))
 }
 
-fn shift_left(value: &BitString, by: i32) -> BitString {
+fn shift_left(value: &BitString, by: i32) -> PgResult<BitString> {
     shifted(value, by.into())
 }
 
-fn shift_right(value: &BitString, by: i32) -> BitString {
+fn shift_right(value: &BitString, by: i32) -> PgResult<BitString> {
     shifted(value, -i64::from(by))
 }
 
 /// Where one bit string starts in another, from 1; 0 when nowhere.
-fn position(value: &BitString, part: &BitString) -> i32 {
+fn position(value: &BitString, part: &BitString) -> PgResult<i32> {
     if value.len_bits == 0 || part.len() > value.len() {
-        return 0;
+        return Ok(0);
     }
-    let starts_at = |start: &usize| (0..part.len()).all(|at| value.get(start + at) == part.get(at));
-    (0..=value.len() - part.len()).find(starts_at).map_or(0, |start| start as i32 + 1)
+    let mut compared = 0;
+    'starts: for start in 0..=value.len() - part.len() {
+        for at in 0..part.len() {
+            compared += 1;
+            check_stride(compared)?;
+            if value.get(start + at) != part.get(at) {
+                continue 'starts;
+            }
+        }
+        return Ok(start as i32 + 1);
+    }
+    Ok(0)
 }
 
 fn index(value: &BitString, at: i32) -> PgResult<usize> {
@@ -336,12 +362,12 @@ fn set_bit(value: &BitString, at: i32, bit: i32) -> PgResult<BitString> {
 }
 
 /// The low `typmod` bits of an integer, its sign extended to the left.
-fn from_integer(value: i64, typmod: i32) -> BitString {
+fn from_integer(value: i64, typmod: i32) -> PgResult<BitString> {
     let len = if typmod <= 0 || typmod as usize > MAX_BITS { 1 } else { typmod as usize };
     BitString::from_bits(len, |at| value >> (len - 1 - at).min(63) & 1 == 1)
 }
 
-fn from_int4(value: i32, typmod: i32) -> BitString {
+fn from_int4(value: i32, typmod: i32) -> PgResult<BitString> {
     from_integer(value.into(), typmod)
 }
 
@@ -414,18 +440,18 @@ mod tests {
             (substring(&bits("0101011"), -2, 5).unwrap(), "01"),
             (overlay(&bits("0101011100"), &bits("001"), 4, 5).unwrap(), "01000100"),
             (not(&bits("10110")), "01001"),
-            (shift_left(&bits("1000110001"), 3), "0110001000"),
-            (shift_right(&bits("1000110001"), 3), "0001000110"),
-            (shift_left(&bits("1000110001"), -3), "0001000110"),
-            (from_integer(-1, 10), "1111111111"),
-            (from_integer(44, 3), "100"),
-            (from_integer(44, 70), &format!("{:070b}", 44)),
+            (shift_left(&bits("1000110001"), 3).unwrap(), "0110001000"),
+            (shift_right(&bits("1000110001"), 3).unwrap(), "0001000110"),
+            (shift_left(&bits("1000110001"), -3).unwrap(), "0001000110"),
+            (from_integer(-1, 10).unwrap(), "1111111111"),
+            (from_integer(44, 3).unwrap(), "100"),
+            (from_integer(44, 70).unwrap(), &format!("{:070b}", 44)),
             (set_bit(&bits("0101"), 0, 1).unwrap(), "1101"),
         ] {
             assert_eq!(text(&found), expected);
         }
-        assert_eq!(position(&bits("0101011"), &bits("11")), 6);
-        assert_eq!(position(&bits("0101011"), &bits("")), 1);
+        assert_eq!(position(&bits("0101011"), &bits("11")).unwrap(), 6);
+        assert_eq!(position(&bits("0101011"), &bits("")).unwrap(), 1);
         assert_eq!(to_int4(&bits("11111111111111111111111111111111")).unwrap(), -1);
         assert!(to_int4(&bits("111111111111111111111111111111111")).is_err());
         assert!(parse("b012").is_err());

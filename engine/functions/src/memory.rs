@@ -5,15 +5,6 @@ pub use redoubt_interrupts::memory::*;
 use crate::Datum;
 use redoubt_error::PgResult;
 
-/// Says that so many bytes, which are allocated already, will be kept.
-///
-/// # Errors
-/// As [`check`].
-#[inline]
-pub fn keep(_bytes: usize) -> PgResult<()> {
-    check()
-}
-
 /// Adds a row to those that are kept in memory.
 ///
 /// # Errors

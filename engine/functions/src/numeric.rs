@@ -8,6 +8,7 @@ pub(crate) mod arith;
 pub(crate) mod io;
 pub(crate) mod math;
 pub(crate) mod ops;
+mod product;
 
 use redoubt_error::{PgError, PgResult, code};
 use smallvec::SmallVec;

@@ -218,11 +218,9 @@ pub(crate) fn difference(a: &[Span], b: &[Span], subtype: Oid) -> SmallVec<[Span
     let mut left = SmallVec::new();
     for span in a {
         let mut rest = Some(span.clone());
-        for cut in b {
+        let first = b.partition_point(|cut| cut.end().cmp(span.start(), subtype).is_lt());
+        for cut in &b[first..] {
             let Some(span) = &rest else { break };
-            if cut.end().cmp(span.start(), subtype).is_lt() {
-                continue;
-            }
             if cut.start().cmp(span.end(), subtype).is_gt() {
                 break;
             }

@@ -39,6 +39,12 @@ const MAX_AUTOMATON_BYTES: usize = 20 << 20;
 /// Compiled expressions kept per thread.
 const MAX_CACHED: usize = 64;
 
+/// The patterns that a thread keeps beside its newest have at most so many bytes together.
+const MAX_CACHED_PATTERN_BYTES: usize = 256 << 10;
+
+/// About what compiling takes for each byte of a pattern.
+const COMPILING_BYTES: usize = 200;
+
 /// Attempts at dividing one text before giving up.
 const MAX_ATTEMPTS: usize = 5_000_000;
 
@@ -95,7 +101,12 @@ pub(crate) fn compile(pattern: &str, flags: Flags) -> PgResult<Rc<Regex>> {
             return Ok(cache[0].2.clone());
         }
         let regex = Rc::new(Regex::new(pattern, flags)?);
+        let mut pattern_bytes = 0;
         cache.truncate(MAX_CACHED - 1);
+        cache.retain(|(known, ..)| {
+            pattern_bytes += known.len();
+            pattern_bytes <= MAX_CACHED_PATTERN_BYTES
+        });
         cache.insert(0, (pattern.to_owned(), flags, regex.clone()));
         Ok(regex)
     })
@@ -103,8 +114,10 @@ pub(crate) fn compile(pattern: &str, flags: Flags) -> PgResult<Rc<Regex>> {
 
 impl Regex {
     fn new(pattern: &str, flags: Flags) -> PgResult<Self> {
+        crate::memory::claim(pattern.len().min(syntax_tree::MAX_NODES) * COMPILING_BYTES)?;
         let tree = parse(pattern, flags)?;
         let hir = to_hir(&tree, tree.root, false);
+        crate::interrupts::check_if_large()?;
         let config = meta::Config::new().nfa_size_limit(Some(MAX_AUTOMATON_BYTES));
         let search =
             meta::Builder::new().configure(config).build_from_hir(&hir).map_err(|_| too_complex())?;

@@ -130,7 +130,7 @@ pub(crate) fn coerce_bpchar(text: &str, typmod: i32, explicit: bool) -> PgResult
     if missing == 0 {
         return Ok(Cow::Borrowed(text));
     }
-    check_allocation(text.len() + missing + 4)?;
+    crate::limits::claim_string(text.len() + missing + 4)?;
     const BLANKS: &str = "                                                                ";
     let mut padded = String::with_capacity(text.len() + missing);
     padded.push_str(text);
@@ -142,13 +142,13 @@ pub(crate) fn coerce_bpchar(text: &str, typmod: i32, explicit: bool) -> PgResult
 /// Values are limited to a gigabyte, as in PostgreSQL. `bytes` includes the length word.
 ///
 /// # Errors
-/// `XX000`, in the words of PostgreSQL's allocator.
+/// `XX000`, in the words of PostgreSQL's allocator; those of a large statement's interrupts.
 pub fn check_allocation(bytes: usize) -> PgResult<()> {
     const MAX_ALLOCATION: usize = 0x3FFF_FFFF;
     if bytes > MAX_ALLOCATION {
         return Err(PgError::internal(format!("invalid memory alloc request size {bytes}")));
     }
-    Ok(())
+    crate::interrupts::check_if_large()
 }
 
 /// The value of a `bpchar` for comparison: without trailing blanks.

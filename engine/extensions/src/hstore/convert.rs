@@ -112,9 +112,9 @@ fn populate_record(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// With `loose`, values that look like numbers or booleans become such.
 pub(super) fn to_json(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<String> {
     let quoted = |text: &str| io::output_string(&Jsonb::String(text.into()).into_datum(), types::JSONB, env);
-    let is_number = |text: &str| {
-        text.bytes().all(|c| c.is_ascii_digit() || b"+-.eE".contains(&c))
-            && io::input(types::JSON, -1, text, env).is_ok()
+    let is_number = |text: &str| -> PgResult<bool> {
+        Ok(text.bytes().all(|c| c.is_ascii_digit() || b"+-.eE".contains(&c))
+            && redoubt_error::unless_transient(io::input(types::JSON, -1, text, env))?.is_ok())
     };
     let mut members = Vec::new();
     for (key, value) in hstore.pairs() {
@@ -122,7 +122,7 @@ pub(super) fn to_json(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<S
             None => "null".into(),
             Some("t") if loose => "true".into(),
             Some("f") if loose => "false".into(),
-            Some(number) if loose && is_number(number) => number.into(),
+            Some(number) if loose && is_number(number)? => number.into(),
             Some(text) => quoted(text)?,
         };
         members.push(format!("{}: {value}", quoted(key)?));

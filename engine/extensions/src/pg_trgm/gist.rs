@@ -55,10 +55,10 @@ impl GistClass for Counted {
             .expect("its keys are signatures")
             .compress(value, out)?;
         let text = value.as_str()?;
-        let mut count = trigrams(text, Letters::Ascii).len();
+        let mut count = trigrams(text, Letters::Ascii)?.len();
         // Keys are made without a session, and must hold in either kind of locale.
         if !text.is_ascii() {
-            count = count.min(trigrams(text, Letters::Unicode).len());
+            count = count.min(trigrams(text, Letters::Unicode)?.len());
         }
         out.push(u8::try_from(count).unwrap_or(u8::MAX));
         Ok(())
@@ -67,7 +67,7 @@ impl GistClass for Counted {
     fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         TRIGRAMS.query(value, strategy, env, out)?;
         let count = match strategy {
-            WHOLE_DISTANCE => trigrams(value.as_str()?, Letters::of_database(env)).len(),
+            WHOLE_DISTANCE => trigrams(value.as_str()?, Letters::of_database(env))?.len(),
             _ => 0,
         };
         out.extend(count.to_ne_bytes());

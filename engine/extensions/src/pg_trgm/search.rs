@@ -31,9 +31,9 @@ pub(super) const OPERATORS: &[(i16, &str, &str)] = &[
 /// Keys are made without a session, so they hold the trigrams by the letters of either kind of locale.
 fn of_value(value: &Datum) -> PgResult<Vec<Term>> {
     let text = value.as_str()?;
-    let mut all = trigrams(text, Letters::Ascii);
+    let mut all = trigrams(text, Letters::Ascii)?;
     if !text.is_ascii() {
-        all.extend(trigrams(text, Letters::Unicode));
+        all.extend(trigrams(text, Letters::Unicode)?);
     }
     Ok(terms(all))
 }
@@ -51,10 +51,10 @@ fn of_query(value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<Need> {
                 branches.iter().map(|branch| need_of_pattern(branch, letters)).collect(),
             ));
         }
-        _ => return Ok(Need::all(terms(trigrams(text, letters)))),
+        _ => return Ok(Need::all(terms(trigrams(text, letters)?))),
     })?;
     // A text is most similar when it has no trigrams but the shared ones.
-    let all = trigrams(text, letters);
+    let all = trigrams(text, letters)?;
     let too_few = (0..=all.len()).take_while(|shared| f64::from(ratio(*shared, all.len())) < threshold);
     Ok(Need::at_least(too_few.count(), terms(all)))
 }

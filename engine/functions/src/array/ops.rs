@@ -209,7 +209,8 @@ fn fill(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Datum::Bytea(bytes) => bytes.len(),
         _ => 0,
     };
-    crate::text::check_allocation(bytes.saturating_mul(count)).map_err(|_| size_limit())?;
+    let allocation = crate::text::check_allocation(bytes.saturating_mul(count));
+    redoubt_error::unless_transient(allocation)?.map_err(|_| size_limit())?;
     let mut elems = Vec::new();
     reserve_elements(&mut elems, count)?;
     elems.resize(count, value.clone());

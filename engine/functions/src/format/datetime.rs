@@ -69,7 +69,8 @@ fn cased(text: &str, case: Case) -> String {
 impl Shown {
     fn show(&self, picture: &str) -> PgResult<Datum> {
         let mut out = String::with_capacity(picture.len() * 2);
-        for piece in cached_datetime_pieces(picture).iter() {
+        for piece in cached_datetime_pieces(picture)?.iter() {
+            crate::format::picture::check_interrupts(picture)?;
             match piece {
                 Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c) => out.push(*c),
                 Piece::Field(field) => self.field(field, &mut out)?,

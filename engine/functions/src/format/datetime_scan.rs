@@ -455,7 +455,7 @@ struct Moment {
 
 /// Puts the fields together.
 fn moment(text: &str, picture: &str, strict: bool, session_zone: &Arc<Zone>) -> PgResult<Moment> {
-    let read = Read::text(text, &cached_datetime_pieces(picture), strict, session_zone)?;
+    let read = Read::text(text, &cached_datetime_pieces(picture)?, strict, session_zone)?;
     let out_of_range = || {
         let message = format!("date/time field value out of range: \"{text}\"");
         PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, message)

@@ -99,6 +99,7 @@ impl NumberPicture {
         let mut parsed = NumberPicture::default();
         let mut rest = picture;
         while let Some(first) = rest.chars().next() {
+            super::picture::check_interrupts(rest)?;
             if let Some((word, item)) = KEYS.iter().find(|(word, _)| rest.starts_with(word)) {
                 rest = &rest[word.len()..];
                 parsed.note(*item)?;

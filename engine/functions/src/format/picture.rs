@@ -1,6 +1,11 @@
 //! Format pictures of `to_char` and its kin, cut into fields and literal text
 //! (PostgreSQL's src/backend/utils/adt/formatting.c).
 
+use redoubt_error::PgResult;
+
+/// A longer picture is not cached, and cutting it looks for interrupts.
+const SHORT_PICTURE_BYTES: usize = 4096;
+
 /// What a date and time field shows or reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // Each is named as in the documentation's table.
@@ -133,11 +138,20 @@ static KEYS: &[Key] = {
     ]
 };
 
+/// For each piece that is cut off, with what is left of the picture.
+pub(crate) fn check_interrupts(rest: &str) -> PgResult<()> {
+    if rest.len() > SHORT_PICTURE_BYTES { crate::interrupts::check() } else { Ok(()) }
+}
+
 /// Cuts a date and time picture.
-pub(crate) fn datetime_pieces(picture: &str) -> Vec<Piece> {
+fn datetime_pieces(picture: &str) -> PgResult<Vec<Piece>> {
+    if picture.len() > SHORT_PICTURE_BYTES {
+        crate::memory::claim(2 * picture.len() * size_of::<Piece>())?;
+    }
     let mut pieces = Vec::new();
     let mut rest = picture;
     while !rest.is_empty() {
+        check_interrupts(rest)?;
         let (mut fill, mut localized) = (false, false);
         // One prefix counts; another one after it would be literal text.
         match rest.get(..2) {
@@ -170,7 +184,7 @@ pub(crate) fn datetime_pieces(picture: &str) -> Vec<Piece> {
         }
         rest = literal(after, &mut pieces);
     }
-    pieces
+    Ok(pieces)
 }
 
 /// Takes a quoted text or one character.
@@ -233,7 +247,7 @@ pub(crate) fn ordinal_ending(digits: &str, case: Case) -> &'static str {
 }
 
 /// The last pictures that were cut are kept, as a query uses one for all its rows.
-pub(crate) fn cached_datetime_pieces(picture: &str) -> std::rc::Rc<[Piece]> {
+pub(crate) fn cached_datetime_pieces(picture: &str) -> PgResult<std::rc::Rc<[Piece]>> {
     use std::cell::RefCell;
     use std::rc::Rc;
     type Cache = Vec<(String, Rc<[Piece]>)>;
@@ -242,15 +256,18 @@ pub(crate) fn cached_datetime_pieces(picture: &str) -> std::rc::Rc<[Piece]> {
     thread_local! {
         static CACHE: RefCell<Cache> = const { RefCell::new(Vec::new()) };
     }
+    if picture.len() > SHORT_PICTURE_BYTES {
+        return datetime_pieces(picture).map(Rc::from);
+    }
     CACHE.with_borrow_mut(|cache| {
         if let Some(at) = cache.iter().position(|(known, _)| known == picture) {
-            return cache[at].1.clone();
+            return Ok(cache[at].1.clone());
         }
-        let pieces: Rc<[Piece]> = datetime_pieces(picture).into();
+        let pieces: Rc<[Piece]> = datetime_pieces(picture)?.into();
         if cache.len() == KEPT {
             cache.remove(0);
         }
         cache.push((picture.to_string(), pieces.clone()));
-        pieces
+        Ok(pieces)
     })
 }

@@ -111,7 +111,7 @@ fn json_object_agg<const UNIQUE: bool, const STRICT: bool>(
         return Ok(());
     }
     if written.0.len() > 2 {
-        written.0.push_str(", ");
+        push_text(&mut written.0, ", ")?;
     }
     push_text(&mut written.0, &member)
 }

@@ -70,6 +70,19 @@ pub(crate) fn write_pretty(value: &Jsonb, out: &mut Vec<u8>) {
     write(value, Some(0), out);
 }
 
+/// What [`write_pretty`] adds to a value at a level. It grows with the parts times their depth.
+pub(crate) fn indentation_bytes(value: &Jsonb, level: usize) -> usize {
+    let line_bytes = |level| 1 + 4 * level;
+    let of_part = |part| line_bytes(level + 1) + indentation_bytes(part, level + 1);
+    match value {
+        Jsonb::Array(items) => line_bytes(level) + items.iter().map(of_part).sum::<usize>(),
+        Jsonb::Object(members) => {
+            line_bytes(level) + members.iter().map(|(_, part)| of_part(part)).sum::<usize>()
+        }
+        _ => 0,
+    }
+}
+
 /// A line break and the indentation of a level, where there is any.
 fn indent(level: Option<usize>, out: &mut Vec<u8>) {
     if let Some(level) = level {

@@ -87,12 +87,12 @@ fn exists(value: &JsonbValue, key: &str) -> bool {
     }
 }
 
-fn exists_any(value: &JsonbValue, keys: &ArrayValue) -> bool {
-    keys.elems.iter().any(|key| matches!(key, Datum::Text(key) if exists(value, key)))
+fn exists_any(value: &JsonbValue, keys: &ArrayValue) -> PgResult<bool> {
+    crate::interrupts::any(&keys.elems, |key| Ok(matches!(key, Datum::Text(key) if exists(value, key))))
 }
 
-fn exists_all(value: &JsonbValue, keys: &ArrayValue) -> bool {
-    keys.elems.iter().all(|key| !matches!(key, Datum::Text(key) if !exists(value, key)))
+fn exists_all(value: &JsonbValue, keys: &ArrayValue) -> PgResult<bool> {
+    crate::interrupts::all(&keys.elems, |key| Ok(!matches!(key, Datum::Text(key) if !exists(value, key))))
 }
 
 /// Objects merge, everything else becomes one array.
@@ -110,10 +110,11 @@ fn concat(a: &Jsonb, b: &Jsonb) -> PgResult<Jsonb> {
     Jsonb::array(all)
 }
 
-fn pretty(value: &Jsonb) -> String {
+fn pretty(value: &Jsonb) -> PgResult<String> {
+    crate::limits::claim_string(json::text::indentation_bytes(value, 0))?;
     let mut out = Vec::new();
     json::text::write_pretty(value, &mut out);
-    String::from_utf8(out).expect("JSON is made of text")
+    Ok(String::from_utf8(out).expect("JSON is made of text"))
 }
 
 fn strip_nulls(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {

@@ -34,7 +34,12 @@ fn delete_key(value: &Jsonb, key: &str) -> PgResult<Jsonb> {
 
 fn delete_keys(value: &Jsonb, keys: &ArrayValue) -> PgResult<Jsonb> {
     one_dimension(keys)?;
-    filtered(value, |name| !keys.elems.iter().any(|key| matches!(key, Datum::Text(key) if &**key == name)))
+    let mut names = Vec::from_iter(keys.elems.iter().filter_map(|key| match key {
+        Datum::Text(key) => Some(&**key),
+        _ => None,
+    }));
+    names.sort_unstable();
+    filtered(value, |name| names.binary_search(&name).is_err())
 }
 
 fn delete_index(value: &Jsonb, index: i32) -> PgResult<Jsonb> {

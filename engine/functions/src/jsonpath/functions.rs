@@ -65,7 +65,12 @@ fn matches<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Da
 
 fn query_array<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let items = Call::of(args, TZ)?.items(ctx)?;
-    Jsonb::array(items.into_iter().map(Item::into_value).collect()).map(Jsonb::into_datum)
+    Jsonb::array(items.into_iter().map(copied).collect::<PgResult<_>>()?).map(Jsonb::into_datum)
+}
+
+/// Items can contain each other, so their copies can be far larger than the document.
+fn copied(item: Item<'_>) -> PgResult<Jsonb> {
+    crate::interrupts::check_if_large().map(|()| item.into_value())
 }
 
 fn query_first<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -75,8 +80,8 @@ fn query_first<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResul
 
 fn query<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let items = Call::of(args, TZ)?.items(ctx)?;
-    let rows: Vec<_> = items.into_iter().map(|item| Ok(item.into_value().into_datum())).collect();
-    Ok(Box::new(rows.into_iter()))
+    let values: Vec<_> = items.into_iter().map(copied).collect::<PgResult<_>>()?;
+    Ok(Box::new(values.into_iter().map(|value| Ok(value.into_datum()))))
 }
 
 builtins! {

@@ -170,14 +170,7 @@ impl Numeric {
         }
         // Products are below 10^8, so that 64 bits take any number of them without carrying.
         let mut sums: SmallVec<[u64; 16]> = smallvec![0; self.digits.len() + other.digits.len()];
-        for (i, &a) in self.digits.iter().enumerate() {
-            if a != 0 {
-                let row = &mut sums[i + 1..i + 1 + other.digits.len()];
-                for (sum, &b) in row.iter_mut().zip(&other.digits) {
-                    *sum += a as u64 * b as u64;
-                }
-            }
-        }
+        super::product::add_product(&self.digits, &other.digits, &mut sums[1..]);
         let mut carry = 0u64;
         let mut digits: Digits = smallvec![0; sums.len()];
         for (digit, &sum) in digits.iter_mut().zip(&sums).rev() {

@@ -14,6 +14,7 @@ impl Parser {
         let mut is_start = true;
         let mut is_closed = false;
         loop {
+            self.check_growth()?;
             self.skip_blanks();
             let Some(c) = self.peek() else { break };
             self.at += 1;

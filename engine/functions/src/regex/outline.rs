@@ -1,6 +1,6 @@
 //! The characters that a text must have to match an expression, for indexes.
 
-use crate::regex::parse::{Flags, parse};
+use crate::regex::parse::{Flags, LONG_PATTERN_BYTES, parse};
 use crate::regex::syntax_tree::{Node, NodeId, Tree};
 use crate::text::unicode::Letters;
 use regex_syntax::hir::{ClassUnicode, Look};
@@ -18,6 +18,9 @@ pub type Outline = Vec<Option<char>>;
 /// Outlines of which each text that matches has one, under any collation. They tell only of ASCII characters, and
 /// nothing of a malformed expression.
 pub fn regex_outlines(pattern: &str, ignore_case: bool) -> Vec<Outline> {
+    if pattern.len() > LONG_PATTERN_BYTES {
+        return anything();
+    }
     let locales = [Letters::Ascii, Letters::Unicode, Letters::BuiltinPosix, Letters::BuiltinStandard];
     // Only these can make a class that is small in one locale and larger in another.
     let depends_on_locale = pattern.contains("[:") || pattern.contains("[^");

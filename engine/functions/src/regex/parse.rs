@@ -1,7 +1,8 @@
 //! Parsing PostgreSQL's advanced and extended regular expressions (H. Spencer's dialect).
 
+use crate::interrupts::check_if_large;
 use crate::regex::bracket::{class_escape, fold_case, single_char};
-use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
+use crate::regex::syntax_tree::{MAX_NODES, Node, NodeId, Preference, Tree};
 use crate::text::unicode::Letters;
 use redoubt_error::{PgError, PgResult, code};
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, Look};
@@ -9,6 +10,8 @@ use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, Look};
 /// The largest number in a repetition count.
 const MAX_REPEAT: u32 = 255;
 const MAX_NESTING: usize = 1000;
+/// Parsing a longer pattern looks for interrupts.
+pub(crate) const LONG_PATTERN_BYTES: usize = 64 << 10;
 
 /// How an expression is to be read and matched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -91,6 +94,7 @@ pub(crate) struct Parser {
     opened: usize,
     closed: Vec<bool>,
     depth: usize,
+    is_long: bool,
 }
 
 /// What an escape stands for.
@@ -114,12 +118,13 @@ pub(crate) fn parse(pattern: &str, flags: Flags) -> PgResult<Tree> {
         opened: 0,
         closed: Vec::new(),
         depth: 0,
+        is_long: pattern.len() > LONG_PATTERN_BYTES,
     };
     parser.prefixes()?;
     parser.tree.caseless = parser.flags.ignore_case.then_some(flags.letters);
     match parser.flags.flavor {
         Flavor::Basic => parser.tree.root = parser.basic_branch(false)?,
-        Flavor::Literal => parser.tree.root = parser.literal(),
+        Flavor::Literal => parser.tree.root = parser.literal()?,
         Flavor::Advanced | Flavor::Extended => {
             parser.tree.root = parser.alternation(false, false)?;
         }
@@ -199,10 +204,11 @@ impl Parser {
         self.flags = Flags { flavor: Flavor::Literal, ignore_case, letters, ..Flags::DEFAULT };
     }
 
-    fn literal(&mut self) -> NodeId {
+    fn literal(&mut self) -> PgResult<NodeId> {
         let rest = self.chars.split_off(self.at);
-        let parts: Vec<NodeId> = rest.into_iter().map(|c| self.char_node(c)).collect();
-        self.tree.push(Node::Concat(parts))
+        let parts = rest.into_iter().map(|c| self.check_growth().map(|()| self.char_node(c)));
+        let parts = parts.collect::<PgResult<_>>()?;
+        Ok(self.tree.push(Node::Concat(parts)))
     }
 
     pub(crate) fn char_node(&mut self, c: char) -> NodeId {
@@ -251,6 +257,7 @@ impl Parser {
     fn branch(&mut self, in_group: bool, in_lookaround: bool) -> PgResult<NodeId> {
         let mut parts = Vec::new();
         loop {
+            self.check_growth()?;
             self.skip_blanks();
             match self.peek() {
                 None | Some('|') => break,
@@ -355,6 +362,14 @@ impl Parser {
         self.depth -= 1;
         let newest = self.tree.nodes.len() - 1;
         if self.tree.is_within_limits(newest) { Ok(read) } else { Err(super::too_complex()) }
+    }
+
+    /// For each atom that is read.
+    pub(crate) fn check_growth(&self) -> PgResult<()> {
+        if self.tree.nodes.len() > 2 * MAX_NODES {
+            return Err(super::too_complex());
+        }
+        if self.is_long { check_if_large() } else { Ok(()) }
     }
 
     pub(crate) fn any_char(&self) -> ClassUnicode {

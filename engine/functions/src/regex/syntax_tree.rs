@@ -3,7 +3,7 @@
 use crate::text::unicode::Letters;
 use regex_syntax::hir::{ClassUnicode, Look};
 
-const MAX_NODES: usize = 2_000_000;
+pub(crate) const MAX_NODES: usize = 2_000_000;
 const MAX_HEIGHT: usize = 2500;
 
 /// Index of a node in its tree.

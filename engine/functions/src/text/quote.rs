@@ -298,6 +298,7 @@ fn append_padded(out: &mut String, text: &str, width: i32, align_left: bool) -> 
         .ok_or_else(|| PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "number is out of range"))?;
     let missing = (magnitude as usize).saturating_sub(char_count(text));
     crate::text::check_allocation(out.len() + text.len() + missing + 4)?;
+    crate::memory::claim_growth(out.as_bytes(), out.capacity(), text.len() + missing)?;
     let blanks = std::iter::repeat_n(' ', missing);
     if align_left || width < 0 {
         out.push_str(text);

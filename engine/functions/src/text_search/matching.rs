@@ -5,6 +5,8 @@
 
 use crate::text_search::tsquery::{Join, Node, QueryWord};
 use crate::text_search::tsvector::{Lexeme, TsVector};
+use redoubt_error::{PgError, PgResult};
+use std::cell::OnceCell;
 
 /// Where a part of a query matches.
 #[derive(Default)]
@@ -42,14 +44,42 @@ pub(crate) trait Document {
     fn find(&self, word: &QueryWord) -> Found;
 }
 
-impl Document for TsVector {
+/// A vector that has no more words once the statement is interrupted. Each prefix of a query may stand for all its lexemes.
+struct SearchedVector<'v> {
+    vector: &'v TsVector,
+    interrupt: OnceCell<PgError>,
+}
+
+impl SearchedVector<'_> {
+    fn may_search(&self, word: &QueryWord) -> bool {
+        if word.prefix
+            && self.interrupt.get().is_none()
+            && let Err(error) = crate::interrupts::check()
+        {
+            self.interrupt.get_or_init(|| error);
+        }
+        self.interrupt.get().is_none()
+    }
+}
+
+impl Document for SearchedVector<'_> {
     fn has(&self, word: &QueryWord) -> bool {
-        candidates(self, word).any(|lexeme| has_weight(lexeme, word))
+        self.may_search(word) && candidates(self.vector, word).any(|lexeme| has_weight(lexeme, word))
     }
 
     fn find(&self, word: &QueryWord) -> Found {
-        find_word(self, word)
+        if self.may_search(word) { find_word(self.vector, word) } else { Found::No }
     }
+}
+
+/// [`matches`] for a vector.
+///
+/// # Errors
+/// An interrupt.
+pub(crate) fn vector_satisfies(vector: &TsVector, node: &Node) -> PgResult<bool> {
+    let searched = SearchedVector { vector, interrupt: OnceCell::new() };
+    let is_match = matches(&searched, node);
+    searched.interrupt.into_inner().map_or(Ok(is_match), Err)
 }
 
 /// Whether the document satisfies the query.

@@ -2,7 +2,7 @@
 
 use crate::args::{CharArg, FromDatum, IntoDatum, arg, builtins};
 use crate::set_returning::{Family, Rows};
-use crate::text_search::matching::matches;
+use crate::text_search::matching::vector_satisfies;
 use crate::text_search::tsquery::{Join, Node, TsQuery, above, bad_distance};
 use crate::text_search::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector, weight_of};
 use crate::{ArrayValue, Attribute, CallContext, Datum, RecordValue, TupleDesc, types};
@@ -130,10 +130,16 @@ fn delete(vector: &TsVector, text: &str) -> TsVector {
 }
 
 fn delete_all(vector: &TsVector, texts: &ArrayValue) -> TsVector {
-    let goes = |lexeme: &Lexeme| {
-        texts.elems.iter().any(|text| matches!(text, Datum::Text(text) if **text == *lexeme.text))
-    };
-    TsVector { lexemes: vector.lexemes.iter().filter(|lexeme| !goes(lexeme)).cloned().collect() }
+    let mut stays = vec![true; vector.lexemes.len()];
+    for text in &texts.elems {
+        if let Datum::Text(text) = text
+            && let Some(at) = vector.find(text)
+        {
+            stays[at] = false;
+        }
+    }
+    let left = vector.lexemes.iter().zip(stays).filter(|(_, stays)| *stays);
+    TsVector { lexemes: left.map(|(lexeme, _)| lexeme.clone()).collect() }
 }
 
 fn to_array(vector: &TsVector) -> ArrayValue {
@@ -191,11 +197,11 @@ fn unnest(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 /// The empty query finds nothing.
-fn vector_matches(vector: &TsVector, query: &TsQuery) -> bool {
-    query.0.as_ref().is_some_and(|node| matches(vector, node))
+fn vector_matches(vector: &TsVector, query: &TsQuery) -> PgResult<bool> {
+    query.0.as_ref().map_or(Ok(false), |node| vector_satisfies(vector, node))
 }
 
-fn query_matches(query: &TsQuery, vector: &TsVector) -> bool {
+fn query_matches(query: &TsQuery, vector: &TsVector) -> PgResult<bool> {
     vector_matches(vector, query)
 }
 
@@ -409,7 +415,7 @@ mod tests {
             ("a:1 b:3", "a <0> a:*", true),
         ] {
             let (left, right) = (value(types::TSVECTOR, vector), value(types::TSQUERY, query));
-            let found = vector_matches(arg(&[left], 0).unwrap(), arg(&[right], 0).unwrap());
+            let found = vector_matches(arg(&[left], 0).unwrap(), arg(&[right], 0).unwrap()).unwrap();
             assert_eq!(found, expected, "{vector} @@ {query}");
         }
     }

@@ -8,8 +8,9 @@ use crate::args::builtins;
 use crate::text_search::matching::{Document, Found, Places, candidates, matches};
 use crate::text_search::tsquery::{Join, Node, QueryWord, TsQuery};
 use crate::text_search::tsvector::{Lexeme, MAX_POSITION, Position, TsVector};
-use crate::{ArrayValue, Datum};
+use crate::{ArrayValue, Datum, interrupts};
 use redoubt_error::{PgError, PgResult, code};
+use std::ptr;
 
 /// What positions of the weights D, C, B and A count.
 const WEIGHTS: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
@@ -90,7 +91,7 @@ fn word_distance(distance: i32) -> f32 {
     (1.0 / (1.005 + 0.05 * libm::exp(f64::from(distance as f32) / 1.5 - 2.0))) as f32
 }
 
-fn rank_all(weights: &[f32; 4], vector: &TsVector, node: &Node) -> f32 {
+fn rank_all(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32> {
     let words = unique_words(node);
     if words.len() < 2 {
         return rank_any(weights, vector, node);
@@ -108,6 +109,7 @@ fn rank_all(weights: &[f32; 4], vector: &TsVector, node: &Node) -> f32 {
             let here_unknown = lexeme.positions.is_empty();
             found[at] = Some(here);
             for there in found[..at].iter().flatten() {
+                interrupts::check()?;
                 let unknown = here_unknown || is_unknown(there);
                 for a in here {
                     for b in *there {
@@ -130,15 +132,16 @@ fn rank_all(weights: &[f32; 4], vector: &TsVector, node: &Node) -> f32 {
             }
         }
     }
-    result
+    Ok(result)
 }
 
-fn rank_any(weights: &[f32; 4], vector: &TsVector, node: &Node) -> f32 {
+fn rank_any(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32> {
     /// The sum of 1/n², to which the weights of a word's occurrences add up at most.
     const LIMIT: f64 = 1.644_934_066_85;
     let words = unique_words(node);
     let mut result = 0.0_f32;
     for lexeme in words.iter().flat_map(|word| candidates(vector, word)) {
+        interrupts::check()?;
         let of_positions: Vec<f32> =
             lexeme.positions.iter().map(|position| weights[usize::from(position.weight)]).collect();
         let of_positions = if of_positions.is_empty() { vec![weights[0]] } else { of_positions };
@@ -152,18 +155,18 @@ fn rank_any(weights: &[f32; 4], vector: &TsVector, node: &Node) -> f32 {
         let counted = best + sum - best / ((best_at + 1) * (best_at + 1)) as f32;
         result = (f64::from(result) + f64::from(counted) / LIMIT) as f32;
     }
-    if words.is_empty() { result } else { result / words.len() as f32 }
+    Ok(if words.is_empty() { result } else { result / words.len() as f32 })
 }
 
-fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i32) -> f32 {
-    let (Some(node), lexemes) = (&query.0, vector.lexemes.len()) else { return 0.0 };
+fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i32) -> PgResult<f32> {
+    let (Some(node), lexemes) = (&query.0, vector.lexemes.len()) else { return Ok(0.0) };
     if lexemes == 0 {
-        return 0.0;
+        return Ok(0.0);
     }
     let mut result = match node {
         Node::Join(Join::And | Join::Phrase(_), ..) => rank_all(weights, vector, node),
         _ => rank_any(weights, vector, node),
-    };
+    }?;
     if result < 0.0 {
         result = 1e-20;
     }
@@ -185,7 +188,7 @@ fn rank(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i
     if normalization & method::ITSELF != 0 {
         result /= result + 1.0;
     }
-    result
+    Ok(result)
 }
 
 /// A place of the text where words of the query stand.
@@ -197,7 +200,8 @@ struct Entry {
 
 /// The words of a query as far as a stretch of the text has them.
 struct Stretch<'q> {
-    words: &'q [&'q QueryWord],
+    /// The words with their numbers, by address.
+    words: Vec<(&'q QueryWord, usize)>,
     /// Positions per word, unordered.
     seen: Vec<Vec<i32>>,
 }
@@ -214,8 +218,8 @@ impl Stretch<'_> {
     }
 
     fn positions(&self, word: &QueryWord) -> &[i32] {
-        let at = self.words.iter().position(|known| std::ptr::eq(*known, word));
-        at.map_or(&[], |at| &self.seen[at])
+        let at = self.words.binary_search_by_key(&ptr::from_ref(word), |(known, _)| ptr::from_ref(*known));
+        at.map_or(&[], |at| &self.seen[self.words[at].1])
     }
 }
 
@@ -233,10 +237,11 @@ impl Document for Stretch<'_> {
 }
 
 /// Every place of the text where a word of the query stands, in order.
-fn entries_of(vector: &TsVector, words: &[&QueryWord]) -> Vec<Entry> {
+fn entries_of(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<Entry>> {
     let mut found: Vec<(Position, *const Lexeme, usize)> = Vec::new();
     for (number, word) in words.iter().enumerate() {
         for lexeme in candidates(vector, word) {
+            interrupts::check()?;
             let wanted = |position: &&Position| word.weights == 0 || word.weights & 1 << position.weight != 0;
             let places = lexeme.positions.iter().filter(wanted);
             found.extend(places.map(|position| (*position, std::ptr::from_ref(lexeme), number)));
@@ -252,7 +257,7 @@ fn entries_of(vector: &TsVector, words: &[&QueryWord]) -> Vec<Entry> {
         }
         last = Some((position.at, position.weight, lexeme));
     }
-    entries
+    Ok(entries)
 }
 
 /// A shortest stretch that satisfies the query: its first and last entries.
@@ -264,40 +269,48 @@ struct Cover {
 }
 
 /// The first cover that begins at an entry from `start` on.
-fn cover(entries: &[Entry], node: &Node, stretch: &mut Stretch<'_>, mut start: usize) -> Option<Cover> {
-    while start < entries.len() {
+fn cover(
+    entries: &[Entry],
+    node: &Node,
+    stretch: &mut Stretch<'_>,
+    mut start: usize,
+) -> PgResult<Option<Cover>> {
+    // The first of these entries at which they satisfy the query together.
+    let mut satisfied_at = |places: &mut dyn Iterator<Item = usize>| -> PgResult<Option<usize>> {
         stretch.clear();
-        let mut upper = (start..entries.len()).filter(|at| {
-            stretch.add(&entries[*at]);
-            matches(stretch, node)
-        });
-        let last = upper.next()?;
-        stretch.clear();
-        let mut lower = (start..=last).rev().filter(|at| {
-            stretch.add(&entries[*at]);
-            matches(stretch, node)
-        });
-        if let Some(first) = lower.next() {
-            return Some(Cover { first, last, next: first + 1 });
+        for at in places {
+            interrupts::check()?;
+            stretch.add(&entries[at]);
+            if matches(stretch, node) {
+                return Ok(Some(at));
+            }
+        }
+        Ok(None)
+    };
+    while let Some(last) = satisfied_at(&mut (start..entries.len()))? {
+        if let Some(first) = satisfied_at(&mut (start..=last).rev())? {
+            return Ok(Some(Cover { first, last, next: first + 1 }));
         }
         start += 1;
     }
-    None
+    Ok(None)
 }
 
-fn rank_covers(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i32) -> f32 {
-    let Some(node) = &query.0 else { return 0.0 };
+fn rank_covers(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normalization: i32) -> PgResult<f32> {
+    let Some(node) = &query.0 else { return Ok(0.0) };
     let mut words = Vec::new();
     words_of(node, &mut words);
-    let entries = entries_of(vector, &words);
+    let entries = entries_of(vector, &words)?;
     if entries.is_empty() {
-        return 0.0;
+        return Ok(0.0);
     }
-    let mut stretch = Stretch { words: &words, seen: vec![Vec::new(); words.len()] };
+    let mut stretch =
+        Stretch { seen: vec![Vec::new(); words.len()], words: words.into_iter().zip(0..).collect() };
+    stretch.words.sort_unstable_by_key(|(word, _)| ptr::from_ref(*word));
     let place = |at: usize| f64::from(entries[at].position.at);
     let (mut result, mut inverse_distances, mut before, mut covers) = (0.0_f64, 0.0_f64, 0.0_f64, 0_u32);
     let mut start = 0;
-    while let Some(found) = cover(&entries, node, &mut stretch, start) {
+    while let Some(found) = cover(&entries, node, &mut stretch, start)? {
         let inside = &entries[found.first..=found.last];
         let inverse_weights: f64 =
             inside.iter().map(|entry| 1.0 / f64::from(weights[usize::from(entry.position.weight)])).sum();
@@ -334,23 +347,23 @@ fn rank_covers(weights: &[f32; 4], vector: &TsVector, query: &TsQuery, normaliza
     if normalization & method::ITSELF != 0 {
         result /= result + 1.0;
     }
-    result as f32
+    Ok(result as f32)
 }
 
 /// The four forms of a ranking function: with and without weights, with and without normalization.
 macro_rules! forms {
     ($($rank:ident: $plain:ident $normalized:ident $weighted:ident $both:ident;)*) => {$(
-        fn $plain(vector: &TsVector, query: &TsQuery) -> f32 {
+        fn $plain(vector: &TsVector, query: &TsQuery) -> PgResult<f32> {
             $rank(&WEIGHTS, vector, query, 0)
         }
-        fn $normalized(vector: &TsVector, query: &TsQuery, method: i32) -> f32 {
+        fn $normalized(vector: &TsVector, query: &TsQuery, method: i32) -> PgResult<f32> {
             $rank(&WEIGHTS, vector, query, method)
         }
         fn $weighted(weights: &ArrayValue, vector: &TsVector, query: &TsQuery) -> PgResult<f32> {
-            Ok($rank(&weights_of(weights)?, vector, query, 0))
+            $rank(&weights_of(weights)?, vector, query, 0)
         }
         fn $both(weights: &ArrayValue, vector: &TsVector, query: &TsQuery, method: i32) -> PgResult<f32> {
-            Ok($rank(&weights_of(weights)?, vector, query, method))
+            $rank(&weights_of(weights)?, vector, query, method)
         }
     )*};
 }
@@ -377,11 +390,16 @@ mod tests {
     use crate::args::arg;
     use crate::{PlainEnv, io, types};
 
-    fn ranked(f: fn(&TsVector, &TsQuery, i32) -> f32, vector: &str, query: &str, method: i32) -> String {
+    fn ranked(
+        f: fn(&TsVector, &TsQuery, i32) -> PgResult<f32>,
+        vector: &str,
+        query: &str,
+        method: i32,
+    ) -> String {
         let read = |type_oid, text| io::input(type_oid, -1, text, &PlainEnv::default()).expect("valid");
         let values = [read(types::TSVECTOR, vector), read(types::TSQUERY, query)];
         let (vector, query) = (arg(&values, 0).expect("a vector"), arg(&values, 1).expect("a query"));
-        let rank = Datum::Float4(f(vector, query, method));
+        let rank = Datum::Float4(f(vector, query, method).expect("a rank"));
         io::output_string(&rank, types::FLOAT4, &PlainEnv::default()).expect("a number")
     }
 

@@ -182,27 +182,32 @@ fn check_parser(parser: &Datum) -> PgResult<()> {
 }
 
 /// Rows of a token type's number and some texts.
-fn token_rows<'t, const N: usize>(names: [&str; N], rows: impl Iterator<Item = (i32, [&'t str; N])>) -> Rows {
+fn token_rows<'t, const N: usize>(
+    names: [&str; N],
+    rows: impl Iterator<Item = (i32, [&'t str; N])>,
+) -> PgResult<Rows> {
     let columns = names.map(|name| Attribute::new(name, types::TEXT));
     let desc =
         TupleDesc::new([Attribute::new("tokid", types::INT4)].into_iter().chain(columns).collect::<Vec<_>>());
-    let rows: Vec<_> = rows.map(|(number, texts)| (number, texts.map(Datum::text))).collect();
-    Box::new(rows.into_iter().map(move |(number, texts)| {
+    let rows =
+        rows.map(|(number, texts)| crate::interrupts::check().map(|()| (number, texts.map(Datum::text))));
+    let rows: Vec<_> = rows.collect::<PgResult<_>>()?;
+    Ok(Box::new(rows.into_iter().map(move |(number, texts)| {
         let fields = [Datum::Int4(number)].into_iter().chain(texts).collect();
         Ok(Datum::Record(RecordValue { type_oid: types::RECORD, desc: desc.clone(), fields }.into()))
-    }))
+    })))
 }
 
 fn ts_parse(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     check_parser(arg(args, 0)?)?;
     let tokens = Tokens::new(arg(args, 1)?, Letters::of_database(ctx.env));
-    Ok(token_rows(["token"], tokens.map(|(kind, text)| (kind as i32, [text]))))
+    token_rows(["token"], tokens.map(|(kind, text)| (kind as i32, [text])))
 }
 
 fn ts_token_type(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     check_parser(arg(args, 0)?)?;
     let rows = TOKEN_TYPES.iter().map(|&(number, alias, description)| (number, [alias, description]));
-    Ok(token_rows(["alias", "description"], rows))
+    token_rows(["alias", "description"], rows)
 }
 
 builtins! {

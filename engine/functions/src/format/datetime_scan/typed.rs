@@ -45,7 +45,7 @@ impl Parts {
 /// # Errors
 /// `22007` and its kin when the text does not match, or the picture has no type.
 pub(crate) fn parse_datetime(text: &str, picture: &str, env: &dyn Env) -> PgResult<(Datum, i32)> {
-    let pieces = cached_datetime_pieces(picture);
+    let pieces = cached_datetime_pieces(picture)?;
     check_separators(picture)?;
     let parts = Parts::of(&pieces);
     let Moment { civil, east_s, precision } = moment(text, picture, true, &env.settings().timezone)?;
@@ -85,14 +85,14 @@ pub(crate) fn parse_datetime(text: &str, picture: &str, env: &dyn Env) -> PgResu
     }
 }
 
-/// Whether a picture reads a time zone.
+/// Whether a picture reads a time zone. One that is too long to be cut may.
 pub(crate) fn has_zone(picture: &str) -> bool {
-    Parts::of(&cached_datetime_pieces(picture)).zone
+    cached_datetime_pieces(picture).map_or(true, |pieces| Parts::of(&pieces).zone)
 }
 
 /// Outside of quotes the standard has few characters that separate fields.
 fn check_separators(picture: &str) -> PgResult<()> {
-    for piece in cached_datetime_pieces(&without_quoted(picture)).iter() {
+    for piece in cached_datetime_pieces(&without_quoted(picture))?.iter() {
         let (Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c)) = piece else { continue };
         if !"-./,':; ".contains(*c) {
             return Err(bad_format(format!("invalid datetime format separator: \"{c}\"")));

@@ -1,0 +1,81 @@
+//! The product of two lists of digits, before any carry.
+
+/// From so many digits in both factors on, three products of halves are quicker than four.
+const KARATSUBA_DIGITS: usize = 64;
+
+/// Adds each `a[i] * b[j]` to `sums[i + j]`.
+#[inline]
+pub(super) fn add_product(a: &[i16], b: &[i16], sums: &mut [u64]) {
+    if a.len().min(b.len()) < KARATSUBA_DIGITS {
+        return add_directly(a, b, sums, |digit| digit as u64);
+    }
+    let [a, b] = [a, b].map(|digits| Vec::from_iter(digits.iter().map(|digit| *digit as u64)));
+    add_by_halves(&a, &b, sums);
+}
+
+#[inline]
+fn add_directly<T: Copy>(a: &[T], b: &[T], sums: &mut [u64], widen: impl Fn(T) -> u64) {
+    for (at, factor) in a.iter().map(|digit| widen(*digit)).enumerate().filter(|(_, factor)| *factor != 0) {
+        for (sum, digit) in sums[at..at + b.len()].iter_mut().zip(b) {
+            *sum += factor * widen(*digit);
+        }
+    }
+}
+
+/// Karatsuba's method. A sum of halves is twice as large and half as long, so each level adds one bit to the sums.
+fn add_by_halves(a: &[u64], b: &[u64], sums: &mut [u64]) {
+    let (long, short) = if a.len() < b.len() { (b, a) } else { (a, b) };
+    if short.len() < KARATSUBA_DIGITS {
+        return add_directly(short, long, sums, |digit| digit);
+    }
+    let half = long.len().div_ceil(2);
+    let (long_first, long_second) = long.split_at(half);
+    if short.len() <= half {
+        add_by_halves(long_first, short, sums);
+        return add_by_halves(long_second, short, &mut sums[half..]);
+    }
+    let (short_first, short_second) = short.split_at(half);
+    let product = |a: &[u64], b: &[u64]| {
+        let mut sums = vec![0; a.len() + b.len() - 1];
+        add_by_halves(a, b, &mut sums);
+        sums
+    };
+    let folded = |first: &[u64], second: &[u64]| {
+        let mut sum = first.to_vec();
+        add_each(&mut sum, second);
+        sum
+    };
+    let mut mixed = product(&folded(long_first, long_second), &folded(short_first, short_second));
+    for (at, part) in [(0, product(long_first, short_first)), (2 * half, product(long_second, short_second))]
+    {
+        mixed.iter_mut().zip(&part).for_each(|(mixed, part)| *mixed -= part);
+        add_each(&mut sums[at..], &part);
+    }
+    add_each(&mut sums[half..], &mixed);
+}
+
+fn add_each(sums: &mut [u64], more: &[u64]) {
+    sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn halves_give_the_direct_product() {
+        let lengths = [1, 63, 64, 65, 127, 128, 129, 200, 257, 1000];
+        for (a_len, b_len) in lengths.into_iter().flat_map(|a| lengths.map(|b| (a, b))) {
+            for step in [0, 7919] {
+                let digits = |len: usize| {
+                    Vec::from_iter((0..len).map(|at| (9999 - (at + len) * step % 10_000) as i16))
+                };
+                let (a, b) = (digits(a_len), digits(b_len));
+                let (mut found, mut expect) = (vec![0; a_len + b_len - 1], vec![0; a_len + b_len - 1]);
+                add_product(&a, &b, &mut found);
+                add_directly(&a, &b, &mut expect, |digit| digit as u64);
+                assert!(found == expect, "{a_len} by {b_len} digits");
+            }
+        }
+    }
+}
