@@ -19,7 +19,7 @@ endif
 PROFILE :=
 BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,release)/redoubt
 
-.PHONY: help run try campaigns durability test test-all check build conformance ratchet sqlsmith differential fuzz clients applications growth sim groups bench cost opening soak faults failover moments docs optimize package test-install test-console test-kubernetes advisories
+.PHONY: help run try campaigns durability test test-all check build conformance ratchet sqlsmith differential fuzz sweep clients applications growth sim groups bench cost opening soak faults failover moments docs optimize package test-install test-console test-kubernetes advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -34,6 +34,7 @@ help:
 	@echo "make differential   random work whose answers have to be PostgreSQL's  (ONLY=types,changes, SEEDS=a..b, QUERIES=n, MINUTES= of each)"
 	@echo "make durability     every way of learning of a commit, with power failures  (SEED=, MINUTES=)"
 	@echo "make fuzz           damaged input for the parsers of SQL, PL/pgSQL, COPY, messages and values  (SEEDS=a..b)"
+	@echo "make sweep          every function with large arguments, under a memory limit and a cancel  (ONLY=^st_)"
 	@echo "make clients        real drivers and mappers of six languages against a new server  (ONLY=django)"
 	@echo "make applications   Airflow, Gitea, MLflow, Synapse and Wagtail set up, used, killed and used again  (ONLY=gitea)"
 	@echo "make test-console   the console in headless Chromium  (SCREENSHOTS=directory)"
@@ -75,7 +76,7 @@ try:
 	@PORT=$(PORT) tools/try $(FILE)
 
 campaigns:
-	$(MAKE) --keep-going --jobs=1 conformance ratchet differential durability sqlsmith fuzz sim groups soak faults failover moments MINUTES=$(MINUTES)
+	$(MAKE) --keep-going --jobs=1 conformance ratchet differential durability sqlsmith fuzz sweep sim groups soak faults failover moments MINUTES=$(MINUTES)
 
 docs: $(if $(REDOUBT_BIN),,build)
 	$(or $(REDOUBT_BIN),$(BIN)) generate docs docs
@@ -157,6 +158,10 @@ fuzz: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) FUZZ_SEEDS=$(if $(filter-out file undefined,$(origin SEEDS)),$(SEEDS),0..100) \
 	    cargo test --release --workspace --test sql fuzz::
+
+sweep: build
+	@tools/install-client
+	@REDOUBT_BIN=$(BIN) SWEEP_ONLY='$(value ONLY)' cargo test --release --workspace --test server sweep::every_function -- --nocapture
 
 clients: build
 	@tools/install-client

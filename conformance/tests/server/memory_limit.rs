@@ -1,0 +1,266 @@
+//! `redoubt.memory_limit`: whose memory is whose, and who fails at the limit.
+
+use redoubt_conformance::raw_client::{Message, RawClient, message};
+use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+const MB: i64 = 1 << 20;
+const LIMIT_MB: i64 = 200;
+
+fn start(name: &str) -> Server {
+    let limit = format!("-credoubt.memory_limit={LIMIT_MB}MB");
+    let settings = ["--copies=1", "-cshared_buffers=16MB", "-credoubt.file_cache_size=0", &limit];
+    Server::start_with(&scratch_dir(name).join("data"), unused_port(), &settings)
+}
+
+/// The first error's SQLSTATE, or else the last row's first value.
+fn outcome(answer: &[Message]) -> String {
+    let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
+    let row = answer.iter().rfind(|message| message.kind == b'D');
+    error.or_else(|| Some(String::from_utf8_lossy(row?.values()[0]?).into())).unwrap_or_default()
+}
+
+/// A session whose memory others can ask for.
+struct Watched {
+    client: RawClient,
+    pid: String,
+}
+
+impl Watched {
+    fn connect(server: &Server) -> Watched {
+        let mut client = RawClient::session(server.port);
+        Watched { pid: outcome(&client.query("SELECT pg_backend_pid()")), client }
+    }
+
+    fn ask(&mut self, sql: &str) -> String {
+        outcome(&self.client.query(sql))
+    }
+
+    fn megabytes(&self, server: &Server, column: &str) -> i64 {
+        let bytes =
+            server.psql(&format!("SELECT {column} FROM redoubt_session_memory() WHERE pid = {}", self.pid));
+        bytes.parse::<i64>().expect("a number") / MB
+    }
+
+    /// Starts a statement that holds so much and then waits, and returns when it does.
+    fn hold(&mut self, server: &Server, megabytes: i64, wait: &str) {
+        let fill = format!("FOR i IN 1..{megabytes} * 16 LOOP s[i] := repeat('x', 65000) || i; END LOOP");
+        let block = format!("DO $$ DECLARE s text[]; BEGIN {fill}; PERFORM {wait}; END $$\0");
+        self.client.send(b'Q', block.as_bytes());
+        let waits = format!(
+            "SELECT wait_event IN ('PgSleep', 'advisory') FROM pg_stat_activity WHERE pid = {}",
+            self.pid
+        );
+        wait_until(|| server.psql(&waits) == "t");
+    }
+}
+
+fn wait_until(mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !holds() {
+        assert!(Instant::now() < deadline, "it does not come true");
+    }
+}
+
+fn status_mb(server: &Server, field: &str) -> i64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
+    let kb = status
+        .lines()
+        .find_map(|line| line.strip_prefix(field)?.split_whitespace().nth(1)?.parse::<i64>().ok());
+    kb.expect("Linux tells") >> 10
+}
+
+#[track_caller]
+fn assert_stayed_near_the_limit(server: &Server) {
+    let peak_mb = status_mb(server, "VmHWM") - status_mb(server, "RssFile");
+    assert!(peak_mb < LIMIT_MB * 3 / 2, "the server had {peak_mb} MB");
+}
+
+/// The megabytes that are left to statements.
+fn room_mb(server: &Server) -> i64 {
+    // A claim that is refused has returned all freed memory to the system.
+    server
+        .try_psql(&format!("SELECT length(repeat('x', {}))", (LIMIT_MB / 2 - 1) * MB))
+        .expect_err("no room");
+    LIMIT_MB - status_mb(server, "RssAnon")
+}
+
+#[test]
+fn the_statement_that_holds_most_fails() {
+    let server = start("largest");
+    let (room_mb, mut locker) = (room_mb(&server), Watched::connect(&server));
+    locker.ask("SELECT pg_advisory_lock(1)");
+    for wait in ["pg_sleep(600)", "pg_advisory_lock(1)"] {
+        let [mut large, mut small] = [(); 2].map(|()| Watched::connect(&server));
+        large.hold(&server, room_mb * 2 / 3, wait);
+        assert!((large.megabytes(&server, "statement_bytes") - room_mb * 2 / 3).abs() < 5);
+        let fill = format!("FOR i IN 1..{room_mb} * 8 LOOP s[i] := repeat('x', 65000) || i; END LOOP");
+        assert_eq!(small.ask(&format!("DO $$ DECLARE s text[]; BEGIN {fill}; END $$; SELECT 1")), "1");
+        assert_eq!(outcome(&large.client.until_ready()), "53200");
+        assert_eq!(large.ask("SELECT 2"), "2");
+    }
+    // A claim that could never be met ends nobody else.
+    let mut large = Watched::connect(&server);
+    large.hold(&server, room_mb / 2, "pg_advisory_lock(1)");
+    assert_eq!(locker.ask("SELECT length(repeat('x', 500000000))"), "53200");
+    locker.ask("SELECT pg_advisory_unlock(1)");
+    assert_eq!(outcome(&large.client.until_ready()), "");
+}
+
+#[test]
+fn a_session_is_charged_for_what_it_keeps_and_not_for_caches() {
+    let server = start("charged");
+    let mut session = Watched::connect(&server);
+    for statement in [
+        "CREATE TABLE t AS SELECT i, md5(i::text) || repeat(i::text, 30) AS pad FROM generate_series(1, 150000) i",
+        "SET redoubt.executor = row; SELECT count(*), max(pad) FROM t",
+        "SET redoubt.executor = datafusion; SELECT count(*), max(pad) FROM t",
+        "RESET redoubt.executor; SELECT pad FROM t",
+    ] {
+        assert_ne!(session.ask(statement), "53200", "{statement}");
+        assert!(session.megabytes(&server, "session_bytes") < 6, "{statement}");
+    }
+    session
+        .ask("DECLARE c CURSOR WITH HOLD FOR SELECT repeat('x', 100000) || i FROM generate_series(1, 300) i");
+    assert!((28..42).contains(&session.megabytes(&server, "session_bytes")));
+    assert_eq!(session.megabytes(&server, "statement_bytes"), 0);
+    session.ask("CLOSE c");
+    assert!(session.megabytes(&server, "session_bytes") < 6);
+
+    let mut grouping = Watched::connect(&server);
+    grouping.ask("SET redoubt.executor = datafusion; SELECT count(*) FROM (SELECT pad FROM t GROUP BY 1) s");
+    assert!(grouping.megabytes(&server, "peak_statement_bytes") > 15, "its worker threads count");
+    wait_until(|| grouping.megabytes(&server, "session_bytes") < 6);
+
+    let others = "CREATE ROLE plain; SET ROLE plain; SELECT count(*) > 2, count(session_bytes) FROM redoubt_session_memory()";
+    assert_eq!(server.psql(others), "t|0");
+}
+
+#[test]
+fn receiving_parsing_and_decoding_count() {
+    let server = start("parsing");
+    let mut session = Watched::connect(&server);
+    session.ask("CREATE TABLE t (a text); CREATE TABLE j AS SELECT jsonb_agg(true) AS v FROM generate_series(1, 500000)");
+    let columns = |value: &str| vec![value; 1000].join(", ");
+    for statement in [
+        format!("SELECT 1 IN ({}1)", "1,".repeat(4_000_000)),
+        format!("INSERT INTO t VALUES {}('')", "(1 + 1),".repeat(500_000)),
+        format!("SELECT '{}'", "x".repeat(150_000_000)),
+        format!("SELECT {} FROM repeat('x', 1000000) x", columns("x")),
+        format!("COPY (SELECT {} FROM repeat('x', 1000000) x) TO STDOUT", columns("x")),
+        format!("SELECT {}", columns("(SELECT v FROM j WHERE v <> '[]')")),
+    ] {
+        assert_eq!(session.ask(&statement), "53200", "{}", &statement[..40]);
+        assert_eq!(session.ask("SELECT 1"), "1");
+        assert_stayed_near_the_limit(&server);
+    }
+}
+
+#[test]
+fn beyond_the_limit_small_statements_run_and_large_ones_lose_no_row() {
+    let server = start("beyond");
+    server.psql(
+        "CREATE TABLE keyed (id int, t text COLLATE \"C\"); CREATE INDEX ON keyed (t);
+         INSERT INTO keyed SELECT i, repeat('x', 200000) || i FROM generate_series(1, 40) i",
+    );
+    let server =
+        Server::start_with(&server.kill(), unused_port(), &["--copies=1", "-credoubt.memory_limit=8MB"]);
+    let mut session = Watched::connect(&server);
+    assert_eq!(
+        session.ask("SELECT max(length(repeat('x', 1000 + i % 2))) FROM generate_series(1, 10000) i"),
+        "1001"
+    );
+    assert_eq!(session.ask("SET redoubt.executor = row; SELECT count(md5(t)) FROM keyed"), "40");
+    let by_index =
+        "SET enable_seqscan = off; SET enable_bitmapscan = off; SELECT count(id) FROM keyed WHERE t > 'a'";
+    assert_eq!(session.ask(by_index), "53200");
+}
+
+#[test]
+fn a_line_of_copy_is_bounded() {
+    let server = start("copy_line");
+    server.psql("CREATE TABLE t (a text)");
+    let mut session = Watched::connect(&server);
+    for (options, piece_bytes) in [("", MB), ("(FORMAT csv, ENCODING 'latin1')", MB), ("", 2 * LIMIT_MB * MB)]
+    {
+        session.client.send(b'Q', format!("COPY t FROM STDIN {options}\0").as_bytes());
+        let piece = message(b'd', &vec![b'x'; piece_bytes as usize]);
+        (0..2 * LIMIT_MB * MB / piece_bytes).for_each(|_| assert!(session.client.send_bytes(&piece)));
+        session.client.send(b'c', b"");
+        assert_eq!(outcome(&session.client.until_ready()), "53200", "{options}");
+        assert_eq!(session.ask("SELECT count(*) FROM t"), "0");
+        assert_stayed_near_the_limit(&server);
+    }
+}
+
+#[test]
+fn a_session_that_keeps_ever_more_in_small_steps_ends() {
+    let server = start("keeping");
+    let (mut greedy, mut other) = (Watched::connect(&server), Watched::connect(&server));
+    let declare = |number| format!("DECLARE c{number} CURSOR WITH HOLD FOR SELECT repeat('x', 500000)\0");
+    let mut answers = (0..4 * LIMIT_MB).map(|number| {
+        greedy.client.send(b'Q', declare(number).as_bytes());
+        greedy.client.until_ready()
+    });
+    let last = answers.find(|answer| answer.last().is_none_or(|last| last.kind != b'Z')).expect("it ends");
+    assert_eq!(outcome(&last), "53200");
+    assert_eq!(other.ask("SELECT 1"), "1");
+    assert_stayed_near_the_limit(&server);
+}
+
+#[test]
+fn pgbench_runs_beside_twenty_greedy_sessions() {
+    const GREEDY: [&str; 5] = [
+        "DO $$ DECLARE s text[]; BEGIN FOR i IN 1..100000 LOOP s[i] := repeat('x', 10000) || i; END LOOP; END $$",
+        "SELECT cardinality(array_agg(md5(i::text) || repeat('x', 1000))) FROM generate_series(1, 1000000) i",
+        "SELECT json_typeof(('[' || repeat('1,', 12000000) || '1]')::json)",
+        "DO $$ BEGIN EXECUTE 'SELECT 1 IN (' || repeat('1,', 4000000) || '1)'; END $$",
+        "SET work_mem = '2GB'; SELECT repeat('x', 10000) || i FROM generate_series(1, 100000) i ORDER BY 1 OFFSET 99999",
+    ];
+    let (server, is_over) = (start("greedy"), AtomicBool::new(false));
+    let run_pgbench = |arguments: &[&str]| {
+        let address = ["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres", "postgres"];
+        let output = Command::new(pgbench()).args(arguments).args(address).output().expect("pgbench runs");
+        (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    assert_eq!(run_pgbench(&["-i"]), None);
+    let failure = std::thread::scope(|scope| {
+        for statement in GREEDY.repeat(4) {
+            let (mut session, is_over) = (Watched::connect(&server), &is_over);
+            scope.spawn(move || {
+                while !is_over.load(Ordering::Relaxed) {
+                    assert_eq!(session.ask(statement), "53200", "{statement}");
+                }
+            });
+        }
+        let failure = run_pgbench(&["-c4", "-T10"]);
+        is_over.store(true, Ordering::Relaxed);
+        failure
+    });
+    assert_eq!(failure, None);
+    assert_stayed_near_the_limit(&server);
+}
+
+#[test]
+fn abandoned_connection_attempts_leave_nothing() {
+    use rustix::net::{AddressFamily, SocketType};
+    let server = start("attempts");
+    // With its queue full, it neither accepts nor refuses.
+    let (deaf, port) =
+        (rustix::net::socket(AddressFamily::INET, SocketType::STREAM, None).unwrap(), unused_port());
+    rustix::net::bind(&deaf, &std::net::SocketAddr::from(([127, 0, 0, 1], port))).unwrap();
+    rustix::net::listen(&deaf, 0).unwrap();
+    let _queued = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
+    let mut session = Watched::connect(&server);
+    session.ask("CREATE EXTENSION dblink");
+    let count = |what| std::fs::read_dir(format!("/proc/{}/{what}", server.pid())).expect("it runs").count();
+    let before = ["task", "fd"].map(count);
+    session.ask("SET statement_timeout = '50ms'");
+    for host in ["127.0.0.1", "localhost"].repeat(10) {
+        assert_eq!(session.ask(&format!("SELECT dblink_connect('host={host} port={port}')")), "57014");
+    }
+    let after = ["task", "fd"].map(count);
+    assert!(after[0] < before[0] + 10 && after[1] < before[1] + 10, "{before:?} {after:?}");
+}
