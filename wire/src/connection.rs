@@ -307,7 +307,8 @@ where
         let input = self.output.input();
         let (kind, mut left) = (input.bytes[0], input.message_bytes());
         loop {
-            left = self.output.input().discard(left);
+            // As a statement, whose end tells those who wait for its memory.
+            left = self.session.lifeline().attend(|| self.output.input().discard(left));
             if left == 0 {
                 break;
             }

@@ -96,7 +96,6 @@ impl Engine {
     }
 
     fn over(txns: TxnManager) -> Arc<Self> {
-        redoubt_buffer::set_interrupt_check(redoubt_functions::interrupts::check);
         Arc::new(Self {
             pool: txns.space().pool().clone(),
             space: txns.space().clone(),

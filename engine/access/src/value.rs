@@ -327,8 +327,9 @@ impl<'a> Values<'a> {
                 None => return Err(damaged("a jsonb")),
             },
             JSONPATH => {
-                let path = std::str::from_utf8(self.long()?).ok().and_then(|text| JsonPath::parse(text).ok());
-                Datum::JsonPath(Arc::new(path.ok_or_else(|| damaged("a jsonpath"))?))
+                let text = std::str::from_utf8(self.long()?).map_err(|_| damaged("a jsonpath"))?;
+                let path = redoubt_error::unless_transient(JsonPath::parse(text))?;
+                Datum::JsonPath(Arc::new(path.map_err(|_| damaged("a jsonpath"))?))
             }
             GEOMETRY => geometry(self.long()?)?,
             TSVECTOR => match TsVector::from_bytes(self.long()?) {

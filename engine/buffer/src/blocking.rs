@@ -6,8 +6,6 @@
 
 use std::sync::OnceLock;
 
-use redoubt_error::PgResult;
-
 /// Tells the runtime that the calling thread is about to block.
 pub type BlockingHook = fn();
 
@@ -16,17 +14,6 @@ static HOOK: OnceLock<BlockingHook> = OnceLock::new();
 /// Installs the hook; the first call wins and returns `true`. Without one, [`blocking`] just calls.
 pub fn set_blocking_hook(hook: BlockingHook) -> bool {
     HOOK.set(hook).is_ok()
-}
-
-static INTERRUPTS: OnceLock<fn() -> PgResult<()>> = OnceLock::new();
-
-/// Says how a thread that waits for the log learns that its statement is to end. The first call wins.
-pub fn set_interrupt_check(check: fn() -> PgResult<()>) {
-    INTERRUPTS.get_or_init(|| check);
-}
-
-pub(crate) fn check_interrupts() -> PgResult<()> {
-    INTERRUPTS.get().map_or(Ok(()), |check| check())
 }
 
 /// Runs `wait`, announced to the runtime as something that may block this thread.

@@ -7,7 +7,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_interrupts::memory::uncharged;
 use redoubt_page::{Lsn, Page, PageId};
 
-use crate::blocking::{blocking, check_interrupts};
+use crate::blocking::blocking;
 use crate::volume::{Appended, Budget, PageChange, PageVolume, PendingPages};
 
 impl PageVolume for Volume {
@@ -26,7 +26,7 @@ impl PageVolume for Volume {
     fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {
         loop {
             match uncharged(|| self.reserve_while_moving(records, bytes)).map_err(report)? {
-                None => check_interrupts()?,
+                None => redoubt_interrupts::check()?,
                 reservation => return Ok(Budget { records, bytes, reservation }),
             }
         }

@@ -34,7 +34,7 @@ mod usage;
 mod volume;
 mod wait;
 
-pub use blocking::{BlockingHook, blocking, set_blocking_hook, set_interrupt_check};
+pub use blocking::{BlockingHook, blocking, set_blocking_hook};
 pub use client::{pending_pages, report as report_volume_error};
 pub use file_cache::{CacheFiles, CacheSlot, CachedPage};
 pub use last_changes::LastChanges;

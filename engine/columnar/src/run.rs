@@ -88,6 +88,7 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
             .worker_threads(threads())
             .thread_name("columnar")
             .thread_stack_size(STACK_BYTES)
+            .on_thread_start(tasks::prepare_thread)
             .enable_all()
             // A task computes for long between two yields, and other instances' messages must not wait for many.
             .event_interval(2)

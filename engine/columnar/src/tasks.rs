@@ -22,6 +22,11 @@ pub(crate) fn install_tracer() {
     let _installed = set_join_set_tracer(&Inheritance);
 }
 
+/// For each thread of the pool.
+pub(crate) fn prepare_thread() {
+    redoubt_functions::memory::set_wait_hook(|wait| tokio::task::block_in_place(wait));
+}
+
 struct PendingInterrupts(Arc<Backend>);
 
 impl Interruptible for PendingInterrupts {

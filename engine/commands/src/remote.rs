@@ -101,8 +101,13 @@ impl Remote {
             (Address::of(info)?, info.duration_s("connect_timeout")?.map(|time| Instant::now() + time));
         let open = || {
             let stream = transport::open(&address, info, deadline)?;
+            // The peer's own name for a Unix socket may be another path.
+            let reached = match &address {
+                Address::Unix(path) => socket2::SockAddr::unix(path),
+                Address::Tcp(..) => stream.socket().peer_addr(),
+            };
             let mut remote = Remote {
-                address: stream.socket().peer_addr().map_err(failure)?,
+                address: reached.map_err(failure)?,
                 stream,
                 input: Vec::new(),
                 taken: 0,
@@ -119,8 +124,7 @@ impl Remote {
             Ok(remote)
         };
         open().map_err(|error: PgError| match error.code() {
-            code::ADMIN_SHUTDOWN | code::OUT_OF_MEMORY => error,
-            _ if redoubt_txn::Interrupt::has_canceled(&error) => error,
+            found if found == code::ADMIN_SHUTDOWN || is_interrupt(&error) => error,
             _ => failure(format!("connection to server {address} failed: {}", error.message())),
         })
     }
@@ -140,7 +144,7 @@ impl Remote {
     /// Whether the server no longer answers an empty query.
     pub(crate) fn is_closed(&mut self) -> PgResult<bool> {
         match self.query("") {
-            Err(error) if redoubt_txn::Interrupt::has_canceled(&error) => Err(error),
+            Err(error) if is_interrupt(&error) => Err(error),
             answer => interrupts::check().map(|()| answer.is_err()),
         }
     }
@@ -365,6 +369,11 @@ fn encoded(message: impl Message) -> PgResult<bytes::BytesMut> {
 
 fn failure(message: impl ToString) -> PgError {
     PgError::new(code::CONNECTION_FAILURE, message.to_string())
+}
+
+/// Whether an error ends the statement, and says nothing about the connection.
+pub(crate) fn is_interrupt(error: &PgError) -> bool {
+    redoubt_txn::Interrupt::has_canceled(error) || error.code() == code::OUT_OF_MEMORY
 }
 
 /// One call on a socket, whose timeouts are short. Nothing if it has to be tried again.

@@ -12,7 +12,7 @@ mod allocator;
 mod budget;
 
 pub use account::{Account, AccountUsage, Owner};
-pub use budget::{out_of_memory, set_limit};
+pub use budget::{out_of_memory, set_limit, set_wait_hook};
 
 use allocator::Counters;
 use redoubt_error::PgResult;
@@ -36,8 +36,6 @@ struct Meter {
     next_sample: Cell<u64>,
     /// The [`Counters::net_bytes`] that have been charged.
     charged_net: Cell<i64>,
-    /// The sum of small claims since the last measurement.
-    claimed_bytes: Cell<usize>,
     /// Near the limit: when the process is measured next.
     next_measurement: Cell<Option<Instant>>,
 }
@@ -48,7 +46,6 @@ thread_local! {
             counters: Cell::new(Counters::NONE),
             next_sample: Cell::new(NEVER),
             charged_net: Cell::new(0),
-            claimed_bytes: Cell::new(0),
             next_measurement: Cell::new(None),
         }
     };
@@ -61,7 +58,7 @@ thread_local! {
 /// `53200` when the process is beyond its limit and this statement holds most.
 #[inline]
 pub fn check() -> PgResult<()> {
-    if is_sample_due() { sample(None) } else { Ok(()) }
+    if is_sample_due() { sample(0) } else { Ok(()) }
 }
 
 #[inline]
@@ -75,11 +72,7 @@ pub(crate) fn is_sample_due() -> bool {
 /// As [`check`], with these bytes counted.
 #[inline]
 pub fn claim(bytes: usize) -> PgResult<()> {
-    let claimed = METER.with(|meter| {
-        meter.claimed_bytes.update(|sum| sum.saturating_add(bytes));
-        meter.claimed_bytes.get()
-    });
-    if claimed < STEP_BYTES { Ok(()) } else { sample(Some(if bytes < STEP_BYTES { 0 } else { bytes })) }
+    if bytes < STEP_BYTES { check() } else { sample(bytes) }
 }
 
 /// Runs something whose memory is not the session's: it fills a shared cache, or talks to storage.
@@ -144,7 +137,6 @@ impl Account {
         }
         self.charge(|| {
             let is_outermost = self.begin_statement(METER.with(Meter::uncharged_bytes));
-            METER.with(|meter| meter.claimed_bytes.set(0));
             let _end = End(is_outermost.then_some(&**self));
             run()
         })
@@ -186,22 +178,23 @@ fn switch_account(next: Option<Arc<Account>>) -> Option<Arc<Account>> {
     ACCOUNT.replace(next).inspect(|last| last.add(bytes))
 }
 
-/// Brings the account up to date, and measures the process if that is due. `claimed` bytes make it due.
+/// Brings the account up to date, and measures the process if that is due. A claim makes it due.
 #[cold]
-fn sample(claimed: Option<usize>) -> PgResult<()> {
+fn sample(claimed_bytes: usize) -> PgResult<()> {
     METER.with(|meter| {
-        if claimed.is_some() {
-            meter.claimed_bytes.set(0);
-        }
         let Some(account) = current_account().filter(|_| meter.next_sample.get() != NEVER) else {
             return Ok(());
         };
         account.add(meter.take_uncharged_bytes());
         let is_time = meter.next_measurement.get().is_some_and(|at| at <= Instant::now());
-        if account.needs_measurement() || is_time || claimed.is_some() {
+        if account.needs_measurement() || is_time || claimed_bytes > 0 {
             meter.next_measurement.set(None);
             // Measuring allocates too.
-            let is_near = uncharged(|| budget::make_room(&account, claimed.unwrap_or(0))).ok_or_else(fail)?;
+            let Some(is_near) = uncharged(|| budget::make_room(&account, claimed_bytes)) else {
+                // A cancel ends the wait for room too, and its error comes first.
+                let error = fail();
+                return Err(uncharged(crate::check).err().unwrap_or(error));
+            };
             meter.next_measurement.set(is_near.then(|| Instant::now() + MEASURE_EVERY));
         }
         match meter.next_measurement.get() {

@@ -5,7 +5,6 @@ use redoubt_interrupts::memory;
 use redoubt_page::{PAGE_BYTES, Page, PageId};
 
 use super::BufferPool;
-use crate::blocking::check_interrupts;
 use crate::{Count, Filtering, Wait};
 
 impl BufferPool {
@@ -14,7 +13,7 @@ impl BufferPool {
     /// # Errors
     /// When the statement is to end: a scan that gets no rows would not notice.
     pub fn read_filtered(&self, ids: &[PageId], filtering: &Filtering) -> PgResult<Vec<Option<Page>>> {
-        check_interrupts()?;
+        redoubt_interrupts::check()?;
         let missing: Vec<PageId> = ids.iter().copied().filter(|id| !self.is_local(*id)).collect();
         let mut pages = Vec::new();
         if !missing.is_empty() {

@@ -221,7 +221,7 @@ fn begin(
         remote.query(&format!("START TRANSACTION ISOLATION LEVEL {level}")).map(|_| remote)
     };
     if let Some(result) = idle.map(begin)
-        && result.as_ref().err().is_none_or(|error| error.code() == code::QUERY_CANCELED)
+        && result.as_ref().err().is_none_or(crate::remote::is_interrupt)
     {
         return result;
     }

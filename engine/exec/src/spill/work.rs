@@ -179,7 +179,9 @@ impl Reservation {
         let held = self.account.held.fetch_add(change, Ordering::Relaxed) + change;
         self.account.peak.fetch_max(held, Ordering::Relaxed);
         self.reported = self.bytes;
-        redoubt_functions::memory::check()?;
+        if change > 0 {
+            redoubt_functions::memory::check()?;
+        }
         if held.max(0) as u64 > self.limit {
             let detail = format!(
                 "The statement would hold more than {} kB that cannot be written to temporary files.",

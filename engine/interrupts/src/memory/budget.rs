@@ -3,8 +3,9 @@
 //! The limit is on resident memory, so caches and fragmentation count too. Accounts only say who holds most.
 
 use super::{Account, STEP_BYTES, allocator};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_error::{PgError, code};
+use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -20,6 +21,13 @@ static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(0);
 /// The running statements that have measured the process.
 static ENTRIES: Mutex<Vec<Entry>> = Mutex::new(Vec::new());
 static ENTRY_REMOVED: Condvar = Condvar::new();
+
+/// Runs a wait.
+type WaitHook = fn(&dyn Fn());
+
+thread_local! {
+    static WAIT_HOOK: Cell<WaitHook> = const { Cell::new(|wait| wait()) };
+}
 
 struct Entry {
     account: Weak<Account>,
@@ -60,6 +68,11 @@ pub fn set_limit(bytes: usize) {
     LIMIT_BYTES.store(bytes, Ordering::Relaxed);
 }
 
+/// Says how this thread waits for room. One of a pool must hand its other tasks on: the failing statement's may be among them.
+pub fn set_wait_hook(hook: WaitHook) {
+    WAIT_HOOK.set(hook);
+}
+
 /// What a client is told when the limit ends its statement.
 pub fn out_of_memory() -> PgError {
     PgError::new(code::OUT_OF_MEMORY, "out of memory")
@@ -74,7 +87,7 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
     if limit == 0 {
         return Some(false);
     }
-    let mut entries = ENTRIES.lock();
+    let (mut entries, began) = (ENTRIES.lock(), Instant::now());
     loop {
         let own = place_of(&mut entries, account);
         (entries[own].wanted_bytes, entries[own].grant) = (0, None);
@@ -91,9 +104,10 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
             break;
         }
         entries[own].wanted_bytes = wanted_bytes;
-        // Grants may be resident already, so nobody fails for them alone.
+        // Grants may be resident already, so nobody fails for them alone unless they are renewed again and again.
+        let demand = resident + if began.elapsed() < PATIENCE { 0 } else { granted };
         let contenders = Vec::from_iter(entries.iter().map(Entry::contender));
-        match if resident <= room { Decision::Wait } else { decide(&contenders, own, resident - room) } {
+        match if demand <= room { Decision::Wait } else { decide(&contenders, own, demand - room) } {
             Decision::Wait => {}
             Decision::Fail(place) if place == own => break,
             Decision::Fail(place) => {
@@ -101,7 +115,11 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
                 entries[place].account.upgrade().inspect(|largest| largest.choose());
             }
         }
-        ENTRY_REMOVED.wait_for(&mut entries, RETRY_EVERY);
+        MutexGuard::unlocked(&mut entries, || {
+            WAIT_HOOK.get()(&|| {
+                ENTRY_REMOVED.wait_for(&mut ENTRIES.lock(), RETRY_EVERY);
+            });
+        });
     }
     let own = place_of(&mut entries, account);
     (entries[own].wanted_bytes, entries[own].chosen_at) = (0, Some(Instant::now()));
