@@ -111,7 +111,7 @@ impl Import<'_> {
         self.target.run("BEGIN")?;
         if !self.options.is_reversed {
             self.create_remaining(schema)?;
-            roles::finish(&mut self.target)?;
+            roles::finish(&mut self.source, &mut self.target)?;
             self.target.run(&journal::reach(Phase::Verified))?;
         }
         if let Some((view, error)) = self.refresh_views(schema)?.into_iter().next() {

@@ -1,5 +1,6 @@
 //! The source's roles, their settings and memberships. A role that the target already has stays as it is, unless an
-//! import that was given up has left it there.
+//! import that was given up has left it there. Until the cutover, the roles that an import has made have the setting
+//! [`UNFINISHED`], with the name of its target database. Roles outlive that database and its journal.
 //!
 //! They are read from the catalogs, because pg_dumpall needs another database and names grantors that 15 does not track.
 
@@ -7,6 +8,7 @@ use super::connection::Connection;
 use super::journal::{Journal, NAME_PREFIX, Phase, Record};
 use super::schema::{Entry, Stage};
 use crate::error::Result;
+use redoubt_commands::ddl::UNFINISHED_IMPORT as UNFINISHED;
 use redoubt_commands::remote::quoted;
 use redoubt_functions::quote_literal;
 use redoubt_session::settings::split_identifiers;
@@ -17,10 +19,6 @@ pub(super) const READS_PASSWORDS: &str = "has_table_privilege('pg_authid', 'SELE
 /// Settings whose elements SET would quote again.
 const QUOTED_LISTS: &[&str] =
     &["search_path", "temp_tablespaces", "local_preload_libraries", "session_preload_libraries"];
-
-/// Until the cutover, the roles that an import has made have this setting, with the name of its target database. Roles outlive
-/// that database and its journal.
-const UNFINISHED: &str = "redoubt_import.unfinished";
 
 const SETTINGS: &str = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
 /// From 16 on, a membership has options, and a row for each grantor. Superusers grant in the name of role 10.
@@ -114,11 +112,15 @@ pub(super) fn read(
     Ok(entries)
 }
 
-/// In the cutover's transaction: from now on no import changes the roles that this one has made.
-pub(super) fn finish(target: &mut Connection) -> Result<()> {
+/// In the cutover's transaction: from now on no import changes the roles that this one has made, or that its database may
+/// share with another import's.
+pub(super) fn finish(source: &mut Connection, target: &mut Connection) -> Result<()> {
+    let names = source.column("SELECT rolname FROM pg_roles")?;
+    let names = Vec::from_iter(names.iter().map(|name| quote_literal(name))).join(", ");
     let statements = target.column(&format!(
-        "SELECT format('ALTER ROLE %I RESET {UNFINISHED};', rolname) FROM pg_roles
-         WHERE '{UNFINISHED}=' || current_database() = ANY (rolconfig)"
+        "SELECT format('ALTER ROLE %I RESET {UNFINISHED};', rolname) FROM pg_roles, unnest(rolconfig) setting
+         WHERE setting = '{UNFINISHED}=' || current_database()
+            OR starts_with(setting, '{UNFINISHED}=') AND rolname = ANY (ARRAY[{names}]::name[])"
     ))?;
     statements.iter().try_for_each(|sql| target.run(sql))
 }

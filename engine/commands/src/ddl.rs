@@ -29,7 +29,7 @@ pub use databases::database::{OtherSessions, database_lock};
 pub use databases::database::{
     alter_database, alter_database_owner, create_database, drop_database, rename_database,
 };
-pub use databases::database_settings::{alter_database_set, alter_role_set};
+pub use databases::database_settings::{UNFINISHED_IMPORT, alter_database_set, alter_role_set};
 pub use databases::schema::create_schema;
 pub use extension::{
     Control, Package, RunUtility, Versions, alter_extension, create_extension, mark_configuration_table,

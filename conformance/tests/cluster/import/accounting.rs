@@ -312,3 +312,20 @@ fn a_second_try_makes_the_roles_of_the_first_anew() {
         new.check(ROLES, &old.run(ROLES));
     }
 }
+
+#[test]
+fn no_import_takes_over_a_role_that_is_in_use() {
+    let (servers, mut old, mut new) = Servers::start();
+    let mark = |role: &str| format!("ALTER ROLE {role} SET redoubt_import.unfinished = elsewhere");
+    old.run("CREATE ROLE shared; CREATE TABLE t (n int PRIMARY KEY)");
+    new.run("CREATE ROLE shared; CREATE ROLE stranger");
+    new.check(
+        &format!("SET LOCAL ROLE shared; {}", mark("shared")),
+        "42501 permission denied to set parameter \"redoubt_import.unfinished\"",
+    );
+    servers.succeeds(&[], &[]);
+    // As another import would have made them.
+    new.run(&["shared", "stranger"].map(mark).join("; "));
+    servers.succeeds(&["--cutover"], &[]);
+    new.check("SELECT rolname FROM pg_roles WHERE rolconfig::text ~ 'unfinished'", "stranger");
+}

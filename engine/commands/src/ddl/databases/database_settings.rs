@@ -15,6 +15,10 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
+/// The setting of a role that `redoubt import` has made and may make anew, with all the powers of its namesake on the source.
+/// So only a superuser may store it.
+pub const UNFINISHED_IMPORT: &str = "redoubt_import.unfinished";
+
 /// ALTER DATABASE ... SET and RESET.
 pub fn alter_database_set(tx: Transaction<'_>, name: &Ident, setting: &SetStatement) -> PgResult<()> {
     tx.ensure_transaction()?;
@@ -130,6 +134,9 @@ pub(crate) fn changed_settings_list(
         tx.settings.borrow().clone().set_base(name, value, Source::Database)?;
     }
     let name = known.map_or(name.as_str(), |parameter| parameter.definition().name);
+    if value.is_some() && name.eq_ignore_ascii_case(UNFINISHED_IMPORT) && !tx.facts.superuser() {
+        return Err(denied(format!("permission denied to set parameter \"{name}\"")));
+    }
     let is_it = |assignment: &Arc<str>| {
         // It may be stored under the name that it had before an upgrade.
         assignment.split_once('=').is_some_and(|(stored, _)| {
