@@ -4,9 +4,11 @@
 //! was undone, and another backtrack brings it back.
 
 use crate::backup::branch::{self, Source};
+use crate::backup::reservation::{Purpose, Reservation};
 use crate::backup::restore::{self, AsOf, RecoveryTarget};
 use crate::backup::{archiving, cloning, offline};
 use crate::datadir::directory::{self, Mode};
+use crate::datadir::joining::Machine;
 use crate::datadir::room;
 use crate::error::{Context, Result};
 use crate::progress;
@@ -49,25 +51,42 @@ pub(crate) fn run(
     })
 }
 
-/// Reads all that a backtrack would need now, and looks for room, while the cluster runs.
+/// Reads all that a backtrack would need now, and looks for room, while the cluster runs or waits for an interrupted one.
 pub(crate) fn rehearse(place: &str, target: &RecoveryTarget, mode: Mode) -> Result<()> {
+    let dir = Path::new(place);
+    let reservation = Machine::read(dir)?.map(|machine| Reservation::read(&machine.store()?)).transpose()?;
+    let is_resumed = reservation.is_some_and(|found| found.purpose == Some(Purpose::Backtrack));
     // Under one name, so that each attempt clears away what a killed one has left.
-    let folder = Path::new(place).join(REHEARSAL_SCRATCH);
+    let folder = dir.join(REHEARSAL_SCRATCH);
     std::fs::create_dir_all(&folder)?;
     let (lock, scratch) = (std::fs::File::open(&folder)?, folder.join(SCRATCH));
     if matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) {
         return Err("another backtrack or upgrade is under way".into());
     }
-    let rehearsed = read(place, target, None, &scratch).and_then(|read| check_room(place, mode, &read));
+    let rehearsed = read(place, target, mode, None, &scratch, is_resumed).map(drop);
     let _in_vain = std::fs::remove_dir_all(&folder);
     rehearsed
 }
 
-/// The old images of the pages that have changed up to `end`, or else up to the archive's end.
-fn read(place: &str, target: &RecoveryTarget, end: Option<Lsn>, scratch: &Path) -> Result<Backtrack> {
+/// The old images of the pages that have changed up to `end`, or else up to the archive's end. It refuses without room to
+/// unpack and write them, unless a backtrack `is_resumed`: an estimate must not keep a volume from becoming whole again.
+fn read(
+    place: &str,
+    target: &RecoveryTarget,
+    mode: Mode,
+    end: Option<Lsn>,
+    scratch: &Path,
+    is_resumed: bool,
+) -> Result<Backtrack> {
     let _left_by_a_kill = std::fs::remove_dir_all(scratch);
     let archive = archiving::open(place, CatalogSource::SavedListing)?;
-    let check_room = |bytes| room::check(&[(Path::new(place), bytes)]).map_err(|error| error.to_string());
+    let check_room = |bytes| {
+        if is_resumed {
+            Ok(())
+        } else {
+            room::check(&[(Path::new(place), bytes)]).map_err(|error| error.to_string())
+        }
+    };
     let target = match target {
         RecoveryTarget::Snapshot(name) => Target::Lsn(archive.snapshot(name)?.catalog.end()),
         RecoveryTarget::Log(target) => target.clone(),
@@ -76,12 +95,11 @@ fn read(place: &str, target: &RecoveryTarget, end: Option<Lsn>, scratch: &Path) 
     let backtrack = progress::show("reading", |progress| {
         Backtrack::read(&archive, &plan, restore::commit_time, end, scratch, &check_room, progress)
     })?;
-    restore::check(&backtrack.past.manifest(), &backtrack.past.page(PageId::new(0))?).map(|()| backtrack)
-}
-
-/// For the old images that have been read, in the volume and in the archive.
-fn check_room(place: &str, mode: Mode, backtrack: &Backtrack) -> Result<()> {
-    offline::check_room(Path::new(place), mode, backtrack.packed_bytes()?, true)
+    restore::check(&backtrack.past.manifest(), &backtrack.past.page(PageId::new(0))?)?;
+    if !is_resumed {
+        offline::check_room(Path::new(place), mode, backtrack.packed_bytes()?, true)?;
+    }
+    Ok(backtrack)
 }
 
 fn go(
@@ -93,14 +111,11 @@ fn go(
 ) -> Result<Backtracked> {
     let control = PageId::new(0);
     let present = archiver.wait_for(Request::Flush)?;
-    let backtrack = read(place, target, Some(volume.vdl()), &Path::new(place).join(SCRATCH))?;
-    let mut afterwards = backtrack.past.page(control)?;
     let mut meanwhile = volume.read_page(control, present)?;
     let (interrupted, touched_pages) = (backtrack_origin(&meanwhile)?, pages_in_use(&meanwhile));
-    // An estimate must not keep a volume from becoming whole again.
-    if interrupted.is_none() {
-        check_room(place, mode, &backtrack)?;
-    }
+    let scratch = Path::new(place).join(SCRATCH);
+    let backtrack = read(place, target, mode, Some(volume.vdl()), &scratch, interrupted.is_some())?;
+    let mut afterwards = backtrack.past.page(control)?;
     let origin = interrupted.unwrap_or(present);
     tracing::info!("backtracking from LSN {}", Position(origin));
     progress::step("pages-read");

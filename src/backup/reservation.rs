@@ -27,7 +27,7 @@ pub(crate) struct Reservation {
     pub(crate) serial: u64,
     pub(crate) purpose: Option<Purpose>,
     /// The archive's folder and the LSN that the volume is filled from.
-    source: Option<(String, u64)>,
+    pub(super) source: Option<(String, u64)>,
     /// If the volume was made as a clone.
     pub(super) origin: Option<SharedOrigin>,
 }

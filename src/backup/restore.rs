@@ -116,11 +116,19 @@ pub(crate) fn remaining(
             (target, _) => target,
         }));
     }
-    let _absent = fs::remove_dir_all(dir.join(DOWNLOADS));
     // An attempt may have ended between the volume and the directory.
     if staging::is_there(dir) {
         Staging::lock(dir)?.finish_or_discard()?;
+        if let Some((archive, lsn)) = reservation.source {
+            let lsn = Position(Lsn::new(lsn));
+            tracing::warn!(
+                "an earlier command has filled the cluster from \"{archive}\" at LSN {lsn}; this one's archive and target are not used"
+            );
+        }
+        let _absent = fs::remove_dir_all(dir.join(DOWNLOADS));
         joining.enter(dir, Part::Instance)?;
+    } else if staging::check_empty(dir).is_ok() {
+        let _absent = fs::remove_dir_all(dir.join(DOWNLOADS));
     }
     Ok(None)
 }

@@ -259,6 +259,7 @@ fn become_primary(
 
 /// What a promotion that did not finish has made.
 fn remove_volume(dir: &Path, mode: Mode) -> Result<()> {
+    let _none_runs = directory::lock_members(dir)?;
     if directory::volume_dir(dir).exists() {
         fs::remove_dir_all(directory::volume_dir(dir))?;
     }

@@ -178,8 +178,13 @@ impl MemberLock {
 
     fn note(directory: &Path, lock: Option<DirectoryLock>) -> Result<Self> {
         let pid_file = directory.join("pid");
-        fs::write(&pid_file, format!("{}\n", std::process::id()))
-            .context(format!("could not write \"{}\"", pid_file.display()))?;
+        match fs::write(&pid_file, format!("{}\n", std::process::id())) {
+            // A member must start on a full disk, and an empty file can be locked too.
+            Err(error) if error.kind() == std::io::ErrorKind::StorageFull && pid_file.exists() => {
+                tracing::warn!(%error, "\"{}\" stays empty", pid_file.display());
+            }
+            written => written.context(format!("could not write \"{}\"", pid_file.display()))?,
+        }
         let _running = fs::File::open(&pid_file)?;
         _running.lock_shared()?;
         Ok(Self { _lock: lock, pid_file, _running })

@@ -4,27 +4,29 @@
 use crate::datadir::copies;
 use crate::datadir::directory::Mode;
 use crate::datadir::joining::Machine;
-use crate::error::{Context, Result};
+use crate::error::Result;
 use redoubt_node::ShardOptions;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// The files that a log goes round in when its disk is nearly full.
 const LOG_FILES: u64 = 3;
+/// With the value `off`, a lack of room is only logged. A file system may compress, or grow on demand.
+const CHECK_VARIABLE: &str = "REDOUBT_ROOM_CHECK";
 
 /// Refuses unless each directory's disk has so many bytes free beyond its reserve. Amounts on one disk add up.
 pub(crate) fn check(needs: &[(&Path, u64)]) -> Result<()> {
-    for (dir, _) in needs {
+    for (dir, _) in needs.iter().filter(|(_, bytes)| *bytes > 0) {
         let on_its_disk = needs.iter().filter(|(other, _)| is_same_disk(dir, other));
         let needed_bytes: u64 = on_its_disk.map(|(_, bytes)| bytes).sum();
-        let missing_bytes = redoubt_archive::missing_bytes(dir, needed_bytes).context(dir.display())?;
-        if missing_bytes > 0 {
-            let (dir, missing_mb) = (dir.display(), missing_bytes.div_ceil(1 << 20));
-            return Err(format!(
-                "not enough room on the disk of \"{dir}\": free at least {missing_mb} MB more"
-            )
-            .into());
+        // A file system that does not tell is given the work.
+        let Ok(missing_bytes @ 1..) = redoubt_archive::missing_bytes(dir, needed_bytes) else { continue };
+        let (dir, missing_mb) = (dir.display(), missing_bytes.div_ceil(1 << 20));
+        let lack = format!("not enough room on the disk of \"{dir}\": free at least {missing_mb} MB more");
+        if std::env::var_os(CHECK_VARIABLE).is_none_or(|value| value != "off") {
+            return Err(format!("{lack}, or set {CHECK_VARIABLE}=off to try anyway").into());
         }
+        tracing::warn!("{lack}");
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ mod stage;
 
 use crate::Disk;
 use Accident::{FullDisk, FullDiskThenKill, Kill};
-use redoubt_conformance::OpenSession;
+use redoubt_conformance::{OpenSession, Server, unused_port};
 use stage::{Setup, Stage};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -238,11 +238,37 @@ fn a_few() {
 }
 
 #[test]
-fn in_one_process() {
-    run("--copies=6", |_| true);
+fn the_estimate_can_be_overruled() {
+    let Some(disk) = Disk::of_size("5G") else { return };
+    let (_filling, port, arguments) = (disk.fill(270 << 20), unused_port(), ["--copies=1"]);
+    let said = Server::start_that_fails(&disk.0, port, &arguments).stderr;
+    assert!(said.contains("REDOUBT_ROOM_CHECK=off"), "{said}");
+    let mut command = Server::command(&disk.0, port, &arguments);
+    command.env("REDOUBT_ROOM_CHECK", "off");
+    assert_eq!(Server::start_by(command, &disk.0, port).psql("CREATE TABLE t AS SELECT 1; TABLE t"), "1");
+}
+
+/// Whether a case is of work on a cluster that exists. All cases together would take too long for one test.
+fn is_in_place(case: &str) -> bool {
+    ["backtrack", "undoing", "upgrade", "promotion"].iter().any(|work| case.starts_with(work))
 }
 
 #[test]
-fn as_processes() {
-    run("--processes --copies=3", |_| true);
+fn making_in_one_process() {
+    run("--copies=6", |case| !is_in_place(case));
+}
+
+#[test]
+fn making_as_processes() {
+    run("--processes --copies=3", |case| !is_in_place(case));
+}
+
+#[test]
+fn changing_in_one_process() {
+    run("--copies=6", is_in_place);
+}
+
+#[test]
+fn changing_as_processes() {
+    run("--processes --copies=3", is_in_place);
 }

@@ -212,7 +212,7 @@ impl Following {
         });
         let checked = match stopped_at {
             Err(doubt) if !allow_data_loss => Err(Error::MayLoseData(Box::new(doubt))),
-            stopped_at => self.check_promotion(!allow_data_loss).map(|()| stopped_at.ok()),
+            stopped_at => self.check_promotion(allow_data_loss).map(|()| stopped_at.ok()),
         };
         match (checked, call) {
             (Ok(stopped_at), call) => {
@@ -224,19 +224,19 @@ impl Following {
     }
 
     /// Before any session is ended.
-    fn check_promotion(&self, reads_pages: bool) -> Result<()> {
+    fn check_promotion(&self, is_emergency: bool) -> Result<()> {
         if self.origin.lsn() > self.mirror.replayable_end() {
             return Err("the standby has half of a backtrack; finish or undo that on the primary, or restore its archive".into());
         }
         rehearsal::run().context("the standby is not stopped")?;
-        // What an interrupted attempt has left makes room for the next.
-        if !directory::has_volume(&self.directory) {
+        // No estimate stands in the way of an emergency. What an interrupted attempt has left makes room for the next.
+        if !is_emergency && !directory::has_volume(&self.directory) {
             room::check_new_volume(&self.directory, self.mode, 0)?;
         }
         if let Some(machine) = Machine::read(&self.directory)? {
             metadata::check_writable(&machine.connect()?)?;
         }
-        if reads_pages {
+        if !is_emergency {
             self.origin
                 .verify()
                 .context("the standby lacks pages, and should be made anew")
