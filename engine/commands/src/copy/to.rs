@@ -277,7 +277,7 @@ impl Encoder<'_> {
             }
             scratch.clear();
             io::output(value, column.type_oid, env, scratch)?;
-            redoubt_functions::memory::claim(scratch.len())?;
+            redoubt_functions::memory::claim_growth(out, out.capacity(), scratch.len())?;
             match self.options.format {
                 CopyFormat::Csv => self.put_csv(scratch, self.force_quote[at], out),
                 _ => self.put_text(scratch, out),
@@ -302,7 +302,7 @@ impl Encoder<'_> {
             }
             scratch.clear();
             io::send(value, column.type_oid, env, scratch)?;
-            redoubt_functions::memory::claim(scratch.len())?;
+            redoubt_functions::memory::claim_growth(out, out.capacity(), scratch.len())?;
             out.extend_from_slice(&(scratch.len() as i32).to_be_bytes());
             out.extend_from_slice(scratch);
         }

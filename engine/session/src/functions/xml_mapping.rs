@@ -203,6 +203,7 @@ impl Mapping<'_> {
 
     fn row(&self, object: &Object, [start, end]: [&str; 2], row: &[Datum], out: &mut String) -> PgResult<()> {
         redoubt_functions::text::check_allocation(out.len())?;
+        redoubt_functions::memory::claim_growth(out.as_bytes(), out.capacity(), start.len())?;
         out.extend(["<", start, ">\n"]);
         for ((name, type_oid), value) in object.columns.iter().zip(row) {
             if !value.is_null() {
