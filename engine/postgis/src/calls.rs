@@ -55,21 +55,20 @@ macro_rules! guarded {
 const STEPS_PER_CHECK: usize = 4096;
 
 thread_local! {
-    /// Since interrupts were last checked. None outside of [`guard`].
-    static STEPS: Cell<Option<usize>> = const { Cell::new(None) };
+    /// Since interrupts were last checked.
+    static STEPS: Cell<usize> = const { Cell::new(0) };
+    static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Runs what calls [`progress`] or a geometry library. It also turns a panic into an error: the libraries panic on some
 /// invalid shapes, and hold no state of the server.
 pub fn guard<T>(run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-    let is_outermost = STEPS.get().is_none();
-    if is_outermost {
-        STEPS.set(Some(0));
+    let was_guarded = IS_GUARDED.replace(true);
+    if !was_guarded {
+        STEPS.take();
     }
     let outcome = catch_unwind(AssertUnwindSafe(run));
-    if is_outermost {
-        STEPS.set(None);
-    }
+    IS_GUARDED.with(|is_guarded| is_guarded.set(was_guarded));
     outcome.unwrap_or_else(|payload| Err(reason_of(payload)))
 }
 
@@ -88,16 +87,20 @@ fn reason_of(payload: Box<dyn Any + Send>) -> PgError {
 /// So it also serves where no error can be returned: in iterators, in comparisons, and in what an R-tree asks of its items.
 #[inline]
 pub fn progress(steps: usize) {
-    match STEPS.get().map(|before| before.saturating_add(steps)) {
-        Some(STEPS_PER_CHECK..) => check_or_unwind(),
-        sum => STEPS.set(sum),
-    }
+    STEPS.with(|sum| {
+        sum.set(sum.get().wrapping_add(steps));
+        if sum.get() >= STEPS_PER_CHECK {
+            check_or_unwind();
+        }
+    });
 }
 
 #[cold]
 fn check_or_unwind() {
-    STEPS.set(Some(0));
-    if let Err(interrupt) = interrupts::check() {
+    STEPS.set(0);
+    if IS_GUARDED.get()
+        && let Err(interrupt) = interrupts::check()
+    {
         resume_unwind(Box::new(interrupt));
     }
 }
