@@ -89,6 +89,21 @@ fn the_end_of_a_line_is_boundary_where_the_line_passes_through_it() {
     }
 }
 
+/// Such polygons are not valid, but common. The answers are PostGIS's.
+#[test]
+fn a_spike_of_a_polygon_is_boundary() {
+    let server = start();
+    server.psql("CREATE EXTENSION postgis");
+    let spiked = "POLYGON((0 0,2 0,2 1,4 1,2 1,2 2,0 2,0 0))";
+    for (a, b, matrix) in [
+        (spiked, "POINT(3 1)", "FF20F1FF2"),
+        (spiked, "POLYGON((4 0,6 0,6 2,4 2,4 0))", "212F01212"),
+        ("POLYGON((0 0,4 0,4 4,2 4,2 2,2 4,0 4,0 0))", "LINESTRING(2 2,1 1)", "102F01FF2"),
+    ] {
+        assert_eq!(server.psql(&format!("SELECT ST_Relate('{a}', '{b}')")), matrix, "{b}");
+    }
+}
+
 /// PostGIS rounds that crossing, and then misses the overlap.
 #[test]
 fn lines_overlap_also_where_one_crosses_itself() {

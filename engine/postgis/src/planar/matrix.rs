@@ -31,8 +31,9 @@ pub fn cells(shapes: [&Indexed; 2], rule: BoundaryRule) -> Cells {
     let mut rays = [Vec::new(), Vec::new()];
     for &node in &nodes {
         sides.iter().zip(&mut rays).for_each(|(side, rays)| side.rays_from(node, rays));
-        let place = |own: usize| match &rays[own][..] {
-            around @ [_, ..] if around.iter().all(|ray| ray.label == [Inside; 3]) => Inside,
+        // An edge that is drawn twice is interior only to paths, and not at the tip of a spike.
+        let place = |own: usize| match (&rays[own][..], &rays[1 - own][..]) {
+            (around @ [_, _, ..], [_, ..]) if around.iter().all(|ray| ray.label == [Inside; 3]) => Inside,
             _ => sides[own].place_on_outline(node),
         };
         found.add([place(0), place(1)], ZeroDimensional);
