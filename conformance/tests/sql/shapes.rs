@@ -61,9 +61,9 @@ fn large_geometry_stays_within_the_memory_limit() {
         (r#"ST_X(ST_GeomFromGeoJSON('{"type":"Point","coordinates":[1,2],"crs":[' || repeat('{"":0},', 2000000) || '0]}'))"#, Some("1")),
         ("ST_NPoints(ST_GeomFromKML('<Point>' || repeat('<a><b/></a>', 1200000) || '</Point>'))", None),
         // A million triangles.
-(r"ST_NPoints(ST_GeomFromTWKB('\x0600c0843d' || decode(repeat('01040000020000020000', 1000000), 'hex')))", None),
-("length(ST_Summary((repeat('GEOMETRYCOLLECTION(', 198) || 'MULTIPOINT(' || repeat('EMPTY,', 1000000) || '0 0' || repeat(')', 199))::geometry))", None),
-// A comb, each of whose teeth is as long as the whole.
+        (r"ST_NPoints(ST_GeomFromTWKB('\x0600c0843d' || decode(repeat('01040000020000020000', 1000000), 'hex')))", None),
+        ("length(ST_Summary((repeat('GEOMETRYCOLLECTION(', 198) || 'MULTIPOINT(' || repeat('EMPTY,', 1000000) || '0 0' || repeat(')', 199))::geometry))", None),
+        // A comb, each of whose teeth is as long as the whole.
         ("ST_Area(ST_Union(ST_MakePolygon(ST_AddPoint(ST_AddPoint(ST_MakeLine(ST_Point((i + 1) / 2 % 2 + 1e-9, i / 2) ORDER BY i), ST_Point(-1, 0)), ST_Point(1e-9, 0))),
             ST_MakeEnvelope(-2, -1, 2, 60000))) FROM generate_series(0, 99999) i", Some("240004")),
     ] {

@@ -114,13 +114,13 @@ pub const PLANAR: Questions = &[
         Exact,
         &[
             // PostGIS rounds the point where a line crosses itself, and so moves it off the other shape's outline.
-"CASE WHEN is_relatable(a, b) THEN ST_Relate(ends_marked(a), ends_marked(b)) END",
-// It ignores the rule if the boxes are apart.
-"CASE WHEN a && b AND is_relatable(a, b) THEN ST_Relate(ends_marked(a), ends_marked(b), 2) END",
-"ST_Intersects(a, b), ST_Disjoint(a, b)",
-"CASE WHEN is_relatable(a, b) THEN ARRAY[ST_Touches(a, b), ST_Crosses(a, b), ST_Overlaps(a, b),
+            "CASE WHEN is_relatable(a, b) THEN ST_Relate(ends_marked(a), ends_marked(b)) END",
+            // It ignores the rule if the boxes are apart.
+            "CASE WHEN a && b AND is_relatable(a, b) THEN ST_Relate(ends_marked(a), ends_marked(b), 2) END",
+            "ST_Intersects(a, b), ST_Disjoint(a, b)",
+            "CASE WHEN is_relatable(a, b) THEN ARRAY[ST_Touches(a, b), ST_Crosses(a, b), ST_Overlaps(a, b),
                 ST_Contains(a, b), ST_Within(a, b), ST_Covers(a, b), ST_CoveredBy(a, b), ST_ContainsProperly(a, b)] END",
-"ST_Equals(a, b), ST_Equals(a, ST_Reverse(a)), ST_Covers(ST_ConvexHull(a), a)",
+            "ST_Equals(a, b), ST_Equals(a, ST_Reverse(a)), ST_Covers(ST_ConvexHull(a), a)",
             "ST_DWithin(a, b, 1.2345), ST_DFullyWithin(a, ST_Translate(b, 20, 3), 25.67)",
         ],
     ),
