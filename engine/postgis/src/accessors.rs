@@ -236,10 +236,13 @@ fn boundary(shape: Shape) -> Shape {
                     .map(|(_, end)| end),
             )
         }
-        _ => homogenized(Shape::Collection(
-            Kind::GeometryCollection,
-            shape.members().iter().cloned().map(boundary).collect(),
-        )),
+        _ => {
+            let members = if let Shape::Collection(_, members) = shape { members } else { Vec::new() };
+            homogenized(Shape::Collection(
+                Kind::GeometryCollection,
+                members.into_iter().map(boundary).collect(),
+            ))
+        }
     }
 }
 
