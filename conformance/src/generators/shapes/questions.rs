@@ -101,7 +101,9 @@ pub const COLLECTIONS: Questions = &[
             "ST_UnaryUnion(filled(a))",
             "ST_Union(ARRAY[filled(a), filled(b)])",
             // PostGIS misses a point on the line of a mixed collection.
-            "CASE WHEN least(ST_Length(a) + ST_Area(a), ST_Length(b) + ST_Area(b)) > 0 THEN ST_Intersection(united(a), united(b)) END",
+            // The kind of an empty result depends on empty members, which only Redoubt gets.
+            "CASE WHEN least(ST_Length(a) + ST_Area(a), ST_Length(b) + ST_Area(b)) > 0
+                THEN (SELECT common FROM ST_Intersection(united(a), united(b)) common WHERE NOT ST_IsEmpty(common)) END",
             "ST_ConvexHull(a)",
             "ST_Centroid(a)",
         ],
