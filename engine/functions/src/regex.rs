@@ -12,6 +12,7 @@ pub(crate) mod basic;
 pub(crate) mod bracket;
 pub(crate) mod functions;
 mod greedy;
+mod long_patterns;
 pub(crate) mod outline;
 pub(crate) mod parse;
 mod stepping;

@@ -1,6 +1,7 @@
 //! The characters that a text must have to match an expression, for indexes.
 
-use crate::regex::parse::{Flags, LONG_PATTERN_BYTES, parse};
+use crate::regex::long_patterns::LONG_PATTERN_BYTES;
+use crate::regex::parse::{Flags, parse};
 use crate::regex::syntax_tree::{Node, NodeId, Tree};
 use crate::text::unicode::Letters;
 use regex_syntax::hir::{ClassUnicode, Look};

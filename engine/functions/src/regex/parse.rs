@@ -1,8 +1,8 @@
 //! Parsing PostgreSQL's advanced and extended regular expressions (H. Spencer's dialect).
 
-use crate::interrupts::check_if_large;
 use crate::regex::bracket::{class_escape, fold_case, single_char};
-use crate::regex::syntax_tree::{MAX_NODES, Node, NodeId, Preference, Tree};
+use crate::regex::long_patterns::LONG_PATTERN_BYTES;
+use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
 use crate::text::unicode::Letters;
 use redoubt_error::{PgError, PgResult, code};
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, Look};
@@ -10,8 +10,6 @@ use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, Look};
 /// The largest number in a repetition count.
 const MAX_REPEAT: u32 = 255;
 const MAX_NESTING: usize = 1000;
-/// Parsing a longer pattern looks for interrupts.
-pub(crate) const LONG_PATTERN_BYTES: usize = 64 << 10;
 
 /// How an expression is to be read and matched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -94,7 +92,7 @@ pub(crate) struct Parser {
     opened: usize,
     closed: Vec<bool>,
     depth: usize,
-    is_long: bool,
+    pub(crate) is_long: bool,
 }
 
 /// What an escape stands for.
@@ -362,14 +360,6 @@ impl Parser {
         self.depth -= 1;
         let newest = self.tree.nodes.len() - 1;
         if self.tree.is_within_limits(newest) { Ok(read) } else { Err(super::too_complex()) }
-    }
-
-    /// For each atom that is read.
-    pub(crate) fn check_growth(&self) -> PgResult<()> {
-        if self.tree.nodes.len() > 2 * MAX_NODES {
-            return Err(super::too_complex());
-        }
-        if self.is_long { check_if_large() } else { Ok(()) }
     }
 
     pub(crate) fn any_char(&self) -> ClassUnicode {
