@@ -72,7 +72,17 @@ impl Run<'_> {
             if let Space::Globe { .. } = space {
                 return Ok(shape);
             }
-            self.ask(questions::VALIDITY, &format!("(SELECT {shape} a) shapes"));
+            let from = format!("(SELECT {shape} a) shapes");
+            self.ask(questions::VALIDITY, &from);
+            if rows(
+                &self
+                    .both
+                    .theirs
+                    .query(&format!("SELECT {} IS NULL FROM {from}", questions::STRUCTURED_REPAIR)),
+            ) == ["f"]
+            {
+                self.ask(&[(Agreement::PointSet(1e-9), &[questions::STRUCTURED_REPAIR])], &from);
+            }
             match &*rows(&self.both.theirs.query(&format!("SELECT ST_IsValid({shape})"))).concat() {
                 "t" => return Ok(shape),
                 "f" => {}

@@ -60,11 +60,11 @@ pub const SET_UP_POSTGIS: &str = "
 
 pub const VALIDITY: Questions = &[
     (Exact, &["ST_IsValid(a), ST_IsValid(a, 1), ST_IsSimple(filled(a))"]),
-    (
-        PointSet(1e-9),
-        &["ST_MakeValid(filled(a))", "ST_MakeValid(filled(a), 'method=structure keepcollapsed=false')"],
-    ),
+    (PointSet(1e-9), &["ST_MakeValid(filled(a))"]),
 ];
+
+/// It is asked only where PostGIS has an answer: for some invalid shapes it fails, or gives NULL.
+pub const STRUCTURED_REPAIR: &str = "ST_MakeValid(filled(a), 'method=structure keepcollapsed=false')";
 
 pub const STRUCTURE: Questions = &[
     (
