@@ -87,10 +87,10 @@ impl Analyzer<'_> {
             variables.push((name.as_str(), value.ty().type_oid));
             passing.push([word(name.as_str()), value]);
         }
-        let is_immutable = clauses.iter().all(|clause| match &clause.path {
+        let is_immutable = redoubt_functions::interrupts::all(&clauses, |clause| match &clause.path {
             Expr::Const { value: Datum::JsonPath(path), .. } => path.is_immutable(&variables),
-            path => matches!(path, Expr::Const { .. }),
-        });
+            path => Ok(matches!(path, Expr::Const { .. })),
+        })?;
         let count = constant(Datum::Int4(clauses.len() as i32), INT4);
         call(
             name,

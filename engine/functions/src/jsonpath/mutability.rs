@@ -3,6 +3,7 @@
 use super::{Chain, JsonPath, Step};
 use crate::format::datetime_scan::has_zone;
 use crate::{Oid, types};
+use redoubt_error::{PgError, PgResult};
 
 /// What the items of an operand may be.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -15,50 +16,59 @@ enum Items {
     Either,
 }
 
+/// Why a walk over a path ends early.
+enum Stop {
+    ZoneMatters,
+    Failed(PgError),
+}
+
 impl JsonPath {
     /// Whether it means the same in every time zone, given the names and types of its variables.
-    pub fn is_immutable(&self, variables: &[(&str, Oid)]) -> bool {
-        self.items(&self.expr, Items::Plain, variables).is_some()
+    ///
+    /// # Errors
+    /// An interrupt, while it reads a long template.
+    pub fn is_immutable(&self, variables: &[(&str, Oid)]) -> PgResult<bool> {
+        match self.items(&self.expr, Items::Plain, variables) {
+            Err(Stop::Failed(error)) if error.is_transient() => Err(error),
+            items => Ok(items.is_ok()),
+        }
     }
 
-    /// `None` if the zone matters.
     #[recursive::recursive]
-    fn items(&self, chain: &Chain, current: Items, variables: &[(&str, Oid)]) -> Option<Items> {
+    fn items(&self, chain: &Chain, current: Items, variables: &[(&str, Oid)]) -> Result<Items, Stop> {
         let of = |operand: &Chain| self.items(operand, current, variables);
         chain.0.iter().try_fold(Items::Plain, |before, step| match step {
-            Step::Current => Some(current),
-            Step::Variable(name) => Some(match variables.iter().find(|(known, _)| *known == name.as_str()) {
+            Step::Current => Ok(current),
+            Step::Variable(name) => Ok(match variables.iter().find(|(known, _)| *known == name.as_str()) {
                 Some((_, types::DATE | types::TIME | types::TIMESTAMP)) => Items::Unzoned,
                 Some((_, types::TIMETZ | types::TIMESTAMPTZ)) => Items::Zoned,
                 _ => Items::Plain,
             }),
-            Step::Filter(predicate) => self.items(predicate, before, variables).and(Some(before)),
+            Step::Filter(predicate) => self.items(predicate, before, variables).and(Ok(before)),
             Step::Unary(_, operand) | Step::LikeRegex { expr: operand, .. } => {
-                of(operand).and(Some(Items::Plain))
+                of(operand).and(Ok(Items::Plain))
             }
             Step::Binary(_, left, right) => match (of(left)?, of(right)?) {
                 (Items::Plain, _)
                 | (_, Items::Plain)
                 | (Items::Zoned, Items::Zoned)
-                | (Items::Unzoned, Items::Unzoned) => Some(Items::Plain),
-                _ => None,
+                | (Items::Unzoned, Items::Unzoned) => Ok(Items::Plain),
+                _ => Err(Stop::ZoneMatters),
             },
             Step::Subscripts(subscripts) => {
-                let mut bounds = subscripts.iter().flat_map(|(from, to)| to.iter().chain([from]));
-                bounds.all(|bound| of(bound).is_some()).then_some(if self.lax {
-                    before
-                } else {
-                    Items::Plain
-                })
+                for bound in subscripts.iter().flat_map(|(from, to)| to.iter().chain([from])) {
+                    of(bound)?;
+                }
+                Ok(if self.lax { before } else { Items::Plain })
             }
-            Step::AnyArray if self.lax => Some(before),
-            Step::Any { first: 0, .. } => Some(before),
-            Step::Datetime(None) => Some(Items::Either),
+            Step::AnyArray if self.lax => Ok(before),
+            Step::Any { first: 0, .. } => Ok(before),
+            Step::Datetime(None) => Ok(Items::Either),
             Step::Datetime(Some(template)) => {
-                Some(if has_zone(template) { Items::Zoned } else { Items::Unzoned })
+                Ok(if has_zone(template).map_err(Stop::Failed)? { Items::Zoned } else { Items::Unzoned })
             }
-            Step::Convert(method, _) if method.is_datetime() => None,
-            _ => Some(Items::Plain),
+            Step::Convert(method, _) if method.is_datetime() => Err(Stop::ZoneMatters),
+            _ => Ok(Items::Plain),
         })
     }
 }

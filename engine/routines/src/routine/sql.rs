@@ -494,9 +494,11 @@ fn run_statement(
     let storage = scope.storage();
     let context = ExecContext { env: &body_env, storage: &storage };
     // Statistics must not fail a call: what cannot be printed is counted under the function's name.
-    let printed = (statement.1.text.is_none() && (tx.host.counts_nested() || tx.is_audited())).then(|| {
-        print_stored(&body_env, function, statement.1).unwrap_or_else(|| function.row.proname.to_string())
-    });
+    let mut printed = None;
+    if statement.1.text.is_none() && (tx.host.counts_nested() || tx.is_audited()) {
+        let text = redoubt_error::unless_transient(print_stored(&body_env, function, statement.1))?;
+        printed = text.ok().flatten().or_else(|| Some(function.row.proname.to_string()));
+    }
     let _query = tx.begin_inner_query(plan);
     let mut execution = scope.execution_of(plan, args);
     tx.begin_auto_explain(&mut execution);
@@ -526,17 +528,20 @@ fn run_statement(
 }
 
 /// A statement of a stored body as SQL, for `pg_stat_statements`.
-fn print_stored(env: &StatementEnv<'_>, function: &SqlFunction, statement: &BodyStatement) -> Option<String> {
+fn print_stored(
+    env: &StatementEnv<'_>,
+    function: &SqlFunction,
+    statement: &BodyStatement,
+) -> PgResult<Option<String>> {
     let (catalog, path) = (env.catalog, &[PG_CATALOG][..]);
     let context = AnalyzeContext { catalog, env, path, params: function.params.clone() };
-    let mut body = redoubt_analyze::RoutineBody::read(&function.row, context).ok()??;
-    let at = function.statements.iter().position(|other| std::ptr::eq(other, statement))?;
-    let (query, _) = std::mem::take(&mut body.statements).into_iter().nth(at)?;
+    let Some(mut body) = redoubt_analyze::RoutineBody::read(&function.row, context)? else { return Ok(None) };
+    let at = function.statements.iter().position(|other| std::ptr::eq(other, statement));
+    let Some((query, _)) = at.and_then(|at| body.statements.drain(..).nth(at)) else { return Ok(None) };
     body.statements.push((query, false));
-    let text = redoubt_analyze::DeparseContext { catalog, env, path, pretty: false }
-        .routine_body(&body, None)
-        .ok()?;
-    Some(text.trim_start_matches("BEGIN ATOMIC").trim_end_matches(";\nEND").trim().to_string())
+    let text =
+        redoubt_analyze::DeparseContext { catalog, env, path, pretty: false }.routine_body(&body, None)?;
+    Ok(Some(text.trim_start_matches("BEGIN ATOMIC").trim_end_matches(";\nEND").trim().to_string()))
 }
 
 /// The analyzed body of a function, if it is one SELECT that needs no privileges or settings of its own.

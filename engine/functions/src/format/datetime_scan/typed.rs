@@ -85,9 +85,9 @@ pub(crate) fn parse_datetime(text: &str, picture: &str, env: &dyn Env) -> PgResu
     }
 }
 
-/// Whether a picture reads a time zone. One that is too long to be cut may.
-pub(crate) fn has_zone(picture: &str) -> bool {
-    cached_datetime_pieces(picture).map_or(true, |pieces| Parts::of(&pieces).zone)
+/// Whether a picture reads a time zone.
+pub(crate) fn has_zone(picture: &str) -> PgResult<bool> {
+    cached_datetime_pieces(picture).map(|pieces| Parts::of(&pieces).zone)
 }
 
 /// Outside of quotes the standard has few characters that separate fields.
