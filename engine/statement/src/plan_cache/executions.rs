@@ -4,7 +4,7 @@ use crate::scope::StatementScope;
 use parking_lot::Mutex;
 use redoubt_catalog::CatalogState;
 use redoubt_exec::Execution;
-use redoubt_functions::{Datum, Oid};
+use redoubt_functions::{Datum, Oid, Settings as FormatSettings};
 use redoubt_plan::Plan;
 use rustc_hash::FxHashMap;
 use std::sync::{Arc, Weak};
@@ -20,7 +20,9 @@ pub(super) struct ExecutionSlot {
     /// Nothing while it runs, so that a call from inside makes another.
     idle: Option<Box<Execution>>,
     made_under: Option<Stamp>,
-    /// How often that has changed.
+    /// Keeps the address in the stamp from being used for other settings.
+    _settings: Weak<FormatSettings>,
+    /// How often the stamp has changed.
     generation: u64,
 }
 
@@ -98,7 +100,9 @@ impl StatementScope<'_> {
         {
             let mut slot = slot.lock();
             if slot.made_under != now {
-                *slot = ExecutionSlot { idle: None, made_under: now, generation: slot.generation + 1 };
+                let _settings = Arc::downgrade(self.tx.settings.borrow().formats());
+                *slot =
+                    ExecutionSlot { idle: None, made_under: now, _settings, generation: slot.generation + 1 };
             }
             if let Some(mut execution) = slot.idle.take() {
                 execution.set_params(params);
