@@ -3,30 +3,13 @@
 -- Each type that a function takes has a `small` value. A type of variable length also has large ones, written over `n`, or
 -- is listed as bounded. With n = 100,000 a large value should take about 2 MB of memory.
 
-SET client_min_messages = error;
-DO $$
-DECLARE
-    extension name;
-BEGIN
-    -- pg_cron and pgaudit need a setting at the start, and take no values.
-    FOR extension IN SELECT name FROM pg_available_extensions WHERE name NOT IN ('pg_cron', 'pgaudit') ORDER BY 1 LOOP
-        EXECUTE format('CREATE EXTENSION IF NOT EXISTS %I CASCADE', extension);
-    END LOOP;
-END $$;
-
-CREATE ROLE sweeper LOGIN;
-ALTER ROLE sweeper SET client_min_messages = error;
-CREATE SCHEMA sweep;
-GRANT USAGE ON SCHEMA sweep TO sweeper;
-CREATE TYPE sweep.mood AS ENUM ('a', 'b');
-CREATE TYPE sweep.pair AS (a text, b int[]);
-
 CREATE TABLE sweep.arguments (id serial, type regtype, shape text, value text);
 
 INSERT INTO sweep.arguments (type, shape, value) VALUES
     -- Counts, lengths and steps.
     ('int2', 'small', '1'), ('int2', 'count', '32767'),
-    ('int4', 'small', '1'), ('int4', 'count', '2000000000'), ('int4', 'count', '50000000'), ('int4', 'count', '-50000000'),
+    ('int4', 'small', '1'), ('int4', 'count', '2000'),
+    ('int4', 'count', '2000000000'), ('int4', 'count', '50000000'), ('int4', 'count', '-50000000'),
     ('int8', 'small', '1'), ('int8', 'count', '9000000000000000000'), ('int8', 'count', '50000000'),
     ('float4', 'small', '1'), ('float4', 'count', '1e30'),
     ('float8', 'small', '1'), ('float8', 'count', '1e15'), ('float8', 'count', '1e-9'),
@@ -103,6 +86,8 @@ INSERT INTO sweep.arguments (type, shape, value) VALUES
     ('text[]', 'many', $$ARRAY(SELECT 'w' || i FROM generate_series(1, n / 2) i)$$),
     ('text[]', 'long', $$ARRAY[repeat('a', 10 * n), repeat('a', 10 * n)]$$),
     ('text[]', 'deep', $$array_fill('a'::text, ARRAY[n / 64, 2, 2, 2, 2, 2])$$),
+    -- Its elements are one string, so it is small until a function copies them.
+    ('text[]', 'shared', $$array_fill(repeat('a', 500000), '{400}')$$),
     ('oidvector', 'small', $$'23'$$), ('oidvector', 'many', $$repeat('23 ', n)$$),
     ('int2vector', 'small', $$'1'$$), ('int2vector', 'many', $$repeat('1 ', n)$$),
     ('pg_snapshot', 'small', $$'3:3:'$$),

@@ -59,7 +59,7 @@ DECLARE
     stored regclass;
 BEGIN
     FOR stored IN SELECT oid FROM pg_class WHERE relnamespace = 'sweep'::regnamespace AND relname ~ '^t\d' LOOP
-        EXECUTE format('SELECT pg_column_size(v) FROM %s', stored);
+        EXECUTE format('SELECT pg_column_size(v) FROM %s WHERE n <= 100000', stored);
     END LOOP;
 END $$;
 
@@ -96,6 +96,21 @@ BEGIN
         CASE WHEN function.prokind <> 'f' THEN ' FROM generate_series(1, 100)' END);
 END $$;
 
+-- Makes the tables that statements name. The last size is beyond the limits of some types.
+CREATE FUNCTION sweep.store_arguments(statements text, sizes int[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    wanted sweep.stored;
+BEGIN
+    FOR wanted IN SELECT * FROM sweep.stored WHERE place IN (SELECT (regexp_matches(statements, 'sweep\.t(\d+)', 'g'))[1]::int) LOOP
+        CONTINUE WHEN to_regclass('sweep.t' || wanted.place) IS NOT NULL;
+        EXECUTE format('CREATE TABLE sweep.t%s AS SELECT n, %s AS v FROM unnest($1) n', wanted.place, wanted.definition) USING sizes[:2];
+        BEGIN
+            EXECUTE format('INSERT INTO sweep.t%s SELECT n, %s FROM unnest($1) n', wanted.place, wanted.definition) USING sizes[3:];
+        EXCEPTION WHEN program_limit_exceeded OR data_exception OR syntax_error THEN
+        END;
+    END LOOP;
+END $$;
+
 -- Each large value or count of each parameter, once beside small arguments and once beside large ones. Only the first two
 -- parameters that can be large get every shape.
 CREATE FUNCTION sweep.statements(pattern text, stride int, sizes int[]) RETURNS TABLE (function text, statement text) LANGUAGE plpgsql AS $$
@@ -109,7 +124,7 @@ DECLARE
     large_places int[];
     made text[];
     choice text;
-    wanted sweep.stored;
+    other text;
 BEGIN
     -- Of several names for the same code and arguments, one is enough.
     FOR f IN SELECT DISTINCT ON (code, types, prorettype) * FROM sweep.functions
@@ -121,28 +136,36 @@ BEGIN
             FROM unnest(f.types) WITH ORDINALITY AS parameter (declared, place);
             CONTINUE WHEN choices @> '[null]';
             SELECT array_agg(value ->> 0 ORDER BY place),
-                array_agg(coalesce((SELECT c FROM jsonb_array_elements_text(value) c WHERE c ~ ':n' LIMIT 1), value ->> 0) ORDER BY place),
-                array_agg(place ORDER BY place) FILTER (WHERE value::text ~ ':n')
+                array_agg(coalesce((SELECT c FROM jsonb_array_elements_text(value) c WHERE c ~ ':n\)' LIMIT 1), value ->> 0) ORDER BY place),
+                array_agg(place ORDER BY place) FILTER (WHERE value::text ~ ':n\)')
             INTO small, large, large_places FROM jsonb_array_elements(choices) WITH ORDINALITY AS parameter (value, place);
             FOR place IN 1..cardinality(small) LOOP
                 FOR choice IN SELECT jsonb_array_elements_text((choices -> (place - 1)) - 0) LOOP
-                    CONTINUE WHEN place > large_places[2] AND choice ~ ':n' AND choice <> large[place];
+                    CONTINUE WHEN place > large_places[2] AND choice ~ ':n\)' AND choice <> large[place];
                     made := made || sweep.call(f, small[:place - 1] || choice || small[place + 1:]);
                     arguments := large[:place - 1] || choice || large[place + 1:];
                     made := made || sweep.call(f, arguments);
-                    CONTINUE WHEN place IS DISTINCT FROM large_places[1] OR large_places[2] IS NULL OR choice !~ ':n';
-                    -- The same shape twice is the worst case of many comparisons.
-                    CONTINUE WHEN NOT choices -> (large_places[2] - 1) ? choice;
-                    arguments[large_places[2]] := choice;
-                    made := made || sweep.call(f, arguments);
+                    CONTINUE WHEN place IS DISTINCT FROM large_places[1] OR large_places[2] IS NULL OR choice !~ ':n\)';
+                    -- The worst cases of comparisons: the same shape twice, and many parts against a long one.
+                    FOR other IN SELECT b.value FROM sweep.stored a, sweep.stored b
+                        WHERE a.value = choice AND (b.value = choice OR (a.shape, b.shape) = ('many', 'long')) UNION SELECT choice
+                    LOOP
+                        CONTINUE WHEN NOT choices -> (large_places[2] - 1) ? other;
+                        arguments[large_places[2]] := other;
+                        made := made || sweep.call(f, arguments);
+                    END LOOP;
                 END LOOP;
             END LOOP;
         END LOOP;
-        FOR wanted IN SELECT * FROM sweep.stored WHERE place IN (SELECT (regexp_matches(made::text, 'sweep\.t(\d+)', 'g'))[1]::int) LOOP
-            CONTINUE WHEN to_regclass('sweep.t' || wanted.place) IS NOT NULL;
-            EXECUTE format('CREATE TABLE sweep.t%s AS SELECT n, %s AS v FROM unnest($1) n', wanted.place, wanted.definition) USING sizes;
-            EXECUTE format('GRANT SELECT ON sweep.t%s TO sweeper', wanted.place);
-        END LOOP;
+        PERFORM sweep.store_arguments(made::text, sizes);
         RETURN QUERY SELECT DISTINCT f.signature, unnest(made) ORDER BY 2;
+    END LOOP;
+    -- Binary input is reached through a parameter.
+    FOR function, statement IN SELECT typreceive || ' of ' || type, format('SELECT $1::%s IS NULL USING %s', format_type(type, -1), value)
+        FROM sweep.stored JOIN pg_type ON oid = type
+        WHERE value ~ ':n\)' AND reader IS NULL AND typreceive <> 0 AND typreceive::text ~ pattern AND hashtext(definition) % stride = 0
+    LOOP
+        PERFORM sweep.store_arguments(statement, sizes);
+        RETURN NEXT;
     END LOOP;
 END $$;

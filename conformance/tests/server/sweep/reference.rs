@@ -1,0 +1,79 @@
+//! PostgreSQL with PostGIS, to tell a slow function from a large job.
+
+use super::subject::{Subject, first_error, has_answer, log_in, processor_time};
+use super::{CANCELS, SIZES};
+use redoubt_conformance::raw_client::RawClient;
+use redoubt_conformance::{Target, copy_with_postgis, project_path, scratch_dir, unused_port};
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::Duration;
+
+pub struct Reference {
+    server: Target,
+    /// The numbers of the tables with arguments that it has.
+    tables: BTreeSet<String>,
+}
+
+impl Reference {
+    pub fn start() -> Reference {
+        let home = scratch_dir("sweep-reference");
+        let suite = copy_with_postgis(&home).expect("PostGIS is fetched");
+        let mut server = Target::postgres(&suite, &[], home.join("server"), unused_port());
+        server.settings = &["shared_preload_libraries=postgis-3", "client_min_messages=error"];
+        server.start_fresh().expect("PostgreSQL starts");
+        let objects =
+            fs::read_to_string(project_path("conformance/sweep/objects.sql")).expect("the script is there");
+        server.sql("postgres", &objects).expect("PostgreSQL makes the objects");
+        Reference { server, tables: BTreeSet::new() }
+    }
+
+    /// The processor time of a statement, if it succeeds before the first cancel would come.
+    pub fn time(&mut self, statement: &str, subject: &Subject) -> Option<Duration> {
+        for number in statement.split("FROM sweep.t").skip(1).filter_map(|rest| rest.split(' ').next()) {
+            if self.tables.insert(number.into()) {
+                let value = subject
+                    .server
+                    .psql(&format!("SELECT definition FROM sweep.stored WHERE place = {number}"));
+                let table = format!(
+                    "CREATE TABLE sweep.t{number} AS SELECT n, {value} AS v FROM abs({}) n",
+                    SIZES[1]
+                );
+                // It lacks some types, and refuses some values.
+                self.server.sql("postgres", &table).ok()?;
+            }
+        }
+        let socket = TcpStream::connect(("127.0.0.1", self.server.port)).expect("PostgreSQL listens");
+        let mut client = log_in(&socket);
+        let pid = backend_pid(&mut client);
+        client.send(b'Q', format!("BEGIN; {statement}\0").as_bytes());
+        while !has_answer(&socket) {
+            if processor_time(pid) >= CANCELS[0] {
+                // Many of its functions ignore a cancel. This signal ends the backend as a crash does.
+                Command::new("kill").args(["-QUIT", &pid.to_string()]).status().expect("kill runs");
+                client.until_closed();
+                self.wait_for_recovery();
+                return None;
+            }
+        }
+        let answer = client.until_ready();
+        if answer.last().is_none_or(|last| last.kind != b'Z') {
+            self.wait_for_recovery();
+            return None;
+        }
+        first_error(&answer).is_none().then(|| processor_time(pid))
+    }
+
+    fn wait_for_recovery(&mut self) {
+        while self.server.sql("postgres", "CHECKPOINT").is_err() {
+            assert!(self.server.is_alive(), "{}", self.server.log_tail(20));
+        }
+    }
+}
+
+fn backend_pid(client: &mut RawClient) -> u32 {
+    let answer = client.query("SELECT pg_backend_pid()");
+    let row = answer.iter().find(|message| message.kind == b'D').expect("a row");
+    String::from_utf8_lossy(row.values()[0].unwrap_or_default()).parse().expect("a number")
+}
