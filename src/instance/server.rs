@@ -133,6 +133,7 @@ impl Front {
             settings.set_fact(Parameter::InstanceName, self.settings.text(Parameter::InstanceName));
             self.settings = settings;
         }
+        redoubt_functions::memory::set_ceiling(settings::memory_ceiling_bytes(start));
         engine.pool().check_redo(checks_redo(&self.settings));
         let _caches =
             caches::start(engine.pool(), written, caches, &self.settings).map_err(Error::Threads)?;

@@ -179,6 +179,40 @@ fn beyond_the_limit_small_statements_run_and_large_ones_lose_no_row() {
 }
 
 #[test]
+fn a_long_argument_needs_room_on_the_machine_for_its_copies() {
+    let (dir, port) = (scratch_dir("headroom").join("data"), unused_port());
+    let start =
+        Server::command(&dir, port, &["--copies=1", "-cshared_buffers=16MB", "-credoubt.memory_limit=800MB"]);
+    let mut capped = Command::new("prlimit");
+    capped.arg(format!("--data={}", 1000 * MB)).arg(start.get_program()).args(start.get_args());
+    let server = Server::start_by(capped, &dir, port);
+    let [mut first, mut second] = [(); 2].map(|()| Watched::connect(&server));
+    let of = |megabytes, call: &str| {
+        format!("SELECT {}", call.replace('$', &format!("repeat(repeat('x', {MB}), {megabytes})")))
+    };
+    assert_eq!(first.ask(&of(130, "length(encode(convert_to($, 'UTF8'), 'hex'))")), "53200");
+    assert_eq!(first.ask(&of(130, "left($, 2)")), "xx");
+
+    // Each fits alone. The second waits for the first, though not for ever: that waits for its lock.
+    second.ask("SELECT pg_advisory_lock(1)");
+    first.client.send(b'Q', of(70, "ascii($), pg_advisory_lock(1)\0").as_bytes());
+    wait_until(|| server.psql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
+    assert_eq!(second.ask(&of(70, "ascii($), pg_advisory_unlock(1)")), "120");
+    assert_eq!(outcome(&first.client.until_ready()), "120");
+}
+
+#[test]
+fn a_line_of_copy_has_at_most_a_gigabyte() {
+    let server = Server::start(&scratch_dir("copy_gigabyte").join("data"));
+    let mut client = RawClient::session(server.port);
+    client.send(b'Q', b"CREATE TABLE t (a text); COPY t FROM STDIN\0");
+    let piece = message(b'd', &vec![b'x'; MB as usize]);
+    (0..1030).for_each(|_| assert!(client.send_bytes(&piece)));
+    client.send(b'c', b"");
+    assert_eq!(outcome(&client.until_ready()), "54000");
+}
+
+#[test]
 fn a_line_of_copy_is_bounded() {
     let server = start("copy_line");
     server.psql("CREATE TABLE t (a text)");

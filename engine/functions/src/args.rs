@@ -2,6 +2,7 @@
 //! macro that turns plain typed functions into registry entries.
 
 use crate::limits::claim_copy;
+use crate::memory::reserve_copies_of;
 use crate::numeric::Numeric;
 use crate::{ArrayValue, Datum, Interval, Oid, RecordValue, TimeTz};
 use redoubt_error::{PgError, PgResult};
@@ -9,6 +10,9 @@ use std::sync::Arc;
 
 /// A Rust view of an argument.
 pub trait FromDatum<'a>: Sized {
+    /// Whether its values never need [`reserve_copies_of`].
+    const IS_SHORT: bool = false;
+
     /// `XX000` for a datum of another kind.
     fn from_datum(datum: &'a Datum) -> PgResult<Self>;
 }
@@ -50,6 +54,8 @@ pub(crate) struct UuidArg(pub [u8; 16]);
 macro_rules! by_value {
     ($($type:ty: $variant:ident, $kind:literal;)*) => {$(
         impl<'a> FromDatum<'a> for $type {
+            const IS_SHORT: bool = true;
+
             #[inline]
             fn from_datum(datum: &'a Datum) -> PgResult<Self> {
                 match datum {
@@ -70,6 +76,8 @@ macro_rules! by_value {
 macro_rules! by_newtype {
     ($($type:ident: $variant:ident, $kind:literal;)*) => {$(
         impl<'a> FromDatum<'a> for $type {
+            const IS_SHORT: bool = true;
+
             #[inline]
             fn from_datum(datum: &'a Datum) -> PgResult<Self> {
                 match datum {
@@ -177,11 +185,11 @@ macro_rules! converted {
 
 converted! {
     Datum: value => value;
-    &str: value => Datum::Text(value.into());
+    &str: value => claim_copy(value.len()).map(|()| Datum::Text(value.into()))?;
     String: value => claim_copy(value.len()).map(|()| Datum::Text(value.into()))?;
     Arc<str>: value => Datum::Text(value);
     Vec<u8>: value => claim_copy(value.len()).map(|()| Datum::Bytea(value.into()))?;
-    &[u8]: value => Datum::Bytea(value.into());
+    &[u8]: value => claim_copy(value.len()).map(|()| Datum::Bytea(value.into()))?;
     Arc<[u8]>: value => Datum::Bytea(value);
     Numeric: value => Datum::Numeric(Arc::new(value));
     ArrayValue: value => Datum::Array(Arc::new(value));
@@ -205,9 +213,18 @@ impl<T: IntoDatum> IntoDatum for PgResult<T> {
     }
 }
 
-/// Reads argument `index`.
+/// Reads argument `index`, once there is memory for the copies that a function makes of it.
 #[inline]
 pub fn arg<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
+    if let Some(datum) = args.get(index).filter(|_| !T::IS_SHORT) {
+        reserve_copies_of(datum)?;
+    }
+    arg_in_place(args, index)
+}
+
+/// Reads an argument of which the function makes no copy that it does not claim.
+#[inline]
+pub(crate) fn arg_in_place<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
     match args.get(index) {
         Some(datum) => T::from_datum(datum),
         None => Err(missing(index)),
@@ -223,6 +240,7 @@ fn missing(index: usize) -> PgError {
 ///
 /// Each line is `"prosrc" = function(argument count)`, or `= function(ctx, argument count)` when
 /// the core takes the call context first, or `= function` when it is a `ScalarFn` itself.
+/// `(in_place, 0 1)` lists the positions of arguments that are read by [`arg_in_place`].
 macro_rules! builtins {
     ($($name:literal = $function:path $(: $arity:tt)?;)*) => {
         /// This family's functions by `pg_proc.prosrc`.
@@ -260,6 +278,12 @@ macro_rules! builtins {
             crate::args::arg(a, 0)?, crate::args::arg(a, 1)?, crate::args::arg(a, 2)?,
             crate::args::arg(a, 3)?, crate::args::arg(a, 4)?, crate::args::arg(a, 5)?,
         ))
+    };
+    (@wrap $f:path, (in_place, $($index:literal)+)) => {
+        |_, a| crate::args::IntoDatum::into_datum($f($(crate::args::arg_in_place(a, $index)?),+))
+    };
+    (@wrap $f:path, (ctx, in_place, $($index:literal)+)) => {
+        |c, a| crate::args::IntoDatum::into_datum($f(c, $(crate::args::arg_in_place(a, $index)?),+))
     };
     (@wrap $f:path, (ctx, 0)) => { |c, _| crate::args::IntoDatum::into_datum($f(c)) };
     (@wrap $f:path, (ctx, 1)) => {

@@ -19,10 +19,14 @@ pub(crate) static BYTEA_IO: TypeIo = TypeIo {
         let bytes = datum.as_bytes()?;
         match env.settings().bytea_output {
             ByteaOutput::Hex => {
+                crate::memory::claim(2 * bytes.len())?;
                 out.extend_from_slice(b"\\x");
                 hex_encode(bytes, out);
             }
-            ByteaOutput::Escape => write_escaped(bytes, out),
+            ByteaOutput::Escape => {
+                crate::memory::reserve_copies(bytes.len())?;
+                write_escaped(bytes, out);
+            }
         }
         Ok(())
     },
@@ -294,34 +298,34 @@ builtins! {
     "crc32c_bytea" = crc32c: 1;
     "bytea_larger" = larger: 2;
     "bytea_smaller" = smaller: 2;
-    "byteaeq" = eq: 2;
-    "byteane" = ne: 2;
-    "bytealt" = lt: 2;
-    "byteale" = le: 2;
-    "byteagt" = gt: 2;
-    "byteage" = ge: 2;
-    "byteacmp" = difference: 2;
-    "byteacat" = concat: 2;
-    "byteaoctetlen" = length: 1;
-    "bytea_substr" = substr: 3;
-    "bytea_substr_no_len" = substr_to_end: 2;
+    "byteaeq" = eq: (in_place, 0 1);
+    "byteane" = ne: (in_place, 0 1);
+    "bytealt" = lt: (in_place, 0 1);
+    "byteale" = le: (in_place, 0 1);
+    "byteagt" = gt: (in_place, 0 1);
+    "byteage" = ge: (in_place, 0 1);
+    "byteacmp" = difference: (in_place, 0 1);
+    "byteacat" = concat: (in_place, 0 1);
+    "byteaoctetlen" = length: (in_place, 0);
+    "bytea_substr" = substr: (in_place, 0 1 2);
+    "bytea_substr_no_len" = substr_to_end: (in_place, 0 1);
     "byteaoverlay" = overlay: 4;
     "byteaoverlay_no_len" = overlay_same_length: 3;
-    "byteapos" = position: 2;
+    "byteapos" = position: (in_place, 0 1);
     "bytealtrim" = trim_start: 2;
     "byteartrim" = trim_end: 2;
     "byteatrim" = trim: 2;
-    "byteaGetByte" = get_byte: 2;
+    "byteaGetByte" = get_byte: (in_place, 0 1);
     "byteaSetByte" = set_byte: 3;
-    "byteaGetBit" = get_bit: 2;
+    "byteaGetBit" = get_bit: (in_place, 0 1);
     "byteaSetBit" = set_bit: 3;
     "bytea_bit_count" = bit_count: 1;
     "binary_encode" = encode: 2;
     "binary_decode" = decode: 2;
-    "md5_text" = md5_text: 1;
-    "md5_bytea" = hex_digest: 1;
-    "sha224_bytea" = sha224: 1;
-    "sha256_bytea" = sha256: 1;
-    "sha384_bytea" = sha384: 1;
-    "sha512_bytea" = sha512: 1;
+    "md5_text" = md5_text: (in_place, 0);
+    "md5_bytea" = hex_digest: (in_place, 0);
+    "sha224_bytea" = sha224: (in_place, 0);
+    "sha256_bytea" = sha256: (in_place, 0);
+    "sha384_bytea" = sha384: (in_place, 0);
+    "sha512_bytea" = sha512: (in_place, 0);
 }

@@ -105,6 +105,7 @@ pub(crate) fn base_io(type_oid: Oid) -> Option<&'static TypeIo> {
 /// # Errors
 /// `22P02` and the type's own errors, with PostgreSQL's texts; `0A000` for types not built yet.
 pub fn input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgResult<Datum> {
+    make_room_for_input(type_oid, text.len())?;
     match base_io(type_oid) {
         Some(io) => (io.input)(text, typmod, env),
         None => generic_input(type_oid, typmod, text, env),
@@ -128,6 +129,7 @@ pub fn output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) ->
 /// `08P01` and `22P03` for malformed bytes, and the type's own errors.
 pub fn recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
     check_convertible(type_oid, env)?;
+    make_room_for_input(type_oid, bytes.len())?;
     match base_io(type_oid) {
         Some(io) if is_sent_as_text(type_oid) && !bytes.is_ascii() => {
             (io.recv)(env.settings().client_encoding.decode(bytes)?.as_bytes(), typmod, env)
@@ -152,6 +154,18 @@ pub fn send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> P
         env.settings().client_encoding.encode_tail(out, start)?;
     }
     Ok(())
+}
+
+/// A string is copied once. Other types take a multiple of their input.
+#[inline]
+fn make_room_for_input(type_oid: Oid, bytes: usize) -> PgResult<()> {
+    match type_oid {
+        _ if bytes < crate::memory::STEP_BYTES => Ok(()),
+        types::TEXT | types::VARCHAR | types::BPCHAR | types::UNKNOWN | types::BYTEA => {
+            crate::memory::claim(bytes)
+        }
+        _ => crate::memory::reserve_copies(bytes),
+    }
 }
 
 /// Whether a type's binary form is text in the client's encoding, at most behind a version byte.

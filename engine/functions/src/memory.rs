@@ -5,6 +5,21 @@ pub use redoubt_interrupts::memory::*;
 use crate::Datum;
 use redoubt_error::PgResult;
 
+/// [`reserve_copies`] of a value. What handles the elements of an array or the fields of a row checks after each.
+///
+/// # Errors
+/// As [`reserve_copies`].
+#[inline]
+pub fn reserve_copies_of(value: &Datum) -> PgResult<()> {
+    reserve_copies(match value {
+        Datum::Text(text) => text.len(),
+        Datum::Bytea(bytes) | Datum::Extension { bytes, .. } => bytes.len(),
+        Datum::Bit(bits) => bits.bytes.len(),
+        Datum::Array(array) => array.elems.len() * size_of::<Datum>(),
+        _ => 0,
+    })
+}
+
 /// Adds a row to those that are kept in memory.
 ///
 /// # Errors

@@ -10,9 +10,11 @@
 mod account;
 mod allocator;
 mod budget;
+mod headroom;
 
 pub use account::{Account, AccountUsage, Owner};
 pub use budget::{out_of_memory, set_limit, set_wait_hook};
+pub use headroom::set_ceiling;
 
 use allocator::Counters;
 use redoubt_error::PgResult;
@@ -73,6 +75,19 @@ pub(crate) fn is_sample_due() -> bool {
 #[inline]
 pub fn claim(bytes: usize) -> PgResult<()> {
     if bytes < STEP_BYTES { check() } else { sample(bytes) }
+}
+
+/// Says that a value of this size is about to be copied or converted without a check (`headroom.rs`).
+///
+/// # Errors
+/// `53200` when the machine has no room for that, and a cancel while it waits for room.
+#[inline]
+pub fn reserve_copies(bytes: usize) -> PgResult<()> {
+    #[cold]
+    fn reserve(bytes: usize) -> PgResult<()> {
+        current_account().map_or(Ok(()), |account| uncharged(|| headroom::reserve(&account, bytes)))
+    }
+    if bytes < STEP_BYTES { Ok(()) } else { reserve(bytes) }
 }
 
 /// Runs something whose memory is not the session's: it fills a shared cache, or talks to storage.

@@ -112,7 +112,11 @@ pub fn paced<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
 
 /// An argument. One past the last is NULL, so that a closure with `Option`s serves several overloads.
 pub fn argument<'a, T: FromDatum<'a>>(args: &'a [Datum], position: usize) -> PgResult<T> {
-    T::from_datum(args.get(position).unwrap_or(&Datum::Null))
+    if position < args.len() {
+        redoubt_functions::extension::arg(args, position)
+    } else {
+        T::from_datum(&Datum::Null)
+    }
 }
 
 /// An error under `XX000`, as most of PostGIS's are.

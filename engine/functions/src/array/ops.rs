@@ -466,12 +466,12 @@ fn oidvector_ge(a: &ArrayValue, b: &ArrayValue) -> bool {
 }
 
 builtins! {
-    "array_lower" = lower: 2;
-    "array_upper" = upper: 2;
-    "array_length" = length: 2;
-    "array_ndims" = ndims: 1;
+    "array_lower" = lower: (in_place, 0 1);
+    "array_upper" = upper: (in_place, 0 1);
+    "array_length" = length: (in_place, 0 1);
+    "array_ndims" = ndims: (in_place, 0);
     "array_dims" = dims_text: 1;
-    "array_cardinality" = cardinality: 1;
+    "array_cardinality" = cardinality: (in_place, 0);
     "array_append" = append;
     "array_prepend" = prepend;
     "array_cat" = concat;

@@ -140,16 +140,20 @@ fn slice(text: &str, start: i32, length: Option<i32>) -> PgResult<&str> {
 }
 
 /// A part of a string as a datum, sharing it when the part is the whole.
-fn share(whole: &Arc<str>, part: &str) -> Arc<str> {
-    if part.len() == whole.len() { whole.clone() } else { part.into() }
+fn share(whole: &Arc<str>, part: &str) -> PgResult<Arc<str>> {
+    if part.len() == whole.len() {
+        Ok(whole.clone())
+    } else {
+        crate::memory::claim(part.len()).map(|()| part.into())
+    }
 }
 
 fn substr(text: &Arc<str>, start: i32, length: i32) -> PgResult<Arc<str>> {
-    slice(text, start, Some(length)).map(|part| share(text, part))
+    slice(text, start, Some(length)).and_then(|part| share(text, part))
 }
 
 fn substr_to_end(text: &Arc<str>, start: i32) -> PgResult<Arc<str>> {
-    slice(text, start, None).map(|part| share(text, part))
+    slice(text, start, None).and_then(|part| share(text, part))
 }
 
 fn overlay(text: &str, replacement: &str, start: i32, length: i32) -> PgResult<String> {
@@ -167,7 +171,7 @@ fn overlay_same_length(text: &str, replacement: &str, start: i32) -> PgResult<St
 }
 
 /// `left(text, n)`: a negative count drops characters from the end.
-fn left(text: &Arc<str>, count: i32) -> Arc<str> {
+fn left(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
     let keep = if count < 0 {
         char_count(text).saturating_sub(count.unsigned_abs() as usize)
     } else {
@@ -177,7 +181,7 @@ fn left(text: &Arc<str>, count: i32) -> Arc<str> {
 }
 
 /// `right(text, n)`: a negative count drops characters from the start.
-fn right(text: &Arc<str>, count: i32) -> Arc<str> {
+fn right(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
     let skip = if count == i32::MIN {
         // Its negation does not fit, and PostgreSQL drops nothing then.
         0
@@ -263,23 +267,23 @@ fn trim_end<'a>(text: &'a str, set: &str) -> &'a str {
     text.trim_end_matches(|c| place(c).is_some())
 }
 
-fn ltrim(text: &Arc<str>, set: &str) -> Arc<str> {
+fn ltrim(text: &Arc<str>, set: &str) -> PgResult<Arc<str>> {
     share(text, trim_start(text, set))
 }
 
-fn rtrim(text: &Arc<str>, set: &str) -> Arc<str> {
+fn rtrim(text: &Arc<str>, set: &str) -> PgResult<Arc<str>> {
     share(text, trim_end(text, set))
 }
 
-fn btrim(text: &Arc<str>, set: &str) -> Arc<str> {
+fn btrim(text: &Arc<str>, set: &str) -> PgResult<Arc<str>> {
     share(text, trim_end(trim_start(text, set), set))
 }
 
-fn ltrim_blanks(text: &Arc<str>) -> Arc<str> {
+fn ltrim_blanks(text: &Arc<str>) -> PgResult<Arc<str>> {
     share(text, text.trim_start_matches(' '))
 }
 
-fn btrim_blanks(text: &Arc<str>) -> Arc<str> {
+fn btrim_blanks(text: &Arc<str>) -> PgResult<Arc<str>> {
     share(text, text.trim_matches(' '))
 }
 
@@ -352,7 +356,7 @@ fn split_part(ctx: &CallContext<'_>, text: &Arc<str>, separator: &str, field: i3
         let fields: Vec<&str> = text.split(separator).collect();
         fields.len().checked_sub(index + 1).map(|at| fields[at])
     };
-    Ok(share(text, part.unwrap_or("")))
+    share(text, part.unwrap_or(""))
 }
 
 /// Code point of the first character, 0 for an empty string.
@@ -457,19 +461,19 @@ builtins! {
     "bpchar_pattern_gt" = bpchar_gt: 2;
     "bpchar_pattern_ge" = bpchar_ge: 2;
     "btbpchar_pattern_cmp" = bpchar_cmp: 2;
-    "textcat" = concat: 2;
-    "textlen" = length: 1;
-    "bpcharlen" = bpchar_length: 1;
-    "textoctetlen" = octet_length: 1;
-    "bpcharoctetlen" = octet_length: 1;
-    "text_substr" = substr: 3;
-    "text_substr_no_len" = substr_to_end: 2;
+    "textcat" = concat: (in_place, 0 1);
+    "textlen" = length: (in_place, 0);
+    "bpcharlen" = bpchar_length: (in_place, 0);
+    "textoctetlen" = octet_length: (in_place, 0);
+    "bpcharoctetlen" = octet_length: (in_place, 0);
+    "text_substr" = substr: (in_place, 0 1 2);
+    "text_substr_no_len" = substr_to_end: (in_place, 0 1);
     "textoverlay" = overlay: 4;
     "textoverlay_no_len" = overlay_same_length: 3;
-    "text_left" = left: 2;
-    "text_right" = right: 2;
+    "text_left" = left: (in_place, 0 1);
+    "text_right" = right: (in_place, 0 1);
     "textpos" = position: (ctx, 2);
-    "text_starts_with" = starts_with: (ctx, 2);
+    "text_starts_with" = starts_with: (ctx, in_place, 0 1);
     "repeat" = repeat: (ctx, 2);
     "lpad" = lpad: 3;
     "rpad" = rpad: 3;

@@ -1,6 +1,6 @@
 //! What one session holds.
 
-use super::{STEP_BYTES, budget};
+use super::{STEP_BYTES, budget, headroom};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -43,7 +43,7 @@ pub struct Account {
     reviewed_bytes: AtomicI64,
     /// What it and the process had when such a look first found the process beyond its limit.
     overrun: Mutex<Option<(i64, i64)>>,
-    /// Whether the budget has an entry for it.
+    /// Whether it has an entry in the budget, or headroom.
     pub(super) is_listed: AtomicBool,
     verdict: AtomicU8,
 }
@@ -117,6 +117,7 @@ impl Account {
     pub(super) fn end_statement(&self) {
         self.statement_base.store(IDLE, Relaxed);
         if self.is_listed.load(Relaxed) {
+            headroom::release(self);
             budget::remove(self);
         }
     }

@@ -76,14 +76,14 @@ pub fn set_wait_hook(hook: WaitHook) {
 /// What a client is told when the limit ends its statement.
 pub fn out_of_memory() -> PgError {
     PgError::new(code::OUT_OF_MEMORY, "out of memory")
-        .detail(format!("The server would use more than {} kB.", LIMIT_BYTES.load(Ordering::Relaxed) >> 10))
+        .detail(format!("The server would use more than {} kB.", limit_bytes() >> 10))
         .hint("Consider raising \"redoubt.memory_limit\".")
 }
 
 /// Returns when the process has room for `wanted_bytes` more, and says whether it is near its limit: whether it would be
 /// beyond if none of the statements' memory were resident yet. Nothing if the statement has to fail.
 pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<bool> {
-    let limit = LIMIT_BYTES.load(Ordering::Relaxed);
+    let limit = limit_bytes();
     if limit == 0 {
         return Some(false);
     }
@@ -115,16 +115,23 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
                 entries[place].account.upgrade().inspect(|largest| largest.choose());
             }
         }
-        MutexGuard::unlocked(&mut entries, || {
-            WAIT_HOOK.get()(&|| {
-                ENTRY_REMOVED.wait_for(&mut ENTRIES.lock(), RETRY_EVERY);
-            });
-        });
+        MutexGuard::unlocked(&mut entries, wait_for_others);
     }
     let own = place_of(&mut entries, account);
     (entries[own].wanted_bytes, entries[own].chosen_at) = (0, Some(Instant::now()));
     account.note_failure();
     None
+}
+
+/// Waits a moment, or until a large statement ends.
+pub(super) fn wait_for_others() {
+    WAIT_HOOK.get()(&|| {
+        ENTRY_REMOVED.wait_for(&mut ENTRIES.lock(), RETRY_EVERY);
+    });
+}
+
+pub(super) fn limit_bytes() -> usize {
+    LIMIT_BYTES.load(Ordering::Relaxed)
 }
 
 /// The account's statement has ended.
@@ -139,7 +146,7 @@ pub(super) fn remove(account: &Account) {
 
 /// What the process has, if that is beyond its limit.
 pub(super) fn resident_beyond_limit() -> Option<usize> {
-    let limit = Some(LIMIT_BYTES.load(Ordering::Relaxed)).filter(|limit| *limit > 0)?;
+    let limit = Some(limit_bytes()).filter(|limit| *limit > 0)?;
     resident_bytes_within(limit).filter(|resident| *resident > limit)
 }
 
@@ -189,7 +196,7 @@ fn place_of(entries: &mut Vec<Entry>, account: &Arc<Account>) -> usize {
 }
 
 /// What the process has. If that is more than `bytes`, freed memory is returned to the system first.
-fn resident_bytes_within(bytes: usize) -> Option<usize> {
+pub(super) fn resident_bytes_within(bytes: usize) -> Option<usize> {
     resident_bytes().filter(|resident| *resident <= bytes).or_else(|| {
         allocator::purge();
         resident_bytes()
