@@ -58,6 +58,7 @@ help:
 	@echo "make advisories     fetch the advisory database and check the dependencies against it"
 
 build:
+	@[ -e $(BIN) ] || [ "$(PROFILE)" = dev ] || tools/estimate-build
 	@started=$$(date +%s); \
 	tools/reuse-build cargo build --profile $(or $(PROFILE),release) --package redoubt; \
 	echo "built $(BIN) in $$(( $$(date +%s) - started )) s"
