@@ -149,6 +149,7 @@ fn receiving_parsing_and_decoding_count() {
         format!("INSERT INTO t VALUES {}('')", "(1 + 1),".repeat(500_000)),
         format!("SELECT '{}'", "x".repeat(150_000_000)),
         format!("SELECT {} FROM repeat('x', 1000000) x", columns("x")),
+        "CREATE TABLE shared AS SELECT array_fill(repeat('x', 3000000), '{130}')".into(),
         format!("COPY (SELECT {} FROM repeat('x', 1000000) x) TO STDOUT", columns("x")),
         format!("SELECT {}", columns("(SELECT v FROM j WHERE v <> '[]')")),
     ] {
@@ -192,6 +193,7 @@ fn a_long_argument_needs_room_on_the_machine_for_its_copies() {
     };
     assert_eq!(first.ask(&of(130, "length(encode(convert_to($, 'UTF8'), 'hex'))")), "53200");
     assert_eq!(first.ask(&of(130, "left($, 2)")), "xx");
+    assert_eq!(first.ask(&of(130, "$ LIKE 'x%'")), "t");
 
     // Each fits alone. The second waits for the first, though not for ever: that waits for its lock.
     second.ask("SELECT pg_advisory_lock(1)");

@@ -87,7 +87,8 @@ const MAX_NESTING: u32 = 64;
 /// Appends a value.
 ///
 /// # Errors
-/// When the value cannot be stored: `void`, or arrays and records nested too deeply.
+/// When the value cannot be stored: `void`, or arrays and records nested too deeply. With megabytes, also a lack of
+/// memory.
 pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
     encode_nested(datum, out, 0)
 }
@@ -133,8 +134,8 @@ fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgResult<()> {
             put(out, ENUM, &value.oid.to_le_bytes());
             out.extend(value.sort.to_le_bytes());
         }
-        Datum::Text(value) => put_text(value, 0, out),
-        Datum::Bytea(value) => put_long(out, BYTEA, value),
+        Datum::Text(value) => make_room(out, value.len()).map(|()| put_text(value, 0, out))?,
+        Datum::Bytea(value) => make_room(out, value.len()).map(|()| put_long(out, BYTEA, value))?,
         Datum::Numeric(value) => put_numeric(out, |body| numeric::encode(value, body))?,
         other => {
             if depth == MAX_NESTING {
@@ -143,10 +144,29 @@ fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgResult<()> {
             }
             let mut body = Vec::new();
             let tag = encode_body(other, &mut body, depth)?;
+            make_room(out, body.len())?;
             put_long(out, tag, &body);
         }
     }
     Ok(())
+}
+
+/// Elements and columns may share one long value in memory, and each is stored in full.
+#[inline]
+fn make_room(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
+    #[cold]
+    fn grow(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
+        redoubt_functions::memory::claim_growth(out, out.capacity(), more_bytes)?;
+        out.reserve(more_bytes);
+        Ok(())
+    }
+    /// A tag and a length, at most.
+    const HEADER_BYTES: usize = 16;
+    if out.len() + more_bytes < redoubt_functions::memory::STEP_BYTES {
+        Ok(())
+    } else {
+        grow(out, more_bytes + HEADER_BYTES)
+    }
 }
 
 /// Values made of parts: the tag, and the parts into `body`.

@@ -161,7 +161,7 @@ pub fn send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> P
 fn make_room_for_input(type_oid: Oid, bytes: usize) -> PgResult<()> {
     match type_oid {
         _ if bytes < crate::memory::STEP_BYTES => Ok(()),
-        types::TEXT | types::VARCHAR | types::BPCHAR | types::UNKNOWN | types::BYTEA => {
+        types::TEXT | types::VARCHAR | types::BPCHAR | types::UNKNOWN | types::BYTEA | types::JSON => {
             crate::memory::claim(bytes)
         }
         _ => crate::memory::reserve_copies(bytes),

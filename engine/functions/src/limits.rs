@@ -50,6 +50,13 @@ pub(crate) fn claim_copy(bytes: usize) -> PgResult<()> {
     claim(bytes)
 }
 
+/// After a part was added to a string that may grow further, and then be moved.
+#[inline]
+pub(crate) fn check_growing(bytes: usize) -> PgResult<()> {
+    check_allocation(bytes)?;
+    crate::memory::reserve_move(bytes)
+}
+
 /// Appends to a string that is to become a value.
 pub(crate) fn push_text(text: &mut String, more: &str) -> PgResult<()> {
     let bytes = text.len() + more.len();

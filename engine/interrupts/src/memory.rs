@@ -83,11 +83,23 @@ pub fn claim(bytes: usize) -> PgResult<()> {
 /// `53200` when the machine has no room for that, and a cancel while it waits for room.
 #[inline]
 pub fn reserve_copies(bytes: usize) -> PgResult<()> {
-    #[cold]
-    fn reserve(bytes: usize) -> PgResult<()> {
-        current_account().map_or(Ok(()), |account| uncharged(|| headroom::reserve(&account, bytes)))
-    }
+    if bytes < STEP_BYTES { Ok(()) } else { reserve(bytes.saturating_mul(headroom::COPIES)) }
+}
+
+/// The same for the one copy that a buffer of this size needs to grow.
+///
+/// # Errors
+/// As [`reserve_copies`].
+#[inline]
+pub fn reserve_move(bytes: usize) -> PgResult<()> {
     if bytes < STEP_BYTES { Ok(()) } else { reserve(bytes) }
+}
+
+#[cold]
+fn reserve(bytes: usize) -> PgResult<()> {
+    // In steps, so that a value that grows by little keeps its reservation.
+    let bytes = bytes.next_multiple_of(STEP_BYTES);
+    current_account().map_or(Ok(()), |account| uncharged(|| headroom::reserve(&account, bytes)))
 }
 
 /// Runs something whose memory is not the session's: it fills a shared cache, or talks to storage.

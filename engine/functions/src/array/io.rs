@@ -419,7 +419,7 @@ fn write_level(
             write_level(&dims[1..], elems, elem, env, out)?;
         } else if let Some(datum) = elems.next() {
             write_element(datum, elem, env, out)?;
-            crate::text::check_allocation(out.len())?;
+            crate::limits::check_growing(out.len())?;
         }
     }
     out.push(b'}');
@@ -531,7 +531,7 @@ pub(crate) fn send(array: &ArrayValue, env: &dyn Env, out: &mut Vec<u8>) -> PgRe
         let at = out.len();
         out.extend_from_slice(&[0; 4]);
         io::send(elem, array.elem_type, env, out)?;
-        crate::text::check_allocation(out.len())?;
+        crate::limits::check_growing(out.len())?;
         let len = (out.len() - at - 4) as i32;
         out[at..at + 4].copy_from_slice(&len.to_be_bytes());
     }

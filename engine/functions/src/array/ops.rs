@@ -470,7 +470,7 @@ builtins! {
     "array_upper" = upper: (in_place, 0 1);
     "array_length" = length: (in_place, 0 1);
     "array_ndims" = ndims: (in_place, 0);
-    "array_dims" = dims_text: 1;
+    "array_dims" = dims_text: (in_place, 0);
     "array_cardinality" = cardinality: (in_place, 0);
     "array_append" = append;
     "array_prepend" = prepend;

@@ -97,7 +97,7 @@ pub(crate) fn output(record: &RecordValue, env: &dyn Env, out: &mut Vec<u8>) -> 
         }
         let start = out.len();
         io::output(field, attr.type_oid, env, out)?;
-        crate::text::check_allocation(out.len())?;
+        crate::limits::check_growing(out.len())?;
         let special = |byte: &u8| {
             matches!(byte, b'"' | b'\\' | b'(' | b')' | b',' | b' ' | b'\t' | b'\n' | b'\r' | 0x0B | 0x0C)
         };
@@ -187,7 +187,7 @@ pub(crate) fn send(record: &RecordValue, env: &dyn Env, out: &mut Vec<u8>) -> Pg
         let at = out.len();
         out.extend_from_slice(&[0; 4]);
         io::send(field, attr.type_oid, env, out)?;
-        crate::text::check_allocation(out.len())?;
+        crate::limits::check_growing(out.len())?;
         let len = (out.len() - at - 4) as i32;
         out[at..at + 4].copy_from_slice(&len.to_be_bytes());
     }

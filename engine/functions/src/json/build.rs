@@ -151,9 +151,9 @@ pub(super) fn write_json(
         }
         Category::Composite => write_row(&*value.as_record()?, env, lines, out)?,
         Category::Extension(to_json) => out.push_str(&to_json(value, env)?),
-        Category::Text => write_string(&io::output_text(value, type_oid, env)?, out),
+        Category::Text => write_long_string(&io::output_text(value, type_oid, env)?, out)?,
     }
-    crate::text::check_allocation(out.len())
+    crate::limits::check_growing(out.len())
 }
 
 fn separator(lines: bool) -> &'static str {
@@ -206,8 +206,13 @@ fn write_row(record: &RecordValue, env: &dyn Env, lines: bool, out: &mut String)
 
 /// Appends an object key: any scalar, as a string.
 fn write_key(value: &Datum, type_oid: Oid, env: &dyn Env, out: &mut String) -> PgResult<()> {
-    write_string(&key_text(value, type_oid, env)?, out);
-    Ok(())
+    write_long_string(&key_text(value, type_oid, env)?, out)
+}
+
+/// Escapes can make a string six times as long.
+#[inline]
+fn write_long_string(text: &str, out: &mut String) -> PgResult<()> {
+    crate::memory::reserve_copies(text.len()).map(|()| write_string(text, out))
 }
 
 pub(crate) fn key_text(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<String> {
@@ -459,21 +464,22 @@ fn zipped<'a>(keys: &'a ArrayValue, values: &'a ArrayValue) -> PgResult<Pairs<'a
     keys.elems.iter().zip(&values.elems).map(|(key, value)| pair(key, value)).collect()
 }
 
-fn object_text(pairs: Pairs<'_>) -> String {
+fn object_text(pairs: Pairs<'_>) -> PgResult<String> {
     let mut out = String::from("{");
     for (at, (key, value)) in pairs.into_iter().enumerate() {
         if at > 0 {
             out.push_str(", ");
         }
-        write_string(key, &mut out);
+        crate::limits::check_growing(out.len())?;
+        write_long_string(key, &mut out)?;
         out.push_str(" : ");
         match value {
-            Some(value) => write_string(value, &mut out),
+            Some(value) => write_long_string(value, &mut out)?,
             None => out.push_str("null"),
         }
     }
     out.push('}');
-    out
+    Ok(out)
 }
 
 fn object_jsonb(pairs: Pairs<'_>) -> PgResult<Jsonb> {
@@ -483,11 +489,11 @@ fn object_jsonb(pairs: Pairs<'_>) -> PgResult<Jsonb> {
 }
 
 fn json_object(array: &ArrayValue) -> PgResult<String> {
-    alternating(array).map(object_text)
+    alternating(array).and_then(object_text)
 }
 
 fn json_object_two(keys: &ArrayValue, values: &ArrayValue) -> PgResult<String> {
-    zipped(keys, values).map(object_text)
+    zipped(keys, values).and_then(object_text)
 }
 
 fn jsonb_object(array: &ArrayValue) -> PgResult<Jsonb> {

@@ -5,7 +5,7 @@ use super::exec::{Evaluation, Fault, Outcome, fault};
 use super::item::Item;
 use crate::numeric::Numeric;
 use crate::{ArrayValue, Datum, Jsonb, Oid, io, types};
-use redoubt_error::{PgError, PgResult, SqlState, code};
+use redoubt_error::{PgError, PgResult, SqlState, code, unless_transient};
 
 const NOT_NUMERIC: SqlState = code::NON_NUMERIC_SQL_JSON_ITEM;
 const NOT_DATETIME: SqlState = code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION;
@@ -118,7 +118,7 @@ impl<'a> Evaluation<'a, '_> {
             (types::BOOL, _) if text.trim() != text => return method.invalid(value, false),
             (target, _) => read(target, self.typmod(method, modifiers)?),
         };
-        let number = match converted {
+        let number = match unless_transient(converted)? {
             Err(_) => return method.invalid(value, false),
             Ok(Datum::Bool(truth)) => return Ok(Jsonb::Bool(truth)),
             Ok(Datum::Int4(number)) => Numeric::from(i64::from(number)),
@@ -149,14 +149,16 @@ impl<'a> Evaluation<'a, '_> {
         }
         let texts = Datum::Array(ArrayValue::from_elems(types::CSTRING, texts).into());
         let typmod =
-            self.call(&format!("{}typmodin", method.type_name), &[texts]).map_err(Fault::Suppressible)?;
+            self.call(&format!("{}typmodin", method.type_name), &[texts]).map_err(Fault::unless_transient)?;
         Ok(typmod.as_int4()?)
     }
 
     fn datetime(&self, method: Conversion, modifiers: &[Numeric], text: &str) -> Outcome<DateTime> {
         let unrecognized =
             || fault(NOT_DATETIME, format!("{} format is not recognized: \"{text}\"", method.name));
-        let Ok(mut read) = DateTime::read(text, None, self.ctx.env) else { return unrecognized() };
+        let Ok(mut read) = unless_transient(DateTime::read(text, None, self.ctx.env))? else {
+            return unrecognized();
+        };
         let from = METHODS.iter().find(|other| other.1 == read.type_oid()).map_or("", |other| other.2);
         let to = method.type_name;
         if from != to {

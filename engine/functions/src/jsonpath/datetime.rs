@@ -48,7 +48,9 @@ impl DateTime {
         let found = alone
             .chain(joined(" "))
             .chain(joined("\"T\""))
-            .find_map(|template| parse_datetime(text, &template, env).ok());
+            .map(|template| parse_datetime(text, &template, env))
+            .find(|read| read.as_ref().err().is_none_or(PgError::is_transient))
+            .transpose()?;
         found.map(made).ok_or_else(|| {
             let message = format!("datetime format is not recognized: \"{text}\"");
             PgError::new(code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)

@@ -28,6 +28,11 @@ impl From<PgError> for Fault {
 }
 
 impl Fault {
+    /// For an error of a computation, which may also be a cancel or a lack of memory.
+    pub(crate) fn unless_transient(error: PgError) -> Self {
+        if error.is_transient() { Fault::Hard(error) } else { Fault::Suppressible(error) }
+    }
+
     /// For an error of converting a value.
     pub(crate) fn of_input(error: PgError) -> Self {
         if crate::io::is_soft(&error) { Fault::Suppressible(error) } else { Fault::Hard(error) }
@@ -264,8 +269,8 @@ impl<'a> Evaluation<'a, '_> {
                         "jsonpath item method .datetime() can only be applied to a string",
                     );
                 };
-                let read =
-                    DateTime::read(text, template.as_deref(), self.ctx.env).map_err(Fault::Suppressible)?;
+                let read = DateTime::read(text, template.as_deref(), self.ctx.env)
+                    .map_err(Fault::unless_transient)?;
                 self.next(steps, Item::of_datetime(read)?, found)
             }
         }
@@ -434,7 +439,7 @@ impl<'a> Evaluation<'a, '_> {
             Binary::Div => left.divide(&right),
             _ => left.remainder(&right),
         };
-        result.map_err(Fault::Suppressible)
+        result.map_err(Fault::unless_transient)
     }
 
     fn signed(

@@ -134,7 +134,10 @@ pub(crate) fn like(text: &str, pattern: &str) -> PgResult<bool> {
 
 fn text_like(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
     match for_search(ctx, "LIKE")? {
-        Some(collator) => collator.like(text, pattern),
+        Some(collator) => {
+            crate::memory::reserve_copies(text.len() + pattern.len())?;
+            collator.like(text, pattern)
+        }
         None => like(text, pattern),
     }
 }
@@ -237,16 +240,16 @@ fn like_escape_bytea(pattern: &[u8], escape: &[u8]) -> PgResult<Vec<u8>> {
 }
 
 builtins! {
-    "textlike" = text_like: (ctx, 2);
-    "textnlike" = not_like: (ctx, 2);
+    "textlike" = text_like: (ctx, in_place, 0 1);
+    "textnlike" = not_like: (ctx, in_place, 0 1);
     "texticlike" = ilike: (ctx, 2);
     "texticnlike" = not_ilike: (ctx, 2);
     "namelike" = text_like: (ctx, 2);
     "namenlike" = not_like: (ctx, 2);
     "nameiclike" = ilike: (ctx, 2);
     "nameicnlike" = not_ilike: (ctx, 2);
-    "bytealike" = bytea_like: 2;
-    "byteanlike" = bytea_not_like: 2;
+    "bytealike" = bytea_like: (in_place, 0 1);
+    "byteanlike" = bytea_not_like: (in_place, 0 1);
     "like_escape" = like_escape: 2;
     "like_escape_bytea" = like_escape_bytea: 2;
 }

@@ -196,7 +196,10 @@ fn right(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
 /// One-based position of the first occurrence, 0 if there is none.
 fn position(ctx: &CallContext<'_>, text: &str, part: &str) -> PgResult<i32> {
     let start = match for_search(ctx, "substring searches")? {
-        Some(collator) if !part.is_empty() => collator.find(text, part)?.map(|found| found.start),
+        Some(collator) if !part.is_empty() => {
+            crate::memory::reserve_copies(text.len() + part.len())?;
+            collator.find(text, part)?.map(|found| found.start)
+        }
         _ => memchr::memmem::find(text.as_bytes(), part.as_bytes()),
     };
     Ok(start.map_or(0, |at| char_count(&text[..at]) as i32 + 1))
@@ -472,7 +475,7 @@ builtins! {
     "textoverlay_no_len" = overlay_same_length: 3;
     "text_left" = left: (in_place, 0 1);
     "text_right" = right: (in_place, 0 1);
-    "textpos" = position: (ctx, 2);
+    "textpos" = position: (ctx, in_place, 0 1);
     "text_starts_with" = starts_with: (ctx, in_place, 0 1);
     "repeat" = repeat: (ctx, 2);
     "lpad" = lpad: 3;

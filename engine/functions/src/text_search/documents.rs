@@ -95,7 +95,7 @@ fn write(node: &Node, text: &str, headliner: &Headliner<'_>, out: &mut String) -
         }
         _ => out.push_str(&text[node.span.clone()]),
     }
-    crate::text::check_allocation(out.len())
+    crate::limits::check_growing(out.len())
 }
 
 fn headline(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
