@@ -1,32 +1,15 @@
 //! A bucket of S3, or of a store that speaks its protocol.
 
-mod credentials;
-mod upload;
-
 use std::collections::BTreeMap;
-use std::error::Error as _;
-use std::sync::{Arc, LazyLock};
+use std::io;
+use std::sync::LazyLock;
 use std::time::Duration;
-use std::{io, iter};
 
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
-use object_store::client::{HttpError, HttpErrorKind};
-use object_store::{ClientOptions, Error, RetryConfig, StaticCredentialProvider};
 use parking_lot::Mutex;
+use redoubt_s3::{Client, Config, Credentials, parse_endpoint};
 use tokio::runtime::Runtime;
 
-/// Enough for a busy store's passing errors. The archiver tries again by itself, and long jobs do in `store/retrying.rs`.
-const RETRIES: usize = 4;
-const RETRY_LIMIT: Duration = Duration::from_secs(10);
 const REQUEST_LIMIT: Duration = Duration::from_secs(30);
-
-/// What a client fixes for all its requests. Only uploads depart from the default.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct RequestOptions {
-    has_checksum: bool,
-    /// How often the time limit is doubled.
-    doublings: u32,
-}
 
 /// What a URL says of a bucket. It holds no secret, so that it can be shown and archived.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,11 +19,11 @@ pub(crate) struct Bucket {
     pub(crate) options: String,
     region: Option<String>,
     endpoint: Option<String>,
-    credentials: Credentials,
+    credentials: KeySource,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Credentials {
+enum KeySource {
     #[default]
     Environment,
     File,
@@ -59,11 +42,11 @@ impl Bucket {
         for option in options.split_terminator('&') {
             match option.split_once('=').unwrap_or((option, "")) {
                 ("region", region) if is_plain(region, "-") => bucket.region = Some(region.into()),
-                ("endpoint", url) if is_plain(url, "-._:/[]") && is_http(url) => {
-                    bucket.endpoint = Some(url.into())
+                ("endpoint", url) if has_host(url) && parse_endpoint(url).is_some() => {
+                    bucket.endpoint = parse_endpoint(url)
                 }
-                ("credentials", "role") => bucket.credentials = Credentials::Role,
-                ("credentials", "file") => bucket.credentials = Credentials::File,
+                ("credentials", "role") => bucket.credentials = KeySource::Role,
+                ("credentials", "file") => bucket.credentials = KeySource::File,
                 (key, _) => {
                     return Err(format!(
                         "invalid option \"{key}\"; expected region=NAME, endpoint=http[s]://HOST[:PORT], credentials=role or credentials=file"
@@ -77,45 +60,29 @@ impl Bucket {
         Ok(bucket)
     }
 
-    /// The process has one client, and so one pool of connections, for each bucket and set of options.
-    pub(crate) fn client(&self, options: RequestOptions) -> io::Result<Arc<AmazonS3>> {
-        static CLIENTS: Mutex<BTreeMap<(Bucket, RequestOptions), Arc<AmazonS3>>> =
-            Mutex::new(BTreeMap::new());
-        let (mut clients, key) = (CLIENTS.lock(), (self.clone(), options));
-        if !clients.contains_key(&key) {
-            clients.insert(key.clone(), Arc::new(self.builder(options)?.build()?));
+    /// The process has one client for each bucket.
+    pub(crate) fn client(&self) -> io::Result<Client> {
+        static CLIENTS: Mutex<BTreeMap<Bucket, Client>> = Mutex::new(BTreeMap::new());
+        let mut clients = CLIENTS.lock();
+        if !clients.contains_key(self) {
+            clients.insert(self.clone(), Client::new(self.config())?);
         }
-        Ok(clients[&key].clone())
+        Ok(clients[self].clone())
     }
 
-    fn builder(&self, options: RequestOptions) -> io::Result<AmazonS3Builder> {
-        // A builder without credentials would ask the machine's metadata service, which only `credentials=role` may do.
-        let builder = match self.credentials {
-            Credentials::Role => AmazonS3Builder::from_env(),
-            Credentials::File => {
-                AmazonS3Builder::new().with_credentials(Arc::new(credentials::Profile::from_environment()?))
-            }
-            Credentials::Environment => AmazonS3Builder::new()
-                .with_credentials(Arc::new(StaticCredentialProvider::new(credentials::in_environment()?))),
-        };
-        let builder =
-            if options.has_checksum { builder.with_checksum_algorithm(Checksum::SHA256) } else { builder };
-        let limit = REQUEST_LIMIT * (1 << options.doublings);
-        let is_plain_http = self.endpoint.as_ref().is_some_and(|url| url.starts_with("http://"));
-        let builder = builder
-            .with_bucket_name(&self.name)
-            .with_client_options(ClientOptions::new().with_allow_http(is_plain_http).with_timeout(limit))
-            .with_retry(RetryConfig {
-                max_retries: RETRIES,
-                retry_timeout: RETRY_LIMIT,
-                ..RetryConfig::default()
-            });
-        let builder = self.region.iter().fold(builder, AmazonS3Builder::with_region);
-        // This key outranks every endpoint that the environment names.
-        Ok(self
-            .endpoint
-            .iter()
-            .fold(builder, |builder, url| builder.with_config(AmazonS3ConfigKey::S3Endpoint, url)))
+    fn config(&self) -> Config<'_> {
+        Config {
+            bucket: &self.name,
+            region: self.region.as_deref(),
+            endpoint: self.endpoint.as_deref(),
+            credentials: match self.credentials {
+                KeySource::Environment => Credentials::Environment,
+                KeySource::File => Credentials::File,
+                KeySource::Role => Credentials::Role,
+            },
+            kms_key: None,
+            request_limit: REQUEST_LIMIT,
+        }
     }
 }
 
@@ -131,18 +98,7 @@ pub(crate) fn runtime() -> io::Result<&'static Runtime> {
     RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))
 }
 
-/// The client gives the status of an answer only as text.
-pub(crate) fn status_of(error: &Error) -> Option<u16> {
-    error.to_string().split_once("status code: ")?.1.get(..3)?.parse().ok()
-}
-
-/// Why there was no answer.
-pub(crate) fn transport_error(error: &Error) -> Option<HttpErrorKind> {
-    iter::successors(error.source(), |cause| (*cause).source())
-        .find_map(|cause| cause.downcast_ref().map(HttpError::kind))
-}
-
-fn is_http(text: &str) -> bool {
-    let rest = text.strip_prefix("http://").or(text.strip_prefix("https://"));
-    rest.is_some_and(|rest| !rest.starts_with('/')) && url::Url::parse(text).is_ok()
+/// A parser of URLs would take the path of `http:///x` for one.
+fn has_host(url: &str) -> bool {
+    url.split_once("://").is_some_and(|(_, rest)| !rest.starts_with('/'))
 }

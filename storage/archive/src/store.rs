@@ -8,7 +8,7 @@
 
 mod conditional;
 mod destroying;
-mod retrying;
+mod downloads;
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -16,6 +16,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
@@ -24,6 +25,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutPayload}
 use parking_lot::Mutex;
 use redoubt_crypto::{KeyId, MasterKeys};
 use redoubt_page::Lsn;
+use redoubt_s3::Client;
 use rustix::io::Errno;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -39,7 +41,6 @@ use crate::parallel::ahead;
 use crate::s3;
 pub(crate) use conditional::Version;
 pub use destroying::destroy;
-pub use retrying::outlast_outages;
 
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
 pub(crate) const ENCRYPTED_MAGIC: &[u8; 8] = b"RdArch\x02\x00";
@@ -50,23 +51,36 @@ const RESERVE_BYTES: u64 = 256 << 20;
 const INCOMING: &str = "incoming";
 /// What the name of each volume's folder begins with.
 pub(crate) const VOLUME_PREFIX: &str = "volume-";
+/// A long job gives a request up when it has failed for so long. The archiver tries again by itself.
+const PATIENCE: Duration = Duration::from_secs(600);
+
+/// Whether the stores that this process opens have that patience.
+static IS_PATIENT: AtomicBool = AtomicBool::new(false);
+
+/// For a process that does one long job: from now on, it repeats requests to buckets for ten minutes.
+pub fn outlast_outages() {
+    IS_PATIENT.store(true, Ordering::Relaxed);
+}
 
 /// One volume's objects. Every call blocks.
 #[derive(Clone)]
 pub(crate) struct Store {
     objects: Arc<dyn ObjectStore>,
     prefix: ObjectPath,
-    /// Only a bucket needs one.
-    runtime: Option<&'static Runtime>,
+    backend: Backend,
     pub(crate) location: Location,
     /// The merged object of the log that was last read in the place of another.
     merged: Arc<Mutex<Option<Unpacked>>>,
-    /// Whether it repeats requests through an outage.
-    is_patient: Arc<AtomicBool>,
     /// In the place of the keys of this process.
     keys: Option<Arc<MasterKeys>>,
     /// Where objects of a bucket are kept once they have been read.
     pub(crate) downloads: Option<PathBuf>,
+}
+
+#[derive(Clone)]
+enum Backend {
+    Directory(PathBuf),
+    Bucket(Client, &'static Runtime),
 }
 
 type Unpacked = (Name, Vec<u8>);
@@ -75,33 +89,38 @@ impl Store {
     pub(crate) fn open(location: Location) -> Result<Self> {
         let connect = || -> io::Result<(Arc<dyn ObjectStore>, _, _)> {
             Ok(match &location.0 {
-                Place::Directory(path) => {
-                    (Arc::new(LocalFileSystem::new_with_prefix(path)?), ObjectPath::default(), None)
-                }
+                Place::Directory(path) => (
+                    Arc::new(LocalFileSystem::new_with_prefix(path)?),
+                    ObjectPath::default(),
+                    Backend::Directory(path.clone()),
+                ),
                 Place::S3(bucket, prefix) => {
-                    (bucket.client(s3::RequestOptions::default())?, prefix.clone(), Some(s3::runtime()?))
+                    let client = bucket.client()?;
+                    (client.objects()?, prefix.clone(), Backend::Bucket(client, s3::runtime()?))
                 }
             })
         };
-        let (objects, prefix, runtime) = connect().map_err(|error| location.failed(error))?;
-        let is_patient = Arc::new(retrying::IS_PATIENT.load(Ordering::Relaxed).into());
-        Ok(Self {
-            objects,
-            prefix,
-            runtime,
-            location,
-            merged: Arc::default(),
-            is_patient,
-            keys: None,
-            downloads: None,
-        })
+        let (objects, prefix, backend) = connect().map_err(|error| location.failed(error))?;
+        let store =
+            Self { objects, prefix, backend, location, merged: Arc::default(), keys: None, downloads: None };
+        Ok(if IS_PATIENT.load(Ordering::Relaxed) { store.with_patience() } else { store })
+    }
+
+    fn with_patience(mut self) -> Self {
+        if let Backend::Bucket(client, _) = &mut self.backend {
+            let location = self.location.clone();
+            *client = client.with_patience(PATIENCE, move |error| {
+                tracing::warn!("{}; trying again for {} s", location.failed(error), PATIENCE.as_secs());
+            });
+        }
+        self
     }
 
     /// As a restore on a new machine would open it, which has the current master key and no other.
     pub(crate) fn open_afresh(location: Location) -> Result<Self> {
         let keys = redoubt_crypto::is_on().then(MasterKeys::read_current).transpose();
         let keys = keys.map_err(|error| location.failed(error))?.map(Arc::new);
-        Ok(Self { keys, is_patient: Arc::new(true.into()), ..Self::open(location)? })
+        Ok(Self { keys, ..Self::open(location)?.with_patience() })
     }
 
     /// Nothing for a directory that is missing.
@@ -156,7 +175,7 @@ impl Store {
     }
 
     pub(crate) fn has(&self, name: &Name) -> Result<bool> {
-        match self.retrying(|| self.wait(self.objects.head(&self.path(&name.to_string())))) {
+        match self.retrying(async || self.objects.head(&self.path(&name.to_string())).await) {
             Err(object_store::Error::NotFound { .. }) => Ok(false),
             found => found.map(|_| true).map_err(|error| self.location.failed(error)),
         }
@@ -344,13 +363,11 @@ impl Store {
 
     fn write(&self, name: &Name, object: Vec<u8>) -> Result<()> {
         let path = self.path(&name.to_string());
-        let root = match &self.location.0 {
-            Place::Directory(root) => root,
-            Place::S3(bucket, _) => {
+        let root = match &self.backend {
+            Backend::Directory(root) => root,
+            Backend::Bucket(client, _) => {
                 let payload = PutPayload::from(object);
-                return self
-                    .ask(async || bucket.upload(&path, payload.clone(), PutMode::Overwrite).await)
-                    .map(drop);
+                return self.ask(async || client.put(&path, &payload, &PutMode::Overwrite).await).map(drop);
             }
         };
         let write = || -> io::Result<()> {
@@ -373,10 +390,10 @@ impl Store {
 
     fn read(&self, name: &Name) -> Result<Vec<u8>> {
         let path = name.to_string();
-        let read = match self.location.directory() {
+        let read = match &self.backend {
             // A clone's sessions come here, on whose threads the store would hand the work to the server's runtime.
-            Some(root) => fs::read(root.join(path)),
-            None => self.download(name).map_err(io::Error::from),
+            Backend::Directory(root) => fs::read(root.join(path)),
+            Backend::Bucket(client, _) => self.download(client, name).map_err(io::Error::from),
         };
         read.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => damaged(name, "it is missing"),
@@ -406,13 +423,21 @@ impl Store {
     }
 
     fn ask<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> Result<T> {
-        self.retrying(|| self.wait(request())).map_err(|error| self.location.failed(error))
+        self.retrying(request).map_err(|error| self.location.failed(error))
+    }
+
+    /// Makes a request that does no harm when it is repeated.
+    fn retrying<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> object_store::Result<T> {
+        match &self.backend {
+            Backend::Bucket(client, _) => self.wait(client.retrying(|| request())),
+            Backend::Directory(_) => self.wait(request()),
+        }
     }
 
     fn wait<T>(&self, request: impl Future<Output = T>) -> T {
-        match self.runtime {
-            Some(runtime) => runtime.block_on(request),
-            None => redoubt_io::block_on(request),
+        match self.backend {
+            Backend::Bucket(_, runtime) => runtime.block_on(request),
+            Backend::Directory(_) => redoubt_io::block_on(request),
         }
     }
 }

@@ -25,7 +25,7 @@ fn tables_go_to_s3_and_back() {
             &format!("SET statement_timeout = 300; {}", import("'t', '', ''", "one")),
             "statement timeout",
         );
-        set_link(Link::Refusing("500 Internal Server Error"));
+        set_link(Link::Refusing("507 Insufficient Storage"));
         check_refusal(server, &export("SELECT 1", "one", ""), "request to S3 failed");
     }
 }
@@ -39,7 +39,9 @@ fn transfers_outlast_throttling_broken_connections_and_object_lock() {
         server,
         url.to_string_lossy().split_once("endpoint=").expect("it has one").1,
     );
-    for link in [Link::Throttling(6), Link::Locking] {
+    for link in
+        [Link::Failing(6, "503 Slow Down"), Link::Failing(6, "500 Internal Server Error"), Link::Locking]
+    {
         set_link(link);
         server.psql(&export("SELECT generate_series(1, 6000)", "numbers", ""));
     }

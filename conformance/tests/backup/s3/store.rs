@@ -47,8 +47,8 @@ pub(super) enum Link {
     Crawling,
     /// A download of images stands still after its first bytes, until the client gives up. One of a range goes through.
     Stalling,
-    /// So many more requests get 503.
-    Throttling(u32),
+    /// So many more requests get this status.
+    Failing(u32, &'static str),
     /// Each answer breaks off after 4 kB.
     Breaking,
     /// Conditional writes are not implemented.
@@ -200,9 +200,9 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
             thread::park_timeout(Duration::from_millis(10));
         }
     }
-    if let Link::Throttling(left @ 1..) = &mut *state() {
+    if let Link::Failing(left @ 1.., status) = &mut *state() {
         *left -= 1;
-        return write!(client, "HTTP/1.1 503 Slow Down\r\nConnection: close\r\n\r\n").map(|()| 0);
+        return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
     }
     let (link, is_upload) = (*link.lock().expect("no panic"), head.starts_with("PUT"));
     match link {

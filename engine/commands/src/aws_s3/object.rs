@@ -1,25 +1,29 @@
 //! Where an object is, and with which keys it is reached.
 //!
 //! The endpoint comes from a foreign server, which only a superuser can define, and has no default. The keys come from the call
-//! or from a user mapping. The client is never built without keys, because it would then look for the machine's.
+//! or from a user mapping.
 
 use super::{malformed, required};
 use crate::options::check_foreign_names;
 use crate::postgres_fdw::connections::mapping_of;
-use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
+use object_store::aws::AwsCredential;
 use object_store::path::Path;
-use object_store::{ClientOptions, RetryConfig};
 use redoubt_catalog::ddl::class;
 use redoubt_catalog::rows::{PgForeignDataWrapper, PgForeignServer};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
+use redoubt_s3::{Client, Config, Credentials, fits_header, parse_endpoint};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
+use std::time::Duration;
 
 const KEY_OPTIONS: [&str; 3] = ["access_key_id", "secret_access_key", "session_token"];
 const DEFAULT_REGION: &str = "us-east-1";
-const RETRIES: usize = 3;
+/// S3 may take minutes to join the parts of a large object.
+const REQUEST_LIMIT: Duration = Duration::from_secs(300);
+/// A request is given up when it has failed for so long.
+const PATIENCE: Duration = Duration::from_secs(300);
 /// S3's own limits.
 const MAX_PATH_BYTES: usize = 1024;
 const MAX_NAME_BYTES: usize = 63;
@@ -27,9 +31,8 @@ const MAX_HEADER_BYTES: usize = 8192;
 
 #[derive(Clone)]
 pub(super) struct Object {
-    pub store: AmazonS3,
+    pub client: Client,
     pub path: Path,
-    builder: Arc<AmazonS3Builder>,
 }
 
 impl Object {
@@ -56,35 +59,27 @@ impl Object {
         let [key_id, secret, token] = mapping
             .as_ref()
             .map_or(keys, |row| KEY_OPTIONS.map(|name| option(row.umoptions.iter().flatten(), name)));
-        // They go into headers, and the client panics at what does not fit there.
-        let fits =
-            |text: &&str| text.len() <= MAX_HEADER_BYTES && text.bytes().all(|byte| byte.is_ascii_graphic());
+        let fits = |text: &&str| text.len() <= MAX_HEADER_BYTES && fits_header(text);
         if ![key_id, secret, token, kms_key].iter().flatten().all(fits) {
             return Err(malformed("a key or token"));
         }
-        let builder = AmazonS3Builder::new()
-            .with_access_key_id(required(key_id, "the access key")?)
-            .with_secret_access_key(required(secret, "the secret key")?)
-            .with_bucket_name(bucket)
-            .with_region(region)
-            .with_client_options(
-                ClientOptions::new().with_allow_http(endpoint.scheme() == "http").with_timeout_disabled(),
-            )
-            .with_endpoint(endpoint.as_str().trim_end_matches('/'))
-            .with_retry(RetryConfig { max_retries: RETRIES, ..RetryConfig::default() });
-        let builder = token.into_iter().fold(builder, AmazonS3Builder::with_token);
-        let builder = kms_key.into_iter().fold(builder, AmazonS3Builder::with_sse_kms_encryption);
-        Self::build(builder, path)
-    }
-
-    /// The same object, for uploads that carry a checksum.
-    pub(super) fn with_checksums(&self) -> PgResult<Object> {
-        Self::build((*self.builder).clone().with_checksum_algorithm(Checksum::SHA256), self.path.clone())
-    }
-
-    fn build(builder: AmazonS3Builder, path: Path) -> PgResult<Object> {
-        let store = redoubt_buffer::blocking(|| builder.clone().build()).map_err(super::transfer::failure)?;
-        Ok(Object { store, path, builder: Arc::new(builder) })
+        let credentials = Credentials::Keys(AwsCredential {
+            key_id: required(key_id, "the access key")?.into(),
+            secret_key: required(secret, "the secret key")?.into(),
+            token: token.map(String::from),
+        });
+        let (region, endpoint) = (Some(region), Some(endpoint.as_str()));
+        let client = Client::new(Config {
+            bucket,
+            region,
+            endpoint,
+            credentials,
+            kms_key,
+            request_limit: REQUEST_LIMIT,
+        })
+        .map_err(|error| super::transfer::failed(&error.to_string()))?;
+        // Failures are not logged: the store's words may quote the keys.
+        Ok(Object { client: client.with_patience(PATIENCE, |_| ()), path })
     }
 }
 
@@ -122,13 +117,8 @@ fn option<'a>(mut options: impl Iterator<Item = &'a Arc<str>>, name: &str) -> Op
     options.find_map(|option| option.strip_prefix(name)?.strip_prefix('=')).filter(|value| !value.is_empty())
 }
 
-fn endpoint(text: Option<&str>) -> PgResult<url::Url> {
-    let is_plain = |text: &&str| {
-        text.len() <= MAX_PATH_BYTES
-            && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:/[]".contains(&byte))
-    };
-    let url = Some(required(text, "endpoint")?).filter(is_plain).and_then(|text| url::Url::parse(text).ok());
-    url.filter(|url| matches!(url.scheme(), "http" | "https")).ok_or_else(|| malformed("endpoint"))
+fn endpoint(text: Option<&str>) -> PgResult<String> {
+    parse_endpoint(required(text, "endpoint")?).ok_or_else(|| malformed("endpoint"))
 }
 
 /// A name that goes into a request unescaped.

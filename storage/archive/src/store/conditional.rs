@@ -7,13 +7,13 @@ use std::path::Path;
 
 use object_store::{Error, ObjectStoreExt, PutMode, UpdateVersion};
 use parking_lot::Mutex;
+use redoubt_s3::status_of;
 
-use super::Store;
+use super::{Backend, Store};
 use crate::error::{ArchiveError, Result};
-use crate::location::Place;
 
-/// How a store refuses conditional writes. Its client gives the status only as text.
-const NOT_IMPLEMENTED: &str = "501 Not Implemented";
+/// How a store refuses conditional writes.
+const NOT_IMPLEMENTED: u16 = 501;
 
 /// The folders whose store has done so. The client would repeat each such request for seconds.
 static UNCONDITIONAL: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
@@ -46,9 +46,9 @@ impl Store {
         content: Vec<u8>,
     ) -> Result<Version> {
         let conflict = || ArchiveError::Conflict(self.location.to_string());
-        let bucket = match &self.location.0 {
-            Place::S3(bucket, _) => bucket,
-            Place::Directory(root) => {
+        let client = match &self.backend {
+            Backend::Bucket(client, _) => client,
+            Backend::Directory(root) => {
                 let is_done = replace_file(root, name, expected, &content)
                     .map_err(|error| self.location.failed(error))?;
                 return is_done.then_some(Version(content)).ok_or_else(conflict);
@@ -67,10 +67,10 @@ impl Store {
         } else {
             return Err(conflict());
         };
-        match self.wait(bucket.upload(&self.path(name), content.clone().into(), mode)) {
+        match self.wait(client.put(&self.path(name), &content.clone().into(), &mode)) {
             Ok(put) => Ok(Version(put.e_tag.unwrap_or_default().into())),
             Err(Error::Precondition { .. } | Error::AlreadyExists { .. }) => Err(conflict()),
-            Err(error) if is_conditional && error.to_string().contains(NOT_IMPLEMENTED) => {
+            Err(error) if is_conditional && status_of(&error) == Some(NOT_IMPLEMENTED) => {
                 tracing::warn!(
                     archive = %self.location,
                     "the store has no conditional writes; writers that claim the archive at the same moment are not kept apart"

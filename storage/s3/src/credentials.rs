@@ -1,23 +1,53 @@
-//! Keys for a bucket: from the environment, or from a file that may be renewed while the process runs.
+//! Keys for a bucket: given, from the environment, or from a file that may be renewed while the process runs.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::{env, fs, io};
 
-use object_store::CredentialProvider;
-use object_store::aws::AwsCredential;
+use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
+use object_store::{CredentialProvider, StaticCredentialProvider};
 
 const FILE: &str = "AWS_SHARED_CREDENTIALS_FILE";
 
+/// Where a client's keys come from. It looks nowhere else.
+pub enum Credentials {
+    /// These, of which each [`fits_header`].
+    Keys(AwsCredential),
+    /// `AWS_ACCESS_KEY_ID` and its like.
+    Environment,
+    /// The profile `AWS_PROFILE` in `AWS_SHARED_CREDENTIALS_FILE`.
+    File,
+    /// The role of the machine or the pod.
+    Role,
+}
+
+impl Credentials {
+    pub(crate) fn builder(self) -> io::Result<AmazonS3Builder> {
+        // A builder without credentials would ask the machine's metadata service, which only `Role` may do.
+        let provider: AwsCredentialProvider = match self {
+            Self::Role => return Ok(AmazonS3Builder::from_env()),
+            Self::Keys(keys) => Arc::new(StaticCredentialProvider::new(keys)),
+            Self::Environment => Arc::new(StaticCredentialProvider::new(in_environment()?)),
+            Self::File => Arc::new(Profile::from_environment()?),
+        };
+        Ok(AmazonS3Builder::new().with_credentials(provider))
+    }
+}
+
+/// Whether a key or token can go into a header. `object_store` panics at one that cannot.
+pub fn fits_header(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
 /// A profile in a credentials file of the AWS tools. It is read for each request.
 #[derive(Debug)]
-pub(super) struct Profile {
+struct Profile {
     path: PathBuf,
     name: String,
 }
 
 impl Profile {
-    pub(super) fn from_environment() -> io::Result<Self> {
+    fn from_environment() -> io::Result<Self> {
         let path =
             env::var_os(FILE).ok_or_else(|| io::Error::other(format!("credentials=file needs {FILE}")))?;
         let profile = Self { path: path.into(), name: env::var("AWS_PROFILE").unwrap_or("default".into()) };
@@ -45,22 +75,18 @@ impl CredentialProvider for Profile {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        self.read()
-            .map(Arc::new)
-            .map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })
+        self.read().map(Arc::new).map_err(crate::failed)
     }
 }
 
-pub(super) fn in_environment() -> io::Result<AwsCredential> {
+fn in_environment() -> io::Result<AwsCredential> {
     keys("the environment", |name| env::var(name).ok())
 }
 
 fn keys(source: &str, value_of: impl Fn(&str) -> Option<String>) -> io::Result<AwsCredential> {
-    // They go into headers, and the client panics at what does not fit there.
-    let is_sound = |value: &String| !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_graphic());
     let get = |name| {
         value_of(name)
-            .filter(is_sound)
+            .filter(|value| fits_header(value))
             .ok_or_else(|| io::Error::other(format!("{source} has no valid {name}")))
     };
     Ok(AwsCredential {

@@ -1,62 +1,69 @@
 //! Uploads, which learn from their failures what a bucket and the link to it need.
 
-use std::collections::BTreeMap;
 use std::time::Instant;
 
 use object_store::client::HttpErrorKind;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, PutMode, PutPayload, PutResult, Result};
-use parking_lot::Mutex;
 
-use super::{Bucket, REQUEST_LIMIT, RequestOptions, status_of, transport_error};
+use crate::client::{Client, RequestOptions};
+use crate::retrying::{status_of, transport_error};
 
 /// So much passes any link in the usual time. A small upload thus never waits long for a store that hangs.
 const SMALL_BYTES: usize = 16 << 10;
 const MAX_DOUBLINGS: u32 = 6;
 
-static LEARNED: Mutex<BTreeMap<Bucket, Learned>> = Mutex::new(BTreeMap::new());
-
 #[derive(Clone, Copy, Default)]
-struct Learned {
+pub(crate) struct Learned {
     options: RequestOptions,
     /// The size of the upload for which the time limit was last raised.
     late_bytes: usize,
 }
 
-impl Bucket {
+impl Client {
+    /// Writes a whole object. Whether that is safe for [`Client::retrying`] depends on the mode, so it is left to the caller.
+    ///
+    /// # Errors
+    /// What the store says.
+    pub async fn put(&self, path: &Path, payload: &PutPayload, mode: &PutMode) -> Result<PutResult> {
+        let put = |options| async move {
+            self.store(options)?.put_opts(path, payload.clone(), mode.clone().into()).await
+        };
+        self.upload(payload.content_length(), put).await
+    }
+
     /// Object Lock takes no upload without a checksum, and some stores take none with one, so a refusal is followed by the
     /// other form. When an upload runs out of time, the next have twice as much, until one of its size is quick again.
-    pub(crate) async fn upload(&self, path: &Path, payload: PutPayload, mode: PutMode) -> Result<PutResult> {
-        let put = async |options| {
-            let client =
-                self.client(options).map_err(|error| Error::Generic { store: "S3", source: error.into() })?;
-            client.put_opts(path, payload.clone(), mode.clone().into()).await
-        };
-        let (bytes, begun) = (payload.content_length(), Instant::now());
+    pub(crate) async fn upload<T, F: Future<Output = Result<T>>>(
+        &self,
+        bytes: usize,
+        put: impl Fn(RequestOptions) -> F,
+    ) -> Result<T> {
+        let (limit, begun) = (self.shared.request_limit, Instant::now());
         let most_doublings = MAX_DOUBLINGS.min(bytes.div_ceil(SMALL_BYTES).next_power_of_two().ilog2());
-        let mut options = LEARNED.lock().get(self).copied().unwrap_or_default().options;
+        let mut options = self.shared.learned.lock().options;
         options.doublings = options.doublings.min(most_doublings);
         let mut answer = put(options).await;
         if answer.as_ref().is_err_and(|error| status_of(error) == Some(400)) {
             options.has_checksum = !options.has_checksum;
             match put(options).await {
                 // It is about the checksum, and must not be taken for a lack of conditional writes.
-                Err(error) if status_of(&error) == Some(501) && !names_checksum(&answer) => {}
+                Err(error)
+                    if status_of(&error) == Some(501) && !answer.as_ref().is_err_and(names_checksum) => {}
                 second => answer = second,
             }
         }
-        let mut all = LEARNED.lock();
-        let learned = all.entry(self.clone()).or_default();
+        let learned = &mut *self.shared.learned.lock();
         match &answer {
             Ok(_) => {
                 learned.options.has_checksum = options.has_checksum;
-                if bytes >= learned.late_bytes && begun.elapsed() < REQUEST_LIMIT / 2 {
+                if bytes >= learned.late_bytes && begun.elapsed() < limit / 2 {
                     learned.options.doublings = 0;
                 }
             }
             Err(error) => {
-                let is_late = transport_error(error) == Some(HttpErrorKind::Timeout)
-                    && begun.elapsed() >= REQUEST_LIMIT;
+                let is_late =
+                    transport_error(error) == Some(HttpErrorKind::Timeout) && begun.elapsed() >= limit;
                 if is_late && (learned.options.doublings..most_doublings).contains(&options.doublings) {
                     (learned.options.doublings, learned.late_bytes) = (options.doublings + 1, bytes);
                 }
@@ -66,7 +73,7 @@ impl Bucket {
     }
 }
 
-fn names_checksum(answer: &Result<PutResult>) -> bool {
-    let text = answer.as_ref().err().map(|error| error.to_string().to_lowercase()).unwrap_or_default();
+fn names_checksum(error: &Error) -> bool {
+    let text = error.to_string().to_lowercase();
     text.contains("checksum") || text.contains("md5")
 }

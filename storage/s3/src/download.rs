@@ -1,0 +1,88 @@
+//! Downloads, which go on where they broke off.
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use futures_util::stream::BoxStream;
+use object_store::path::Path;
+use object_store::{Error, GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt, Result};
+
+use crate::Client;
+use crate::retrying::Backoff;
+
+type Body = BoxStream<'static, Result<Bytes>>;
+
+/// The bytes of one version of an object.
+pub struct Download {
+    client: Client,
+    version: ObjectMeta,
+    /// Nothing after it has broken off.
+    body: Option<Body>,
+    received_bytes: u64,
+    /// Where the last request began.
+    resumed_at_bytes: u64,
+}
+
+impl Download {
+    /// Asks for an object.
+    ///
+    /// # Errors
+    /// As [`Client::retrying`].
+    pub async fn start(client: &Client, path: &Path) -> Result<Self> {
+        let objects = client.objects()?;
+        let answer = client.retrying(|| objects.get(path)).await?;
+        let (version, body) = (answer.meta.clone(), Some(answer.into_stream()));
+        Ok(Self { client: client.clone(), version, body, received_bytes: 0, resumed_at_bytes: 0 })
+    }
+
+    /// That of the whole object.
+    pub fn size_bytes(&self) -> u64 {
+        self.version.size
+    }
+
+    /// The next bytes, or nothing at the end.
+    ///
+    /// # Errors
+    /// As [`Client::retrying`], and [`Error::Precondition`] if the object has been replaced.
+    pub async fn next_piece(&mut self) -> Result<Option<Bytes>> {
+        let mut backoff = Backoff::new();
+        loop {
+            match self.read().await {
+                Err(_) if self.received_bytes >= self.version.size => return Ok(None),
+                // The time of a request is limited. However slow the link is, one that got bytes has not failed.
+                Err(_) if self.received_bytes > self.resumed_at_bytes => {}
+                Err(error) => backoff.wait(&self.client, error).await?,
+                piece => return piece,
+            }
+        }
+    }
+
+    async fn read(&mut self) -> Result<Option<Bytes>> {
+        let mut body = match self.body.take() {
+            Some(body) => body,
+            None if self.received_bytes >= self.version.size => return Ok(None),
+            None => self.resume().await?,
+        };
+        let Some(piece) = body.try_next().await? else {
+            let is_whole = self.received_bytes >= self.version.size;
+            return if is_whole { Ok(None) } else { Err(crate::failed("the answer has ended early")) };
+        };
+        self.received_bytes += piece.len() as u64;
+        self.body = Some(body);
+        Ok(Some(piece))
+    }
+
+    async fn resume(&mut self) -> Result<Body> {
+        self.resumed_at_bytes = self.received_bytes;
+        let ObjectMeta { location, e_tag, last_modified, size, .. } = &self.version;
+        let range = Some(GetRange::Offset(self.received_bytes));
+        let options = GetOptions { range, if_match: e_tag.clone(), ..GetOptions::default() };
+        let rest = self.client.objects()?.get_opts(location, options).await?;
+        // Not every store heeds the condition, or has ETags.
+        let is_same = (&rest.meta.e_tag, rest.meta.size) == (e_tag, *size)
+            && (e_tag.is_some() || rest.meta.last_modified == *last_modified);
+        if !is_same {
+            return Err(Error::Precondition { path: location.to_string(), source: "it was replaced".into() });
+        }
+        Ok(rest.into_stream())
+    }
+}

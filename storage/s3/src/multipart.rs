@@ -1,0 +1,84 @@
+//! Uploads in several parts.
+
+use object_store::multipart::{MultipartStore, PartId};
+use object_store::path::Path;
+use object_store::{MultipartId, PutPayload, Result};
+use tokio::runtime::Handle;
+
+use crate::client::{Client, RequestOptions};
+
+/// An object that appears when it is completed. Dropping it before that aborts the upload.
+pub struct Multipart {
+    client: Client,
+    path: Path,
+    id: MultipartId,
+    /// The store is told at the start, so the first part decides for all.
+    has_checksum: bool,
+    parts: Vec<PartId>,
+    is_complete: bool,
+    runtime: Handle,
+}
+
+impl Multipart {
+    /// Begins an upload with its first part.
+    ///
+    /// # Errors
+    /// As [`Client::retrying`].
+    pub async fn start(client: &Client, path: &Path, part: &PutPayload) -> Result<Self> {
+        let attempt = |options: RequestOptions| async move {
+            let store = client.store(options)?;
+            let mut upload = Self {
+                id: store.create_multipart(path).await?,
+                client: client.clone(),
+                path: path.clone(),
+                has_checksum: options.has_checksum,
+                parts: Vec::new(),
+                is_complete: false,
+                runtime: Handle::current(),
+            };
+            let first = upload.send(options, part).await?;
+            upload.parts.push(first);
+            Ok(upload)
+        };
+        client.retrying(|| client.upload(part.content_length(), attempt)).await
+    }
+
+    /// Adds the next part.
+    ///
+    /// # Errors
+    /// As [`Client::retrying`].
+    pub async fn append(&mut self, part: &PutPayload) -> Result<()> {
+        let attempt = |options| self.send(options, part);
+        let sent = self.client.retrying(|| self.client.upload(part.content_length(), attempt)).await?;
+        self.parts.push(sent);
+        Ok(())
+    }
+
+    /// Makes the object of the parts.
+    ///
+    /// # Errors
+    /// As [`Client::retrying`].
+    pub async fn complete(mut self) -> Result<()> {
+        let store = self.client.store(RequestOptions { has_checksum: self.has_checksum, doublings: 0 })?;
+        self.client.retrying(|| store.complete_multipart(&self.path, &self.id, self.parts.clone())).await?;
+        self.is_complete = true;
+        Ok(())
+    }
+
+    async fn send(&self, options: RequestOptions, part: &PutPayload) -> Result<PartId> {
+        let store = self.client.store(RequestOptions { has_checksum: self.has_checksum, ..options })?;
+        store.put_part(&self.path, &self.id, self.parts.len(), part.clone()).await
+    }
+}
+
+impl Drop for Multipart {
+    fn drop(&mut self) {
+        if !self.is_complete {
+            let (client, path, id) = (self.client.clone(), self.path.clone(), self.id.clone());
+            self.runtime.spawn(async move {
+                let objects = client.objects()?;
+                client.retrying(|| objects.abort_multipart(&path, &id)).await
+            });
+        }
+    }
+}

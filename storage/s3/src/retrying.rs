@@ -1,0 +1,114 @@
+//! Requests that outlast a bucket that throttles or is away.
+
+use std::error::Error as _;
+use std::fmt::Display;
+use std::iter;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use object_store::client::{HttpError, HttpErrorKind};
+use object_store::{Error, Result};
+
+use crate::Client;
+
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+
+pub(crate) struct Patience {
+    limit: Duration,
+    on_failure: Box<dyn Fn(&Error) + Send + Sync>,
+    /// A job that goes on with other objects must not wait as long for each.
+    is_used_up: AtomicBool,
+}
+
+/// The pauses between the attempts at one request.
+pub(crate) struct Backoff {
+    pause: Duration,
+    failing_since: Option<Instant>,
+}
+
+impl Client {
+    /// The same client for one job, whose requests are repeated until one has failed for `limit`. `on_failure` is told when
+    /// a request begins to wait.
+    pub fn with_patience(
+        &self,
+        limit: Duration,
+        on_failure: impl Fn(&Error) + Send + Sync + 'static,
+    ) -> Self {
+        let patience =
+            Patience { limit, on_failure: Box::new(on_failure), is_used_up: AtomicBool::new(false) };
+        Self { shared: self.shared.clone(), patience: Some(Arc::new(patience)) }
+    }
+
+    /// Makes a request that does no harm when it is repeated.
+    ///
+    /// # Errors
+    /// The last one, when it will not pass or the client has no patience left.
+    pub async fn retrying<T, F: Future<Output = Result<T>>>(
+        &self,
+        mut request: impl FnMut() -> F,
+    ) -> Result<T> {
+        let mut backoff = Backoff::new();
+        loop {
+            let error = match request().await {
+                Err(error) => error,
+                answer => return answer.inspect(|_| self.shared.has_answered.store(true, Relaxed)),
+            };
+            backoff.wait(self, error).await?;
+        }
+    }
+}
+
+impl Backoff {
+    pub(crate) fn new() -> Self {
+        Self { pause: FIRST_PAUSE, failing_since: None }
+    }
+
+    /// Returns when the next attempt is due, or with the error if there is to be none.
+    pub(crate) async fn wait(&mut self, client: &Client, error: Error) -> Result<()> {
+        let may_pass = may_pass(&error, client.shared.has_answered.load(Relaxed));
+        let patience =
+            client.patience.as_ref().filter(|patience| may_pass && !patience.is_used_up.load(Relaxed));
+        let Some(patience) = patience else { return Err(error) };
+        if self.failing_since.is_none() {
+            (patience.on_failure)(&error);
+        }
+        if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= patience.limit {
+            patience.is_used_up.store(true, Relaxed);
+            return Err(error);
+        }
+        tokio::time::sleep(self.pause).await;
+        self.pause = LONGEST_PAUSE.min(self.pause * 2);
+        Ok(())
+    }
+}
+
+/// The HTTP status in an error of `object_store`, which gives it only as text.
+pub fn status_of(error: &impl Display) -> Option<u16> {
+    error.to_string().split_once("status code: ")?.1.get(..3)?.parse().ok()
+}
+
+/// Whether the store has turned down the request or its keys, rather than being busy, full or away.
+pub fn is_refusal(error: &impl Display) -> bool {
+    matches!(status_of(error), Some(400..500)) && !is_busy(error)
+}
+
+/// Why there was no answer.
+pub(crate) fn transport_error(error: &Error) -> Option<HttpErrorKind> {
+    iter::successors(error.source(), |cause| (*cause).source())
+        .find_map(|cause| cause.downcast_ref().map(HttpError::kind))
+}
+
+fn is_busy(error: &impl Display) -> bool {
+    matches!(status_of(error), Some(408 | 429 | 500 | 502..=504))
+        || error.to_string().contains("RequestTimeout")
+}
+
+fn may_pass(error: &Error, has_answered: bool) -> bool {
+    match (status_of(error), transport_error(error)) {
+        (Some(_), _) => is_busy(error) || has_answered && error.to_string().contains("ExpiredToken"),
+        (None, Some(cause)) => has_answered || cause != HttpErrorKind::Connect,
+        (None, None) => has_answered && matches!(error, Error::Generic { .. }),
+    }
+}
