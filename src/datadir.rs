@@ -15,6 +15,7 @@ pub(crate) mod members;
 pub(crate) mod metadata;
 pub(crate) mod new_cluster;
 pub(crate) mod options;
+pub(crate) mod origin;
 pub(crate) mod owner;
 pub(crate) mod permissions;
 pub(crate) mod registry;

@@ -27,7 +27,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, thread};
 
-pub(crate) const ORIGIN: &str = "origin";
+pub(crate) use crate::datadir::origin::ORIGIN;
+
 /// While it is there, writers copy the inherited pages into the volume. It holds why the last attempt failed.
 const DETACH_FILE: &str = "detach.signal";
 const PAGES_TOGETHER: usize = 64;

@@ -112,6 +112,7 @@ impl Staging {
         if fs::remove_file(self.folder.join(MOVING_FILE)).is_ok() {
             File::open(&self.folder)?.sync_all()?;
         }
+        super::origin::abandon(&self.folder);
         if self.folder.exists() { fs::remove_dir_all(&self.folder) } else { Ok(()) }
     }
 

@@ -1,6 +1,7 @@
 //! Holds of clones on demand that were killed or deleted.
 
-use crate::{Home, clone, count, folder, list, redoubt, start, wait_until};
+use crate::paused::Paused;
+use crate::{Home, ask_new, clone, count, folder, list, redoubt, start, wait_until};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -49,4 +50,24 @@ fn a_snapshot_is_held_until_its_clone_is_released() {
     release().expect("released");
     assert!(release().expect_err("twice").contains("does not exist"));
     snapshot("drop").expect("dropped");
+}
+
+#[test]
+fn a_clone_that_failed_or_is_repeated_leaves_no_other_hold() {
+    let (home, child) = (Home::new("parent"), Home::new("killed"));
+    let server = start(&home.0, &["--copies=1"]);
+    server.psql("CREATE TABLE t AS SELECT 42; COMMIT; SELECT pg_switch_wal()");
+    let words = ["ctl", "clone", child.0.to_str().expect("UTF-8"), "--on-demand", "--copies=1"];
+    for step in ["origin-made", "directory-finished", "directory-partly-moved"] {
+        drop(Paused::at(step, &words, &home.0));
+        assert_eq!(count(&home.0, "holds"), 1, "{step}");
+    }
+    let failing = Paused::at("origin-made", &words, &home.0);
+    fs::remove_dir_all(child.0.join("unfinished-restore/origin/index")).expect("removed");
+    failing.finish().expect_err("its origin has no index");
+    assert_eq!(count(&home.0, "holds"), 0);
+    redoubt(&words, &home.0).expect("a clone");
+    redoubt(&words, &home.0).expect_err("it is there");
+    assert_eq!(count(&home.0, "holds"), 1);
+    assert_eq!(ask_new(&child, &[], "TABLE t"), "42");
 }

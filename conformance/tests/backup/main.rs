@@ -13,6 +13,7 @@ mod moments;
 mod operating;
 mod outcomes;
 mod ownership;
+mod paused;
 mod regions;
 mod s3;
 mod scrubbing;

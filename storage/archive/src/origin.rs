@@ -100,6 +100,7 @@ struct State {
 
 impl Origin {
     /// Makes one in a new directory. It needs the archive no longer, unless the plan is [`Plan::on_demand`].
+    /// Whoever then removes the directory, also after an error, first calls [`Origin::abandon`].
     ///
     /// # Errors
     /// When a store fails, or the log is damaged. Images are checked when they are read.

@@ -1,7 +1,7 @@
 //! Reading an origin's objects where they are: in the archive and in its head.
 
 use std::path::Path;
-use std::thread;
+use std::{fs, thread};
 
 use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,9 @@ use crate::name::{Kind, Name};
 use crate::parallel::ahead;
 use crate::restore::{Archive, CommitTime, Plan, Progress};
 use crate::store::Store;
+
+/// Names the hold of a clone on demand. It is written before the hold, and long before the index.
+const HOLD_FILE: &str = "hold";
 
 /// An archive, and the head of one of its base backups.
 pub(super) struct Source {
@@ -110,6 +113,16 @@ impl Origin {
         held.map_or(Ok(()), |held| holds::confirm(&archive.store, &held.hold, clone))
     }
 
+    /// Releases the hold of the origin in a directory, if it has one. The origin may be half made, and must not be used again.
+    ///
+    /// # Errors
+    /// When the archive's store fails.
+    pub fn abandon(directory: &Path) -> Result<()> {
+        let noted =
+            fs::read(directory.join(HOLD_FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
+        noted.map_or(Ok(()), |held: Held| holds::release(&held.source()?.archive, &held.hold))
+    }
+
     /// The hold comes before the manifest and the checkpoint are read; README, rule 14.
     pub(super) fn create_on_demand(
         archive: &Archive,
@@ -119,14 +132,18 @@ impl Origin {
         progress: Progress<'_>,
     ) -> Result<Self> {
         let hold = Name { kind: Kind::Hold, time: Time::now(), ..plan.base() };
+        let held = Held { archive: archive.location().absolute().to_string(), hold };
+        let (store, path) = (Store::create(directory.to_owned().into())?, directory.join(HOLD_FILE));
+        fs::write(&path, serde_json::to_vec(&held).expect("texts are JSON"))
+            .and_then(|()| {
+                [&*path, directory].into_iter().try_for_each(|path| fs::File::open(path)?.sync_all())
+            })
+            .map_err(|error| store.location.failed(error))?;
         archive.store.put(&hold, &[])?;
-        let made = archive.store.get(&plan.base()).and_then(|_| {
-            let origin = Self::borrow(archive, plan, true, commit_time, directory, progress)?;
-            origin.state.lock().index.held =
-                Some(Held { archive: archive.location().absolute().to_string(), hold });
-            origin.save().map(|()| origin)
-        });
-        made.inspect_err(|_| drop(archive.store.delete(&[hold])))
+        archive.store.get(&plan.base())?;
+        let origin = Self::borrow(archive, plan, true, commit_time, directory, progress)?;
+        origin.state.lock().index.held = Some(held);
+        origin.save().map(|()| origin)
     }
 
     /// The contents of some of its objects.

@@ -1,0 +1,13 @@
+//! The folder from which a clone or a standby reads the pages that it has not changed.
+
+use redoubt_archive::Origin;
+use std::path::Path;
+
+pub(crate) const ORIGIN: &str = "origin";
+
+/// For an unfinished directory that is about to be removed, and may hold its parent's archive.
+pub(super) fn abandon(dir: &Path) {
+    if let Err(error) = Origin::abandon(&dir.join(ORIGIN)) {
+        tracing::warn!(%error, "the hold of an unfinished clone is not released; redoubt ctl backup list shows it");
+    }
+}
