@@ -15,7 +15,7 @@ use crate::instance::catalog_copy::{self, CatalogCopy};
 use crate::instance::rehearsal;
 use crate::instance::server::open_engine;
 use crate::progress;
-use redoubt_archive::{CatalogSource, Position, Request, Stop};
+use redoubt_archive::{CatalogSource, Location, Position, Request, Stop};
 use redoubt_client::Volume;
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
@@ -94,10 +94,8 @@ pub(crate) fn run(
 /// Whether the cluster's last archive can take the upgrade. One that does not answer may have standbys, so that is an error.
 fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
     let dir = Path::new(place);
-    if location::last_folder(dir).is_none() {
-        return Ok(false);
-    }
-    if is_archiving_off && location::is_deleted(dir) {
+    let Some(folder) = location::last_folder(dir) else { return Ok(false) };
+    if is_archiving_off && location::is_deleted(dir, &Location::parse(&folder, dir)?) {
         tracing::warn!("the cluster's archive is gone, so no backtrack can undo the upgrade");
         return Ok(false);
     }

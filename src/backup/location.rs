@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
-use std::{fs, thread};
+use std::{fs, io, thread};
 
 const FILE: &str = "archive_location";
 const KEY: &str = "archive-location";
@@ -56,13 +56,16 @@ pub(crate) fn is_left(volume: &Volume) -> Result<bool> {
     Ok(update_of(volume, |_| ())?.is_left)
 }
 
-/// Whether the last folder is a directory that does not exist.
-pub(crate) fn is_deleted(dir: &Path) -> bool {
-    let location = last_folder(dir).and_then(|folder| Location::parse(&folder, dir).ok());
-    location
-        .as_ref()
-        .and_then(Location::directory)
-        .is_some_and(|folder| matches!(folder.try_exists(), Ok(false)))
+/// Whether a volume's folder is known to be gone for good. One that is missing may be on a disk that is not mounted, or on
+/// another machine, unless its archive was an entry of the only data directory: a mount point or a link would still be there.
+pub(crate) fn is_deleted(dir: &Path, folder: &Location) -> bool {
+    let is_absent = |archive: &Path| {
+        archive.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    };
+    let archive = folder.parent();
+    matches!(Machine::read(dir), Ok(None))
+        && archive.parent().absolute() == Location::from(dir.to_owned()).absolute()
+        && archive.directory().is_some_and(is_absent)
 }
 
 /// The writer archives in this folder.
@@ -97,8 +100,9 @@ pub(super) fn leave_former(volume: &Volume, dir: &Path, location: Option<&Locati
     })?;
     for folder in noted.former {
         let (volume, place) = (volume.clone(), Location::parse(&folder, dir)?);
+        let attempts = if is_deleted(dir, &place) { 0 } else { ATTEMPTS };
         let tell = move || {
-            for attempt in 0..ATTEMPTS {
+            for attempt in 0..attempts {
                 let Err(error) = note_departure(&place, volume.volume_epoch()) else { break };
                 tracing::warn!(%error, "standbys of the former archive do not know that it is no longer written");
                 thread::park_timeout(Duration::from_secs(1 << attempt));

@@ -1,6 +1,6 @@
 //! What upgrades need, and what they wait for.
 
-use crate::{Home, archived_at, redoubt, start, start_as};
+use crate::{Home, archived_at, redoubt, start, start_as, wait_until};
 use std::fs;
 
 const TO_18: &[&str] = &["upgrade-postgres", "--to", "18"];
@@ -33,6 +33,30 @@ fn an_archive_that_was_deleted_is_not_needed() {
     assert!(still_on.expect_err("its disk may be away").contains("the archive is needed"));
     assert!(redoubt(TO_18, &home.0).expect("upgraded").contains("no backtrack can undo"));
     assert_eq!(start(&home.0, &["archive_mode=off"]).psql(MAJOR), "18");
+}
+
+#[test]
+fn an_archive_that_is_not_mounted_is_not_taken_for_deleted() {
+    let home = Home::new("unmounted");
+    let [archive, disk] = ["archive", "disk"].map(|name| home.0.with_file_name(name));
+    let server = start(&home.0, &["--copies=1", &archived_at(&archive)]);
+    server.psql("SELECT pg_switch_wal()");
+    assert_eq!(server.stop(), Some(0));
+    let check_refusal =
+        |what| assert!(redoubt(TO_18, &home.0).expect_err(what).contains("the archive is needed"));
+    fs::rename(&archive, &disk).expect("moved");
+    check_refusal("it may be below a mount point");
+    fs::create_dir(&archive).expect("made");
+    check_refusal("it may be a mount point");
+    // Its standbys must learn that the clean stop was not the end.
+    let server = start(&home.0, &["archive_mode=off"]);
+    wait_until("it misses the archive", || server.log_tail().contains("standbys of the former archive"));
+    fs::rename(&disk, &archive).expect("moved");
+    wait_until("the archive says so", || {
+        redoubt(&["ctl", "backup", "list"], &archive)
+            .expect("a list")
+            .contains("gone on without this archive")
+    });
 }
 
 #[test]

@@ -208,7 +208,7 @@ pub fn has_object(folder: &Location, name: &Name) -> Result<bool> {
 /// # Errors
 /// When the store fails.
 pub fn note_departure(folder: &Location, epoch: VolumeEpoch) -> Result<()> {
-    let Some(store) = Store::existing(folder.clone())? else { return Ok(()) };
+    let store = Store::open(folder.clone())?;
     let mut owner = Owner::read(&store)?;
     // The new location may be another name for the old one.
     let is_superseded = owner.record.owner.is_some_and(|owner| owner.epoch >= epoch);
