@@ -28,6 +28,8 @@ pub(crate) struct Reservation {
     pub(crate) purpose: Option<Purpose>,
     /// The archive's folder and the LSN that the volume is filled from.
     pub(super) source: Option<(String, u64)>,
+    /// The target of the last command that set out to fill it. Releases up to 0.4.0 noted none.
+    pub(super) target: Option<String>,
     /// If the volume was made as a clone.
     pub(super) origin: Option<SharedOrigin>,
 }
@@ -76,6 +78,14 @@ impl Reservation {
             }
             Ok(())
         })
+    }
+
+    pub(super) fn note_target(metadata: &dyn MetadataStore, target: &str) -> Result<()> {
+        let note = |found: &mut Self| {
+            found.target = Some(target.into());
+            Ok(())
+        };
+        update_json(metadata, KEY, note).map(drop)
     }
 
     pub(super) fn change_origin(

@@ -49,12 +49,24 @@ impl std::fmt::Display for AsOf {
     }
 }
 
+impl std::fmt::Display for RecoveryTarget {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Log(target) => target.fmt(f),
+            Self::Snapshot(name) => write!(f, "snapshot \"{name}\""),
+        }
+    }
+}
+
 impl RecoveryTarget {
+    fn open(&self, place: &str, source: CatalogSource) -> Result<Archive> {
+        let archive = archiving::open(place, source)?;
+        Ok(if let Self::Snapshot(name) = self { archive.snapshot(name)? } else { archive })
+    }
+
     pub(crate) fn plan(&self, place: &str, source: CatalogSource) -> Result<(Archive, Plan)> {
-        let (archive, target) = match self {
-            Self::Log(target) => (archiving::open(place, source)?, target),
-            Self::Snapshot(name) => (archiving::open(place, source)?.snapshot(name)?, &Target::Latest),
-        };
+        let archive = self.open(place, source)?;
+        let target = if let Self::Log(target) = self { target } else { &Target::Latest };
         if let (Self::Log(Target::Latest), Some(shortfall)) = (self, archiving::shortfall(place, &archive)) {
             tracing::warn!("{shortfall}");
         }
@@ -92,7 +104,12 @@ pub(crate) fn make_directory<T>(
     {
         return Err(reservation::has_a_volume());
     }
-    make_whole(dir, mode, joining, |unfinished| make(&archive, &plan, unfinished, mode))
+    make_whole(dir, mode, joining, |unfinished| {
+        if joining.is_some() {
+            Reservation::note_target(&*Cluster::read(unfinished)?.metadata()?, &target.to_string())?;
+        }
+        make(&archive, &plan, unfinished, mode)
+    })
 }
 
 /// For a command that is repeated until its cluster has a volume: the target that is still to be reached. If there is none,
@@ -122,7 +139,7 @@ pub(crate) fn remaining(
         if let Some((archive, lsn)) = reservation.source {
             let lsn = Position(Lsn::new(lsn));
             tracing::warn!(
-                "an earlier command has filled the cluster from \"{archive}\" at LSN {lsn}; this one's archive and target are not used"
+                "an earlier command has filled the cluster from \"{archive}\" at LSN {lsn}; this one only finishes the directory"
             );
         }
         let _absent = fs::remove_dir_all(dir.join(DOWNLOADS));
@@ -141,6 +158,24 @@ pub(crate) fn lacks_only_directory(dir: &Path, joining: &Joining) -> Result<bool
     let metadata = metadata_of(joining)?;
     let reservation = Reservation::read(&*metadata)?;
     Ok(reservation.begun_at(&*metadata)?.is_some() && reservation.has_data(&*metadata)?)
+}
+
+/// Refuses unless the cluster's volume was filled from this archive, for this target.
+pub(crate) fn check_is_repeated(from: &str, target: &RecoveryTarget, joining: &Joining) -> Result<()> {
+    let reservation = Reservation::read(&*metadata_of(joining)?)?;
+    let (source, lsn) = reservation.source.ok_or_else(reservation::has_a_volume)?;
+    let is_same_target = reservation.target == Some(target.to_string())
+        || matches!(target, RecoveryTarget::Log(Target::Lsn(wanted)) if wanted.get() == lsn);
+    if is_same_target
+        && target.open(from, CatalogSource::SavedListing)?.location().absolute().to_string() == source
+    {
+        return Ok(());
+    }
+    let lsn = Position(Lsn::new(lsn));
+    Err(format!(
+        "an earlier command has filled the cluster from \"{source}\" at LSN {lsn}; add --if-missing to keep that, or make a new cluster"
+    )
+    .into())
 }
 
 /// Has `fill` work in a folder of an empty directory, and moves the result up.

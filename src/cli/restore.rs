@@ -184,11 +184,14 @@ fn prepare(
     if_missing: bool,
 ) -> Result<Option<RecoveryTarget>> {
     redoubt_archive::outlast_outages();
+    let target = RecoveryTarget::from(target);
     let target = match joining {
-        Some(joining) if if_missing || restore::lacks_only_directory(dir, joining)? => {
-            restore::remaining(target.into(), dir, joining)?
+        Some(joining) if if_missing => restore::remaining(target, dir, joining)?,
+        Some(joining) if restore::lacks_only_directory(dir, joining)? => {
+            restore::check_is_repeated(from, &target, joining)?;
+            restore::remaining(target, dir, joining)?
         }
-        _ => Some(target.into()),
+        _ => Some(target),
     };
     let has_answered = target.is_some() && backups::flush(from);
     // These mean the newest of their kind. Other targets are in a stale archive, or refused.

@@ -124,6 +124,10 @@ fn a_restore_that_was_killed_with_its_volume_made_gets_its_directory() {
         let mut killed = command.spawn().expect("the binary starts");
         wait(step, || waiting.exists());
         killed.kill().and_then(|()| killed.wait()).expect("it ends");
+        site.shell("cp -a archive other").expect("copied");
+        for other in [format!("{words} --lsn 0/1"), words.replace("archive", "other")] {
+            assert!(site.run(&other).expect_err(&other).contains("an earlier command has filled"));
+        }
         site.run(words).expect(step);
         site.environment.remove("REDOUBT_JOIN");
         site.start("i1");
