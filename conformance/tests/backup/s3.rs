@@ -1,5 +1,6 @@
 //! The archive in a bucket of a real S3 server. Every location here has a loopback endpoint, and every process has keys.
 
+mod commands;
 mod extension;
 mod long_jobs;
 mod outages;

@@ -45,6 +45,13 @@ pub enum ArchiveError {
     Metadata(#[from] MetadataError),
 }
 
+impl ArchiveError {
+    /// Whether a bucket has turned down the request or its keys.
+    pub(crate) fn is_refusal_of_bucket(&self) -> bool {
+        matches!(self, Self::Store { reason, .. } if redoubt_s3::is_refusal(reason))
+    }
+}
+
 pub(crate) type Result<T> = std::result::Result<T, ArchiveError>;
 
 pub(crate) fn damaged(name: &Name, reason: impl Display) -> ArchiveError {

@@ -23,6 +23,8 @@ const SAMPLED_PAGES: u64 = 1024;
 /// How often a backtrack that waits for room tries again, and says so.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 const REMINDER: Duration = Duration::from_secs(60);
+/// So many refusals of a bucket are taken for a renewal of keys. More may need other keys, which only a new process gets.
+const REFUSALS: u32 = 10;
 
 impl Restored<'_> {
     /// See [`packed_bytes`].
@@ -105,7 +107,7 @@ impl Backtrack {
     /// Nobody can use the volume in between, so this waits while a disk is full or the store is away.
     ///
     /// # Errors
-    /// When the volume fails in another way.
+    /// When the volume fails in another way, or a bucket keeps refusing.
     pub fn put_back(
         &self,
         volume: &Volume,
@@ -133,12 +135,15 @@ impl Backtrack {
 /// Repeats an attempt for as long as it fails for want of room, or of the store.
 fn outlast<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let mut logged: Option<Instant> = None;
+    let mut refusals = 0;
     loop {
-        match attempt() {
+        let outcome = attempt();
+        refusals += u32::from(outcome.as_ref().is_err_and(ArchiveError::is_refusal_of_bucket));
+        match outcome {
             Err(
                 error @ (ArchiveError::Store { .. }
                 | ArchiveError::Volume(VolumeError::DiskFull | VolumeError::DiskFullInDoubt)),
-            ) => {
+            ) if refusals <= REFUSALS => {
                 if logged.is_none_or(|at| at.elapsed() >= REMINDER) {
                     tracing::warn!(%error, "the backtrack waits, and goes on when this is mended");
                     logged = Some(Instant::now());

@@ -1,0 +1,33 @@
+//! Commands whose bucket refuses or is slow.
+
+use super::ROWS;
+use super::store::{Link, Store};
+use crate::paused::Paused;
+use crate::{Home, archived_at, redoubt, start};
+use std::path::Path;
+
+const BACKTRACK: &[&str] = &["backtrack", "--name", "p"];
+
+/// It has no rows, and had a hundred at its restore point.
+fn stopped_cluster(url: &Path) -> Home {
+    let home = Home::new("stopped");
+    let server = start(&home.0, &["--copies=1", &archived_at(url)]);
+    server.psql("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT generate_series(1, 100)");
+    server.psql("SELECT pg_create_restore_point('p'); DELETE FROM t");
+    assert_eq!(server.stop(), Some(0));
+    home
+}
+
+#[test]
+fn a_backtrack_that_is_denied_ends_and_can_be_repeated() {
+    let Some(store) = &Store::start() else { return };
+    let (url, link) = store.location("denied");
+    let home = stopped_cluster(&url);
+    let backtrack = Paused::at("backtrack-marked", BACKTRACK, &home.0);
+    link(Link::Refusing("403 Access Denied"));
+    let log = backtrack.finish().expect_err("it is denied");
+    assert!(log.contains("403") && log.contains("run it again, or undo it"), "{log}");
+    link(Link::Sound);
+    redoubt(BACKTRACK, &home.0).expect("finished");
+    assert_eq!(start(&home.0, &[&archived_at(&url)]).psql(ROWS), "100");
+}
