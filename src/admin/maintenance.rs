@@ -20,6 +20,7 @@ use std::path::Path;
 use std::time::Duration;
 
 const LOOK: Duration = Duration::from_millis(20);
+/// For one of several machines, which may hang and is not needed.
 const REHEARSAL_LIMIT: Duration = Duration::from_secs(60);
 /// A supervisor may live on while its instance fails again and again.
 const START_LIMIT: Duration = Duration::from_secs(600);
@@ -94,7 +95,7 @@ impl Maintenance {
 
 /// Fails if the server of an instance, or the only one, could not start again.
 fn rehearse(dir: &Path, instance: Option<u16>) -> Result<()> {
-    match Recipient::Owner(instance).ask(dir, &Request::Rehearse, Some(REHEARSAL_LIMIT)) {
+    match Recipient::Owner(instance).ask(dir, &Request::Rehearse, instance.map(|_| REHEARSAL_LIMIT)) {
         // One of an earlier release does not answer.
         Err(error) if error.class() == Class::Unavailable => {
             tracing::warn!(%error, "it is unverified that the server can start again");
@@ -152,8 +153,15 @@ fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
     while !Awake::keep(directory, None).is_ok_and(has_writer) {
         let had_ended = has_ended();
         std::thread::park_timeout(LOOK);
-        if had_ended && has_ended() || begun.elapsed() > START_LIMIT {
+        if had_ended && has_ended() {
             return Err("the server did not start again; its log says why".into());
+        }
+        if begun.elapsed() > START_LIMIT {
+            let waited_s = START_LIMIT.as_secs();
+            return Err(format!(
+                "the server has no writer after {waited_s} s, and goes on trying; see its log"
+            )
+            .into());
         }
     }
     Ok(())

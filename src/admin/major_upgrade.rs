@@ -84,7 +84,7 @@ pub(crate) fn run(
             let before = archiver.wait_for(Request::Flush)?;
             tracing::info!("upgrading from LSN {}", Position(before));
             let outcome = upgrade(volume, to);
-            archiver.stop(stop);
+            archiver.stop_after_command(stop);
             Ok(Outcome { before: Some(before), ..outcome? })
         })
     };

@@ -46,7 +46,7 @@ pub(crate) fn run(
         let archiver = archiving::resume(volume, dir)?;
         let report = go(place, target, mode, volume, &archiver);
         let _absent = std::fs::remove_dir_all(dir.join(SCRATCH));
-        archiver.stop(stop);
+        archiver.stop_after_command(stop);
         report
     })
 }

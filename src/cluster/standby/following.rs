@@ -16,6 +16,7 @@ use redoubt_archive::{ArchiveError, Location, Mirror, Origin, Position, Primary,
 use redoubt_buffer::backtrack_origin;
 use redoubt_page::{Lsn, PageId};
 use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Receiver, Role, cpu_percent, now_us};
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak, mpsc};
@@ -31,8 +32,10 @@ const FAILING_POLL: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How often a failure that lasts is logged.
 const REMINDER: Duration = Duration::from_secs(60);
-/// A promotion that may lose data gives up an archive from which nothing has come for so long.
+/// A promotion that may lose data gives up an archive from which nothing has come for so long,
 const LAST_CALL: Duration = Duration::from_secs(2);
+/// and for so many times [`State::answer_time`]: a look that is under way comes first, and objects take longer than listings.
+const LAST_CALL_ANSWERS: u32 = 4;
 /// The origin is saved after so many objects however small they are, which bounds what a start has to replay.
 const OBJECTS_PER_SAVE: u64 = 4096;
 
@@ -76,6 +79,8 @@ struct State {
     heard_us: i64,
     /// What it said then.
     primary: Option<Primary>,
+    /// The longest that nothing came, during that look.
+    answer_time: Duration,
     error: Option<String>,
     end: Option<End>,
 }
@@ -265,7 +270,8 @@ impl Following {
         thread::Builder::new().spawn(move || drop(done.send(this.receive(may_give_up))))?;
         loop {
             let before = self.mirror.last();
-            match wait.recv_timeout(LAST_CALL) {
+            let patience = LAST_CALL + LAST_CALL_ANSWERS * self.state.lock().answer_time;
+            match wait.recv_timeout(patience) {
                 Ok(received) => return received,
                 Err(mpsc::RecvTimeoutError::Timeout) if !may_give_up || self.mirror.last() != before => {}
                 Err(_) => return Err("the archive does not answer".into()),
@@ -309,14 +315,22 @@ impl Following {
             state.behind_since_us = state.behind_since_us.or((last.upto > self.visible()).then_some(sent_us));
         };
         let (begun_us, was_backtracking) = (now_us(), self.mirror.ends_in_backtrack());
-        let received = self.mirror.receive(is_last_call, || self.update(note)).map_err(Error::from);
+        let (answered, answer_time) = (Cell::new(Instant::now()), Cell::new(Duration::ZERO));
+        let time_answer =
+            || answer_time.set(answer_time.get().max(answered.replace(Instant::now()).elapsed()));
+        let on_object = || {
+            time_answer();
+            self.update(note);
+        };
+        let received = self.mirror.receive(is_last_call, on_object).map_err(Error::from);
+        time_answer();
         if self.mirror.ends_in_backtrack() && !was_backtracking {
             tracing::info!("the primary is being backtracked; replay waits until that has ended");
         }
         let mut state = self.state.lock();
         state.error = received.as_ref().err().map(Error::to_string);
         if let Ok(primary) = received {
-            (state.heard_us, state.primary) = (begun_us, Some(primary));
+            (state.heard_us, state.primary, state.answer_time) = (begun_us, Some(primary), answer_time.get());
         }
         received
     }

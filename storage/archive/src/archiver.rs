@@ -239,6 +239,16 @@ impl Archiver {
         }
         false
     }
+
+    /// The same for a command. If no writer follows, nobody is waiting and nobody archives the rest, so a slow store gets
+    /// all the time that it needs.
+    pub fn stop_after_command(&self, stop: Stop) -> bool {
+        if stop != Stop::Final {
+            return self.stop(stop);
+        }
+        let (done, wait) = mpsc::channel();
+        self.calls.send(Call::Stop(stop, done)).is_ok() && wait.recv().is_ok()
+    }
 }
 
 /// What the thread has for as long as it lives.

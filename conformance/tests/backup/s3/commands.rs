@@ -3,7 +3,8 @@
 use super::ROWS;
 use super::store::{Link, Store};
 use crate::paused::Paused;
-use crate::{Home, archived_at, redoubt, start};
+use crate::{Home, archived_at, redoubt, restore, start, wait_until};
+use redoubt_conformance::members::status;
 use std::path::Path;
 
 const BACKTRACK: &[&str] = &["backtrack", "--name", "p"];
@@ -30,4 +31,22 @@ fn a_backtrack_that_is_denied_ends_and_can_be_repeated() {
     link(Link::Sound);
     redoubt(BACKTRACK, &home.0).expect("finished");
     assert_eq!(start(&home.0, &[&archived_at(&url)]).psql(ROWS), "100");
+}
+
+#[test]
+fn a_slow_store_gets_the_end_of_a_backtrack_and_gives_it_to_a_promotion() {
+    let Some(store) = &Store::start() else { return };
+    let (url, link) = store.location("delayed");
+    let (home, there) = (stopped_cluster(&url), Home::new("standby"));
+    let backtrack = Paused::at("backtrack-written", BACKTRACK, &home.0);
+    link(Link::Delaying("PUT", 6));
+    backtrack.finish().expect("backtracked");
+    link(Link::Sound);
+    restore(&url, &["--standby", "--copies=1"], &there.0).expect("a standby");
+    link(Link::Delaying("list-type", 3));
+    let standby = start(&there.0, &["archive_mode=off"]);
+    wait_until("it has read the archive", || status(&there.0)["standby"]["complete_at"].is_string());
+    let said = redoubt(&["ctl", "promote", "--allow-data-loss"], &there.0).expect("promoted");
+    assert!(said.contains("up to the primary's clean stop"), "{said}");
+    assert_eq!(standby.psql(ROWS), "100");
 }

@@ -28,6 +28,8 @@ pub(super) enum Link {
     Far,
     /// Each upload of log takes a second longer.
     Slow,
+    /// Requests whose first line has this text take so many seconds longer.
+    Delaying(&'static str, u64),
     Away,
     /// They are never answered.
     Silent,
@@ -208,6 +210,9 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
     match link {
         Link::Far => thread::park_timeout(Duration::from_millis(50)),
         Link::Slow if is_upload && request.contains("/log/") => thread::park_timeout(Duration::from_secs(1)),
+        Link::Delaying(text, delay_s) if request.contains(text) => {
+            thread::park_timeout(Duration::from_secs(delay_s))
+        }
         Link::Away => return Ok(0),
         Link::Silent => return io::copy(&mut client, &mut io::sink()),
         Link::Refusing(status) if is_upload => {
