@@ -248,27 +248,27 @@ fn the_estimate_can_be_overruled() {
     assert_eq!(Server::start_by(command, &disk.0, port).psql("CREATE TABLE t AS SELECT 1; TABLE t"), "1");
 }
 
-/// Whether a case is of work on a cluster that exists. All cases together would take too long for one test.
-fn is_in_place(case: &str) -> bool {
-    ["backtrack", "undoing", "upgrade", "promotion"].iter().any(|work| case.starts_with(work))
+/// A test for each work and layout: several together would take too long for one.
+macro_rules! tests_of {
+    ($($work:ident),*) => {
+        const _: () = assert!([$(stringify!($work)),*].len() == WORKS.len());
+        $(mod $work {
+            #[test]
+            fn in_one_process() {
+                super::run_work("--copies=6", stringify!($work));
+            }
+
+            #[test]
+            fn as_processes() {
+                super::run_work("--processes --copies=3", stringify!($work));
+            }
+        })*
+    };
 }
 
-#[test]
-fn making_in_one_process() {
-    run("--copies=6", |case| !is_in_place(case));
-}
+tests_of!(creation, restore, clone, standby, salvage, backtrack, undoing, upgrade, promotion);
 
-#[test]
-fn making_as_processes() {
-    run("--processes --copies=3", |case| !is_in_place(case));
-}
-
-#[test]
-fn changing_in_one_process() {
-    run("--copies=6", is_in_place);
-}
-
-#[test]
-fn changing_as_processes() {
-    run("--processes --copies=3", is_in_place);
+fn run_work(layout: &'static str, name: &str) {
+    assert!(WORKS.iter().any(|work| work.name == name), "no work is called {name}");
+    run(layout, |case| case.starts_with(name));
 }
