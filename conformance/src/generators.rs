@@ -7,6 +7,7 @@ mod migrations;
 mod old_tables;
 mod partitions;
 mod rephrased;
+mod replicas;
 mod schemas;
 mod session;
 mod shapes;
@@ -17,11 +18,13 @@ use crate::random_queries::{HIDING_TABLES, NESTED_TABLES};
 use crate::side_by_side::{Answers, Rows, SideBySide, rows, sorted_rows};
 use crate::{RandomQueries, Suite, TABLES, Tally};
 use ageing::Ageing;
+use replicas::Replicas;
 use std::process::Command;
 use switches::Switches;
 
 pub use migrations::replay;
 pub use old_tables::OLD_DIRECTORIES;
+pub use replicas::ReplicaPorts;
 pub use schemas::SchemaHistory;
 pub use switches::SWITCHES_QUERY;
 
@@ -60,6 +63,7 @@ impl Generator {
         match switches::set_batch_rows(servers, seed)
             .and_then(|()| old_tables::write(servers, seed, &mut tally))
             .and_then(|()| (self.run)(servers, seed, cases, &mut tally))
+            .and_then(|()| Replicas::new(servers, seed)?.compare_tables(&mut tally))
         {
             Ok(()) => servers.record_damage(&mut tally, "after the last case", &[]),
             Err(error) => tally.record("the seed ends here", Answers::Different(error)),
@@ -74,6 +78,8 @@ pub struct Servers<'a> {
     pub our_port: u16,
     /// Where PostgreSQL listens.
     pub their_port: u16,
+    /// Where Redoubt's reader and standby do, if it has them.
+    pub replicas: Option<ReplicaPorts>,
     /// PostgreSQL's programs.
     pub suite: &'a Suite,
     /// Runs `redoubt ctl check` with these options.
@@ -176,6 +182,7 @@ impl Questions<'_> {
         DELETE FROM scratch_parts; INSERT INTO scratch_parts SELECT a, b FROM s2";
         let (mut both, mut switches) = (SideBySide::new(servers, self.set_up)?, Switches::new(servers, seed));
         let (mut ageing, mut settings) = (Ageing::new(servers, seed, &[])?, String::new());
+        let mut replicas = Replicas::new(servers, seed)?;
         ageing.age_each(self.tables, tally)?;
         for (number, query) in queries.enumerate() {
             if number % QUERIES_PER_DRAW == 0 {
@@ -184,10 +191,14 @@ impl Questions<'_> {
             }
             if number % QUERIES_PER_AGEING == 0 {
                 ageing.both.execute(REFILL)?;
+                replicas.round(self.tables, tally)?;
                 ageing.age_one_of(self.tables, tally)?;
             }
-            tally.record(&format!("{settings}{query}"), both.ask(&query, self.rows)?);
+            let case = format!("{settings}{query}");
+            tally.record(&case, both.ask(&query, self.rows)?);
+            replicas.note(&case, self.rows);
         }
+        replicas.round(self.tables, tally)?;
         ageing.unsubscribe(tally)
     }
 }

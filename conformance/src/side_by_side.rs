@@ -5,7 +5,7 @@ use crate::raw_client::{Message, RawClient};
 use std::collections::BTreeMap;
 
 /// Settings of both sessions: no query may hold the run up.
-const SETTINGS: &str = "SET statement_timeout = '5s'; SET client_min_messages = error; SET jit = off";
+pub const SETTINGS: &str = "SET statement_timeout = '5s'; SET client_min_messages = error; SET jit = off";
 /// What a query that was stopped says.
 const QUERY_CANCELED: &str = "57014";
 /// What a subquery says that has too many rows for a value.
@@ -71,6 +71,8 @@ pub struct Tally {
     pub different: Vec<(String, String)>,
     /// How many steps of each kind have aged the tables.
     pub aged: BTreeMap<&'static str, usize>,
+    /// How many answers of a reader or a standby were the writer's, by what went on beside them.
+    pub on_replicas: BTreeMap<&'static str, usize>,
     /// The steps that have aged the current tables since the last difference, which has the earlier ones.
     pub(crate) past: Vec<String>,
 }
@@ -143,12 +145,17 @@ impl SideBySide {
 }
 
 pub fn compare(theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
+    compare_named(NAMES, theirs, ours, rows)
+}
+
+/// The same for any two servers, of which the first is right.
+pub fn compare_named(names: [&str; 2], theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
     let error = |messages: &[Message]| messages.iter().find(|message| message.kind == b'E').cloned();
     let state = |error: &Message| error.field(b'C').unwrap_or_default();
     match (error(theirs), error(ours)) {
         (None, None) => {
             let (theirs, ours) = (rows(theirs), rows(ours));
-            if theirs == ours { Answers::Same } else { Answers::Different(difference(&theirs, &ours)) }
+            if theirs == ours { Answers::Same } else { Answers::Different(difference(names, &theirs, &ours)) }
         }
         (Some(a), Some(b)) if state(&a) == state(&b) => Answers::Refused,
         (a, b) if [&a, &b].into_iter().flatten().any(|error| state(error) == QUERY_CANCELED) => {
@@ -160,7 +167,7 @@ pub fn compare(theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
         (None, Some(error)) if state(&error) == "0A000" => Answers::Unsupported(error.error()),
         (a, b) => {
             let says = |error: Option<Message>| error.map_or_else(|| "rows".into(), |error| error.error());
-            Answers::Different(format!("PostgreSQL: {}; Redoubt: {}", says(a), says(b)))
+            Answers::Different(format!("{}: {}; {}: {}", names[0], says(a), names[1], says(b)))
         }
     }
 }
@@ -213,7 +220,7 @@ pub fn plain_number(text: &str) -> &str {
     if is_decimal { text.trim_end_matches('0').trim_end_matches('.') } else { text }
 }
 
-fn difference(theirs: &[String], ours: &[String]) -> String {
+fn difference([they, we]: [&str; 2], theirs: &[String], ours: &[String]) -> String {
     let cut = |row: &String| {
         if row.len() > SHOWN_BYTES {
             format!("{row:.SHOWN_BYTES$}... ({} bytes)", row.len())
@@ -227,7 +234,7 @@ fn difference(theirs: &[String], ours: &[String]) -> String {
     };
     let at = theirs.iter().zip(ours).take_while(|(a, b)| a == b).count();
     format!(
-        "row {}: {:?} against {:?}; PostgreSQL: {} rows, only there: {}; Redoubt: {} rows, only there: {}",
+        "row {}: {:?} against {:?}; {they}: {} rows, only there: {}; {we}: {} rows, only there: {}",
         at + 1,
         theirs.get(at).map(cut),
         ours.get(at).map(cut),

@@ -1,5 +1,7 @@
 //! A server under judgement: Redoubt, or PostgreSQL itself as the reference.
 
+mod replicas;
+
 use crate::suite::{Suite, shown};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -42,6 +44,8 @@ pub struct Target {
     /// Further settings.
     pub settings: &'static [&'static str],
     child: Option<Child>,
+    /// Whether that process supervises others.
+    has_members: bool,
 }
 
 impl Target {
@@ -55,6 +59,7 @@ impl Target {
             fsync: false,
             settings: &[],
             child: None,
+            has_members: false,
         }
     }
 
@@ -68,6 +73,7 @@ impl Target {
             fsync: false,
             settings: &[],
             child: None,
+            has_members: false,
         }
     }
 
@@ -111,6 +117,10 @@ impl Target {
 
     /// Starts on the directory that is there.
     pub fn start(&mut self) -> Result<(), String> {
+        self.start_with("")
+    }
+
+    fn start_with(&mut self, arguments: &str) -> Result<(), String> {
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_path());
         let log = log.map_err(|error| format!("{}: {error}", self.log_path().display()))?;
         let data = shown(&self.data());
@@ -135,19 +145,19 @@ impl Target {
                 command
             }
         };
-        command.args(["-D", &data, "-p", &port, "-c", &sockets]);
+        command.args(["-D", &data, "-p", &port, "-c", &sockets]).args(arguments.split_whitespace());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         self.child = Some(command.spawn().map_err(|error| format!("the server: {error}"))?);
-        self.wait_until_ready()
+        self.wait_until_ready(self.port)
     }
 
-    fn wait_until_ready(&mut self) -> Result<(), String> {
+    fn wait_until_ready(&mut self, port: u16) -> Result<(), String> {
         let deadline = Instant::now() + READY_LIMIT;
         while Instant::now() < deadline {
             if !self.is_alive() {
                 return Err(format!("the server ended while starting:\n{}", self.log_tail(20)));
             }
-            if self.sql("postgres", "SELECT 1").is_ok() {
+            if self.sql_at(port, "postgres", "SELECT 1").is_ok() {
                 return Ok(());
             }
             std::thread::park_timeout(Duration::from_millis(50));
@@ -177,19 +187,12 @@ impl Target {
 
     /// Runs one statement through psql.
     pub fn sql(&self, database: &str, sql: &str) -> Result<String, String> {
+        self.sql_at(self.port, database, sql)
+    }
+
+    fn sql_at(&self, port: u16, database: &str, sql: &str) -> Result<String, String> {
         let mut psql = self.suite.program("psql");
-        psql.args([
-            "-X",
-            "-A",
-            "-t",
-            "-q",
-            "-h",
-            "127.0.0.1",
-            "-p",
-            &self.port.to_string(),
-            "-U",
-            "postgres",
-        ]);
+        psql.args(["-X", "-A", "-t", "-q", "-h", "127.0.0.1", "-p", &port.to_string(), "-U", "postgres"]);
         let output = psql.args(["-d", database, "-c", sql]).output().map_err(|error| error.to_string())?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_string();
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
@@ -209,8 +212,14 @@ impl Target {
     /// Ends the process as a power failure does. PostgreSQL's children see that their parent is gone.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // A process that has already ended is as good.
-            let _gone = child.kill();
+            // A supervisor is asked to stop, or its members would still have the directory and the ports at the next start.
+            let is_stopping = std::mem::take(&mut self.has_members)
+                && matches!(child.try_wait(), Ok(None))
+                && run(Command::new("kill").args(["-INT", &child.id().to_string()])).is_ok();
+            if !is_stopping {
+                // A process that has already ended is as good.
+                let _gone = child.kill();
+            }
             let _reaped = child.wait();
         }
     }

@@ -7,12 +7,14 @@
 //! `--replay file` plays and shortens a script that the generator `migrations` has printed.
 //!
 //! On version 15, every third seed starts Redoubt on a directory of an earlier release. With `--directory file.tar.zst`,
-//! every seed starts on that one.
+//! every seed starts on that one. Otherwise the seeds 1, 4, 7 and so on also ask a reader and a standby.
 
-use redoubt_conformance::generators::{self, Generator, OLD_DIRECTORIES, OUR_SETTINGS, Servers};
+use redoubt_conformance::generators::{
+    self, Generator, OLD_DIRECTORIES, OUR_SETTINGS, ReplicaPorts, Servers,
+};
 use redoubt_conformance::{
     BothExecutors, COUNTING_WORK, Suite, Tally, Target, compare_work, old_directory, readable_copy,
-    redoubt_binary, scratch_dir, unused_port,
+    redoubt_binary, scratch_dir, unused_port, unused_ports,
 };
 use std::ops::Range;
 use std::path::PathBuf;
@@ -31,6 +33,14 @@ struct Options {
     script: Option<String>,
     directory: Option<PathBuf>,
     settings: Vec<&'static str>,
+}
+
+/// What Redoubt starts as.
+enum Layout {
+    New,
+    WithReplicas,
+    /// On this packed directory.
+    Old(PathBuf),
 }
 
 fn main() -> ExitCode {
@@ -87,7 +97,12 @@ fn run(options: &Options) -> Result<bool, String> {
     let home = scratch_dir("differential");
     let mut theirs =
         Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
-    let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
+    let mut ours = Target::redoubt(
+        &suite,
+        redoubt_binary(),
+        home.join("redoubt"),
+        unused_ports(Target::PORTS_WITH_READER),
+    );
     theirs.settings = COUNTING_WORK;
     let proxy = options
         .in_both_executors
@@ -98,37 +113,35 @@ fn run(options: &Options) -> Result<bool, String> {
     let mut clean = true;
     let mut on_new_servers = |name: &str,
                               settings: &[&'static str],
-                              directory: Option<PathBuf>,
+                              layout: Layout,
                               work: &dyn Fn(&Servers) -> Result<Tally, String>| {
         ours.settings = [COUNTING_WORK, OUR_SETTINGS, settings, &options.settings[..]].concat().leak();
         theirs.start_fresh()?;
-        match directory {
-            Some(packed) => {
-                println!("{name}: on {}", packed.display());
-                ours.start_from(&packed)?;
-            }
-            None => ours.start_fresh()?,
-        }
+        let (_standby, replicas) = start(&mut ours, name, layout)?.unzip();
         proxy.iter().for_each(|proxy| proxy.begin(name));
         let check_integrity = &|options: &[String]| ours.check_integrity(options);
-        let tally = work(&Servers { our_port, their_port: theirs.port, suite: &suite, check_integrity });
+        let tally =
+            work(&Servers { our_port, their_port: theirs.port, replicas, suite: &suite, check_integrity });
         tally
             .map(|tally| report(name, &tally))
             .and_then(|is_clean| compare_work(&ours, &theirs).map(|work| print!("{work}")).map(|()| is_clean))
             .map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))
     };
     if let Some(script) = &options.script {
-        clean = on_new_servers("replay", &[], options.directory.clone(), &|servers| {
-            generators::replay(servers, script)
-        })?;
+        clean = on_new_servers(
+            "replay",
+            &[],
+            options.directory.clone().map_or(Layout::New, Layout::Old),
+            &|servers| generators::replay(servers, script),
+        )?;
     } else {
         for generator in &options.generators {
             let (started, cases) = (Instant::now(), options.cases.unwrap_or(generator.cases));
             let is_due = |seed: &u64| *seed < options.seeds.end || started.elapsed() < options.at_least;
             for seed in (options.seeds.start..).take_while(is_due) {
                 let name = format!("{}, seed {seed}", generator.name);
-                let directory = options.directory.clone().or_else(|| directory_of(seed, &suite));
-                clean &= on_new_servers(&name, settings_of(seed), directory, &|servers| {
+                let layout = options.directory.clone().map_or_else(|| layout_of(seed, &suite), Layout::Old);
+                clean &= on_new_servers(&name, settings_of(seed), layout, &|servers| {
                     Ok(generator.run_and_check(servers, seed, cases))
                 })?;
             }
@@ -151,9 +164,26 @@ fn settings_of(seed: u64) -> &'static [&'static str] {
     if seed % 4 == 1 { &["redoubt.verify_plans=off"] } else { &[] }
 }
 
-fn directory_of(seed: u64, suite: &Suite) -> Option<PathBuf> {
-    (seed % 3 == 2 && suite.major == 15)
-        .then(|| old_directory(OLD_DIRECTORIES[seed as usize / 3 % OLD_DIRECTORIES.len()]))
+fn layout_of(seed: u64, suite: &Suite) -> Layout {
+    match seed % 3 {
+        1 => Layout::WithReplicas,
+        2 if suite.major == 15 => {
+            Layout::Old(old_directory(OLD_DIRECTORIES[seed as usize / 3 % OLD_DIRECTORIES.len()]))
+        }
+        _ => Layout::New,
+    }
+}
+
+/// Returns the standby, if there is one.
+fn start(ours: &mut Target, name: &str, layout: Layout) -> Result<Option<(Target, ReplicaPorts)>, String> {
+    match layout {
+        Layout::New => ours.start_fresh().map(|()| None),
+        Layout::WithReplicas => ours.start_with_replicas().map(Some),
+        Layout::Old(packed) => {
+            println!("{name}: on {}", packed.display());
+            ours.start_from(&packed).map(|()| None)
+        }
+    }
 }
 
 fn report(name: &str, tally: &Tally) -> bool {
@@ -169,7 +199,11 @@ fn report(name: &str, tally: &Tally) -> bool {
         tally.unordered,
         tally.different.len()
     );
-    let aged = Vec::from_iter(tally.aged.iter().map(|(kind, steps)| format!("{kind} {steps}")));
-    println!("ageing: {}", aged.join(", "));
+    for (heading, counts) in [("ageing", &tally.aged), ("replicas", &tally.on_replicas)] {
+        let counts = Vec::from_iter(counts.iter().map(|(kind, count)| format!("{kind} {count}")));
+        if !counts.is_empty() {
+            println!("{heading}: {}", counts.join(", "));
+        }
+    }
     tally.different.is_empty()
 }

@@ -4,7 +4,7 @@
 
 use super::ageing::steps::{STRICT_POLICIES, WIDER_INTEGERS};
 use super::ageing::{REPLAN, TRIGGER_LOG, are_both_violations};
-use super::{Ageing, Generator, Servers, Switches};
+use super::{Ageing, Generator, Replicas, Servers, Switches};
 use crate::Dice;
 use crate::raw_client::Message;
 use crate::side_by_side::{Answers, SideBySide, Tally, ask_rows, compare, sorted_rows};
@@ -49,6 +49,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
         TABLES.iter().map(read).collect::<String>() + "DELETE FROM audit RETURNING *; " + TRIGGER_LOG;
     ageing.age_each(&["source"], tally)?;
     let mut switches = Switches::new(servers, seed);
+    let mut replicas = Replicas::new(servers, seed)?;
     while tally.total() < cases {
         let mut history = switches.draw() + &changes.refill();
         both.execute(&switches.reset())?;
@@ -86,6 +87,8 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
                 break;
             }
         }
+        TABLES.iter().chain(VIEWS).for_each(|name| replicas.note(&format!("TABLE {name}"), sorted_rows));
+        replicas.round(&[changes.aged], tally)?;
     }
     ageing.unsubscribe(tally)
 }

@@ -8,7 +8,7 @@ mod statements;
 use super::ageing::TRIGGER_LOG;
 use super::ageing::steps::WIDER_INTEGERS;
 use super::session::Session;
-use super::{Ageing, Generator, Servers, Switches};
+use super::{Ageing, Generator, Replicas, Servers, Switches};
 use crate::dice::Dice;
 use crate::side_by_side::{Answers, SideBySide, Tally, compare, error_of, rows_and_tags, sorted_rows};
 use statements::Subject;
@@ -26,6 +26,7 @@ struct Run {
     observer: SideBySide,
     /// Each of the two sessions, with PostgreSQL and with Redoubt.
     sessions: [[Session; 2]; 2],
+    replicas: Replicas,
     /// The steps of the current case.
     script: Vec<String>,
     /// The first outcome of the case that was not the same.
@@ -35,7 +36,8 @@ struct Run {
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
     let observer = SideBySide::new(servers, TABLES)?;
     let sessions = [(); 2].map(|()| [servers.their_port, servers.our_port].map(Session::open));
-    let mut run = Run { observer, sessions, script: Vec::new(), verdict: Answers::Same };
+    let replicas = Replicas::new(servers, seed)?;
+    let mut run = Run { observer, sessions, replicas, script: Vec::new(), verdict: Answers::Same };
     let (mut seeds, mut ageing) = (Dice::new(seed), Ageing::new(servers, seed, &[&WIDER_INTEGERS])?);
     ageing.age_each(&["member", "rate"], tally)?;
     let mut switches = Switches::new(servers, seed);
@@ -75,13 +77,14 @@ impl Run {
                 !self.step(who, &statement, if dice.in_hundred(85) { "COMMIT" } else { "ROLLBACK" })?;
             who ^= usize::from(dice.in_hundred(75));
         }
+        self.replicas.ask_now(&subject.contents(), "beside interleaved transactions", &self.script, tally)?;
         for who in [who, 1 - who] {
             self.step(who, "COMMIT", "COMMIT")?;
         }
         let contents = format!("{}; {TRIGGER_LOG}", subject.contents());
         let tables = self.observer.ask(&contents, sorted_rows)?;
         self.verdict.keep_first(&contents, tables);
-        Ok(())
+        self.replicas.ask_now(&subject.contents(), "after interleaved transactions", &self.script, tally)
     }
 
     /// Runs a statement on both servers. If it waits, the other session runs `release`; says whether it did.

@@ -1,7 +1,7 @@
 //! Joins, groupings and changes over tables with random bounds. Redoubt mostly works partition by partition; PostgreSQL never does.
 
 use super::ageing::steps::WIDER_INTEGERS;
-use super::{Ageing, Generator, Servers};
+use super::{Ageing, Generator, Replicas, Servers};
 use crate::Tally;
 use crate::dice::Dice;
 use crate::raw_client::RawClient;
@@ -30,7 +30,11 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     let [mut theirs, mut ours] = [servers.their_port, servers.our_port].map(RawClient::session);
     let mut ageing = Ageing::new(servers, seed, &[&WIDER_INTEGERS])?;
     let (mut schema, mut key) = (String::new(), "");
+    let mut replicas = Replicas::new(servers, seed)?;
     for number in 0..cases {
+        if number % QUERIES_PER_AGEING == 0 {
+            replicas.round(&TABLES, tally)?;
+        }
         if number % QUERIES_PER_SCHEMA == 0 {
             let strategy = *dice.pick(&["RANGE", "RANGE", "LIST", "HASH"]);
             key = *dice.pick(&["@a", "@a", "@a", "abs(@a)", "coalesce(@a, 0)"]);
@@ -49,7 +53,9 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
         let query = format!("SET LOCAL ROLE {}; {}", ageing.role(), statement(dice, key));
         let answers = compare(&theirs.query(&query), &ours.query(&format!("{settings}{query}")), rows);
         tally.record(&format!("{schema}\n{settings}{query}"), answers);
+        replicas.note(&(settings + &query), rows);
     }
+    replicas.round(&TABLES, tally)?;
     ageing.unsubscribe(tally)
 }
 

@@ -1,7 +1,7 @@
 //! The same query another way. PostgreSQL answers it plainly, for three sets of values; Redoubt has to give those rows
 //! however it is asked.
 
-use super::{Ageing, Generator, Servers, Switches};
+use super::{Ageing, Generator, Replicas, Servers, Switches};
 use crate::dice::Dice;
 use crate::random_queries::{NESTED_TABLES, NULL_TEST, RandomQueries, TABLES};
 use crate::raw_client::{Message, RawClient};
@@ -58,14 +58,18 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     let (mut queries, mut dice) = (RandomQueries::new(seed), Dice::new(seed));
     let mut switches = Switches::new(servers, seed);
     let mut ageing = Ageing::new(servers, seed, &[])?;
+    let mut replicas = Replicas::new(servers, seed)?;
     ageing.age_each(NESTED_TABLES, tally)?;
     for number in 0..cases {
         if number % CASES_PER_AGEING == 0 {
+            replicas.round(NESTED_TABLES, tally)?;
             ageing.age_one_of(NESTED_TABLES, tally)?;
         }
         let role = format!("SET ROLE {}", ageing.role());
         both.execute(&role)?;
         let (query, values) = (queries.parameterized(), [(); 3].map(|()| values(&mut dice)));
+        let prepared = format!("PREPARE p(int, int, int[]) AS {query}; EXECUTE p({})", values[0].join(", "));
+        replicas.note(&format!("{role}; {prepared}"), sorted_rows);
         let phrasings = phrasings(&query, &values, &mut switches, &mut dice);
         // PostgreSQL 15 takes `(x = ANY ('{}')) IS FALSE` to reject NULLs. It does not look into a COALESCE.
         let opaque = query.replace(NULL_TEST, "coalesce");
@@ -86,6 +90,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
         ask(&mut both.ours, "DEALLOCATE ALL")?;
         tally.record(&case, answers);
     }
+    replicas.round(NESTED_TABLES, tally)?;
     ageing.unsubscribe(tally)
 }
 

@@ -9,7 +9,7 @@ mod round;
 mod templates;
 
 use super::ageing::{PROGRAM_LIMIT_EXCEEDED, are_both_violations};
-use super::{Ageing, Generator, Servers, Switches};
+use super::{Ageing, Generator, Replicas, Servers, Switches};
 use crate::Tally;
 use crate::dice::Dice;
 use crate::raw_client::Message;
@@ -35,6 +35,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     both.theirs.query(PLAIN_PLANS);
     let (mut dice, mut ageing) = (Dice::new(seed), Ageing::new(servers, seed, &[])?);
     let mut switches = Switches::new(servers, seed);
+    let mut replicas = Replicas::new(servers, seed)?;
     for (first, family) in (0..cases).step_by(ROUND_CASES).zip(FAMILIES.iter().cycle()) {
         let mut round = Round::new(family, &mut dice);
         let tables = round.tables();
@@ -48,7 +49,9 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
             let (statement, settings) = (round.statement(), settings(round.dice) + &switches.draw());
             let (asked, answers) = ask(&mut both, &role, &statement, &settings)?;
             tally.record(&format!("{asked}\n  after: {tables}"), answers);
+            replicas.note(&format!("{role}{settings}{statement}"), sorted_rows);
         }
+        replicas.round(&TABLES, tally)?;
         ageing.unsubscribe(tally)?;
         servers.record_damage(tally, &tables, &TABLES);
         tally.past.clear();

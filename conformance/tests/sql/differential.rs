@@ -4,6 +4,7 @@
 use redoubt_conformance::generators::{self, OLD_DIRECTORIES, OUR_SETTINGS, Servers};
 use redoubt_conformance::{
     Suite, Tally, Target, old_directory, readable_copy, redoubt_binary, scratch_dir, unused_port,
+    unused_ports,
 };
 
 const SEED: u64 = 7;
@@ -85,6 +86,33 @@ fn old_directories_take_every_kind_of_write() {
     }
 }
 
+#[test]
+fn a_reader_and_a_standby_answer_as_the_writer() {
+    let Some(pair) = Pair::of(15) else { return };
+    let counts = Pair { has_replicas: true, ..pair }.check("partitions", 20, None).on_replicas;
+    for kind in [
+        "beside an open transaction",
+        "beside a prepared transaction",
+        "after a commit",
+        "after an asynchronous commit",
+        "after a rollback",
+        "in an earlier snapshot",
+        "blocks from the reader's cache",
+        "blocks from the standby's cache",
+    ] {
+        assert!(counts.get(kind) > Some(&0), "{kind}: {counts:?}");
+    }
+}
+
+#[test]
+fn a_slice_of_each_on_replicas() {
+    let Some(mut pair) = Pair::of(15) else { return };
+    pair.has_replicas = true;
+    for generator in generators::ALL {
+        assert!(!pair.check(generator.name, 10, None).on_replicas.is_empty(), "{}", generator.name);
+    }
+}
+
 fn check(name: &str) {
     if let Some(mut pair) = Pair::of(15) {
         pair.check(name, 1, None);
@@ -95,6 +123,7 @@ struct Pair {
     suite: Suite,
     theirs: Target,
     ours: Target,
+    has_replicas: bool,
 }
 
 impl Pair {
@@ -103,22 +132,30 @@ impl Pair {
         let home = scratch_dir("differential");
         let copy = readable_copy(&suite, &home).expect("a copy of the suite");
         let theirs = Target::postgres(&copy, &[], home.join("postgresql"), unused_port());
-        let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
+        let mut ours = Target::redoubt(
+            &suite,
+            redoubt_binary(),
+            home.join("redoubt"),
+            unused_ports(Target::PORTS_WITH_READER),
+        );
         ours.settings = OUR_SETTINGS;
-        Some(Pair { suite, theirs, ours })
+        Some(Pair { suite, theirs, ours, has_replicas: false })
     }
 
     /// Runs one in `divisor` of the generator's usual cases, in a new directory or a recorded one.
     fn check(&mut self, name: &str, divisor: usize, directory: Option<&str>) -> Tally {
-        let Pair { suite, theirs, ours } = self;
+        let Pair { suite, theirs, ours, has_replicas } = self;
         theirs.start_fresh().expect("PostgreSQL starts");
-        match directory {
-            Some(name) => ours.start_from(&old_directory(name)).expect("Redoubt opens it"),
-            None => ours.start_fresh().expect("Redoubt starts"),
-        }
+        let started = match directory {
+            Some(name) => ours.start_from(&old_directory(name)).map(|()| None),
+            None if *has_replicas => ours.start_with_replicas().map(Some),
+            None => ours.start_fresh().map(|()| None),
+        };
+        let (_standby, replicas) = started.expect("Redoubt starts").unzip();
         let generator = generators::named(name).expect("a generator");
         let check_integrity = &|options: &[String]| ours.check_integrity(options);
-        let servers = Servers { our_port: ours.port, their_port: theirs.port, suite, check_integrity };
+        let servers =
+            Servers { our_port: ours.port, their_port: theirs.port, replicas, suite, check_integrity };
         let tally = generator.run_and_check(&servers, SEED, generator.cases / divisor);
         let different: Vec<String> =
             tally.different.iter().map(|(case, what)| format!("{what}\n  {case}")).collect();

@@ -1,0 +1,284 @@
+//! A generator's queries again on a reader and on a standby, which have to answer as the writer's row executor does.
+//!
+//! The generator notes its queries. Before their tables change, it calls for a round: one transaction takes rows out of some
+//! tables, and a second puts them back. The replicas are asked while each is open or prepared, and when it has ended.
+
+mod transaction;
+
+use super::Servers;
+use super::ageing::REPLAN;
+use crate::dice::Dice;
+use crate::raw_client::{Message, RawClient};
+use crate::side_by_side::{
+    Answers, Rows, SETTINGS, SideBySide, Tally, ask_rows, compare_named, error_of, sorted_rows,
+};
+use transaction::{ASYNCHRONOUS, COMMITS, Ending, ROLLBACKS, Table};
+
+const BY_ROWS: &str = "SET LOCAL redoubt.executor = row; ";
+const BY_COLUMNS: &str = "SET LOCAL redoubt.executor = datafusion; ";
+/// For a query that DataFusion cannot run whole.
+const PARTLY_BY_COLUMNS: &str = "SET LOCAL redoubt.datafusion_above_cost = 0; ";
+/// Makes all earlier records durable, also those of open transactions.
+const MARK: &str = "COMMENT ON SCHEMA replicas IS 'a mark'";
+const TABLES_PER_ROUND: usize = 3;
+/// A round stops at least so often, and a query is asked at one stop in so many.
+const STOPS: usize = 4;
+/// The column cache takes a changed block in only after eight scans have read its page.
+const SCANS_UNTIL_CACHED: usize = 9;
+const ALL_TABLES: &str = "SELECT oid::regclass FROM pg_class \
+    WHERE relkind IN ('r', 'm') AND relispopulated AND relpersistence <> 't' AND oid >= 16384";
+
+/// Where Redoubt's replicas listen.
+#[derive(Clone, Copy)]
+pub struct ReplicaPorts {
+    /// A reader on the writer's volume.
+    pub reader: u16,
+    /// A standby that follows its archive.
+    pub standby: u16,
+}
+
+/// Without replicas it does nothing.
+pub(super) struct Replicas(Option<Sessions>);
+
+struct Sessions {
+    /// For the transactions. PostgreSQL runs them too, so that the tables stay alike.
+    changing: SideBySide,
+    writer: RawClient,
+    reader: RawClient,
+    standby: RawClient,
+    /// Of the reader too. It keeps a snapshot while a transaction ends.
+    lingering: RawClient,
+    dice: Dice,
+    /// What the generator has noted since the last round.
+    queries: Vec<Query>,
+    /// The whole tables that the round changes. They are read at every stop, so that the column cache has them.
+    scans: Vec<Query>,
+    stops: usize,
+    /// The round's statements so far.
+    script: String,
+}
+
+#[derive(Clone)]
+struct Query {
+    text: String,
+    rows: Rows,
+}
+
+impl Replicas {
+    pub(super) fn new(servers: &Servers, seed: u64) -> Result<Replicas, String> {
+        servers.replicas.map(|ports| Sessions::open(servers, ports, seed)).transpose().map(Replicas)
+    }
+
+    /// Keeps a query, with its settings, for the next round. Statements that write are left out there.
+    pub(super) fn note(&mut self, text: &str, rows: Rows) {
+        if let Some(sessions) = &mut self.0 {
+            sessions.queries.push(Query { text: text.into(), rows });
+        }
+    }
+
+    /// Asks the noted queries while some of these tables change. No other session may be in a transaction.
+    pub(super) fn round(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
+        let sessions = self.0.as_mut().filter(|sessions| !sessions.queries.is_empty());
+        sessions.map_or(Ok(()), |sessions| sessions.round(tables, tally))
+    }
+
+    /// Asks one query beside a generator's own transactions, which `script` has led to. They may lock no table exclusively.
+    pub(super) fn ask_now(
+        &mut self,
+        text: &str,
+        state: &'static str,
+        script: &[String],
+        tally: &mut Tally,
+    ) -> Result<(), String> {
+        let Some(sessions) = &mut self.0 else { return Ok(()) };
+        (sessions.scans, sessions.script) =
+            (vec![Query { text: text.into(), rows: sorted_rows }], script.join("\n"));
+        sessions.stop(state, tally)
+    }
+
+    /// Compares all tables that a generator has left.
+    pub(super) fn compare_tables(self, tally: &mut Tally) -> Result<(), String> {
+        let Some(mut sessions) = self.0 else { return Ok(()) };
+        let tables = ask_rows(&mut sessions.writer, ALL_TABLES)?;
+        let texts = tables.iter().map(|table| format!("TABLE ONLY {table}")).chain([ALL_TABLES.into()]);
+        sessions.scans = texts.map(|text| Query { text, rows: sorted_rows }).collect();
+        sessions.stop("at the end", tally)
+    }
+}
+
+impl Sessions {
+    fn open(servers: &Servers, ports: ReplicaPorts, seed: u64) -> Result<Sessions, String> {
+        let session = |port, settings: &str, in_recovery| {
+            let mut client = RawClient::session(port);
+            let role = ask_rows(&mut client, &format!("{SETTINGS}; {settings}SELECT pg_is_in_recovery()"))?;
+            if role == [in_recovery] { Ok(client) } else { Err(format!("port {port} has another role")) }
+        };
+        let mut changing = SideBySide::new(servers, "CREATE SCHEMA IF NOT EXISTS replicas")?;
+        changing.execute("RESET statement_timeout; SET TimeZone = 'UTC'")?;
+        // Nothing else waits for the reader.
+        let on_reader = || session(ports.reader, "SET redoubt.read_consistency = session; ", "t");
+        Ok(Sessions {
+            changing,
+            writer: session(servers.our_port, "", "f")?,
+            reader: on_reader()?,
+            standby: session(ports.standby, "", "t")?,
+            lingering: on_reader()?,
+            dice: Dice::new(seed ^ (2 << 32)),
+            queries: Vec::new(),
+            scans: Vec::new(),
+            stops: 0,
+            script: String::new(),
+        })
+    }
+
+    fn round(&mut self, names: &[&str], tally: &mut Tally) -> Result<(), String> {
+        let (mut names, mut tables) = (names.to_vec(), Vec::new());
+        while tables.len() < TABLES_PER_ROUND && !names.is_empty() {
+            let name = names.swap_remove(self.dice.roll(names.len()));
+            tables.push(Table::set_rows_aside(&mut self.changing, name, &mut self.dice)?);
+        }
+        self.scans =
+            tables.iter().flat_map(Table::scans).map(|text| Query { text, rows: sorted_rows }).collect();
+        self.changing.theirs.query(REPLAN);
+        let removal = String::from_iter(tables.iter().map(|table| table.removal(&mut self.dice)));
+        if self.dice.in_hundred(40) {
+            self.transact(&removal, ROLLBACKS, tally)?;
+        }
+        if self.transact(&removal, COMMITS, tally)? {
+            self.transact(&String::from_iter(tables.iter().map(Table::insertion)), COMMITS, tally)?;
+        }
+        while self.stops < STOPS {
+            self.stop("beside no transaction", tally)?;
+        }
+        for (name, client) in [
+            ("blocks from the reader's cache", &mut self.reader),
+            ("blocks from the standby's cache", &mut self.standby),
+        ] {
+            let hits =
+                ask_rows(client, "SELECT coalesce(sum(blks_hit), 0) FROM redoubt_column_cache()")?.concat();
+            let most = tally.on_replicas.entry(name).or_default();
+            *most = hits.parse::<usize>().map_err(|error| format!("{name}: {error}"))?.max(*most);
+        }
+        tally.past.push(std::mem::take(&mut self.script));
+        (self.queries, self.stops) = (Vec::new(), 0);
+        self.changing.execute(&String::from_iter(tables.iter().map(Table::clean_up)))
+    }
+
+    /// Returns false if the tables' constraints refuse the change.
+    fn transact(&mut self, change: &str, endings: &[Ending], tally: &mut Tally) -> Result<bool, String> {
+        let begin = format!("BEGIN; {change}SET CONSTRAINTS ALL IMMEDIATE");
+        if self.changing.answers(&begin)?.iter().any(|answer| error_of(answer).is_some()) {
+            return self.changing.execute("ROLLBACK").map(|()| false);
+        }
+        self.script += &format!("{begin}; ");
+        self.stop("beside an open transaction", tally)?;
+        // One table is offered to the caches with the open transaction's rows. The others keep their older columns there.
+        for client in [&mut self.reader, &mut self.standby] {
+            (0..SCANS_UNTIL_CACHED).try_for_each(|_| ask(client, BY_COLUMNS, &self.scans[0]).map(drop))?;
+        }
+        ask_rows(&mut self.lingering, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT; SAVEPOINT asking")?;
+        let scans = self.scans.clone();
+        let before =
+            scans.iter().map(|scan| ask(&mut self.writer, BY_ROWS, scan)).collect::<Result<Vec<_>, _>>()?;
+        for (statement, state) in *self.dice.pick(endings) {
+            self.script += &format!("{statement}; ");
+            self.changing.execute(statement)?;
+            if *state == ASYNCHRONOUS {
+                // Before anything else makes the commit durable.
+                let found = ask(&mut self.reader, BY_ROWS, &scans[0])?;
+                let expected = ask(&mut self.writer, BY_ROWS, &scans[0])?;
+                self.judge(state, ("the reader", BY_ROWS), &scans[0], [&expected, &found], tally);
+            }
+            self.stop(state, tally)?;
+        }
+        for (scan, expected) in scans.iter().zip(&before) {
+            for executor in [BY_ROWS, BY_COLUMNS] {
+                let found = self.lingering.query(&format!("ROLLBACK TO asking; {executor}{}", scan.text));
+                self.judge(
+                    "in an earlier snapshot",
+                    ("the reader", executor),
+                    scan,
+                    [expected, &found],
+                    tally,
+                );
+            }
+        }
+        ask_rows(&mut self.lingering, "ROLLBACK").map(|_| true)
+    }
+
+    /// Brings the replicas to where the writer is, and asks the scans and a share of the queries.
+    fn stop(&mut self, state: &'static str, tally: &mut Tally) -> Result<(), String> {
+        let unlimited = "SET LOCAL statement_timeout = 0";
+        ask_rows(&mut self.writer, &format!("{unlimited}; {MARK}"))?;
+        let lsn = ask_rows(&mut self.writer, &format!("{unlimited}; SELECT pg_switch_wal()"))?.concat();
+        for statement in ["RESET statement_timeout", &format!("WAIT FOR LSN '{lsn}'"), SETTINGS] {
+            ask_rows(&mut self.standby, statement)?;
+        }
+        let share = self.queries.iter().skip(self.stops % STOPS).step_by(STOPS);
+        self.stops += 1;
+        for query in Vec::from_iter(self.scans.iter().chain(share).cloned()) {
+            let expected = ask(&mut self.writer, BY_ROWS, &query)?;
+            // It writes, or is refused.
+            if error_of(&expected).is_some() {
+                continue;
+            }
+            let answers = [
+                ("the reader", in_both_executors(&mut self.reader, &query)?),
+                ("the standby", in_both_executors(&mut self.standby, &query)?),
+            ];
+            for (name, answers) in answers {
+                for (executor, found) in answers {
+                    self.judge(state, (name, executor), &query, [&expected, &found], tally);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn judge(
+        &self,
+        state: &'static str,
+        (name, executor): (&str, &str),
+        query: &Query,
+        [expected, found]: [&[Message]; 2],
+        tally: &mut Tally,
+    ) {
+        let outcome = match compare_named(["the writer", name], expected, found, query.rows) {
+            Answers::Same => state,
+            Answers::Unsupported(_) if executor == BY_COLUMNS => return,
+            Answers::Different(what) | Answers::Unsupported(what) => {
+                let case = format!("on {name}, {state}: {executor}{}\n  after: {}", query.text, self.script);
+                return tally.record(&case, Answers::Different(what));
+            }
+            Answers::Refused | Answers::TimedOut | Answers::Unordered => "not compared",
+        };
+        *tally.on_replicas.entry(outcome).or_default() += 1;
+    }
+}
+
+/// Each answer with the setting that has led to it.
+fn in_both_executors(
+    client: &mut RawClient,
+    query: &Query,
+) -> Result<[(&'static str, Vec<Message>); 2], String> {
+    let mut in_executor = |executor| ask(client, executor, query).map(|answer| (executor, answer));
+    let mut by_columns = in_executor(BY_COLUMNS)?;
+    if error_of(&by_columns.1).is_some_and(|error| error.starts_with("0A000")) {
+        by_columns = in_executor(PARTLY_BY_COLUMNS)?;
+    }
+    Ok([by_columns, in_executor(BY_ROWS)?])
+}
+
+fn ask(client: &mut RawClient, executor: &str, query: &Query) -> Result<Vec<Message>, String> {
+    let answer = client.query(&format!("BEGIN READ ONLY; {executor}{}", query.text));
+    if answer.last().is_none_or(|last| last.kind != b'Z') {
+        return Err(format!(
+            "a server closed the connection with {:?} on: {}",
+            error_of(&answer),
+            query.text
+        ));
+    }
+    // A rollback does not undo a PREPARE.
+    client.query(if query.text.contains("PREPARE ") { "ROLLBACK; DEALLOCATE ALL" } else { "ROLLBACK" });
+    Ok(answer)
+}

@@ -1,0 +1,88 @@
+//! The transactions beside which replicas are asked. They fit any table, and two of them leave its rows as they were, but
+//! for what its triggers and keys do.
+
+use crate::dice::Dice;
+use crate::side_by_side::{SideBySide, rows};
+
+/// Statements that end a transaction, each with the state that it leads to.
+pub(super) type Ending = &'static [(&'static str, &'static str)];
+
+pub(super) const ASYNCHRONOUS: &str = "after an asynchronous commit";
+const PREPARE: (&str, &str) = ("PREPARE TRANSACTION 'replicas'", "beside a prepared transaction");
+
+pub(super) const COMMITS: &[Ending] = &[
+    &[("COMMIT", "after a commit")],
+    &[("SET LOCAL synchronous_commit = off; COMMIT", ASYNCHRONOUS)],
+    &[PREPARE, ("COMMIT PREPARED 'replicas'", "after a commit")],
+];
+pub(super) const ROLLBACKS: &[Ending] =
+    &[&[("ROLLBACK", "after a rollback")], &[PREPARE, ("ROLLBACK PREPARED 'replicas'", "after a rollback")]];
+
+const MOST_ROWS: usize = 8;
+
+/// A table of which a few rows have a copy in the schema `replicas`.
+pub(super) struct Table {
+    name: String,
+    /// Without the tables that inherit from it, whose rows would come back to the wrong one.
+    own_rows: String,
+    /// Those that can be written.
+    columns: Vec<String>,
+    /// Chooses those rows.
+    condition: String,
+}
+
+impl Table {
+    pub(super) fn set_rows_aside(
+        both: &mut SideBySide,
+        name: &str,
+        dice: &mut Dice,
+    ) -> Result<Table, String> {
+        let mut ask = |query: String| rows(&both.theirs.query(&query));
+        let columns = ask(format!(
+            "SELECT quote_ident(attname) FROM pg_attribute \
+             WHERE attrelid = '{name}'::regclass AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum"
+        ));
+        let is_partitioned =
+            ask(format!("SELECT relkind FROM pg_class WHERE oid = '{name}'::regclass")) == ["p"];
+        let (own_rows, list) =
+            (format!("{}{name}", if is_partitioned { "" } else { "ONLY " }), columns.join(", "));
+        let hash = format!("md5(concat(ROW({list}), {})) COLLATE \"C\"", dice.roll(1000));
+        let last =
+            ask(format!("SELECT {hash} FROM {own_rows} ORDER BY 1 LIMIT {}", 1 + dice.roll(MOST_ROWS))).pop();
+        let condition = format!("{hash} <= '{}'", last.unwrap_or_default());
+        both.execute(&format!(
+            "CREATE TABLE replicas.{name} AS SELECT {list} FROM {own_rows} WHERE {condition}"
+        ))?;
+        Ok(Table { name: name.into(), own_rows, columns, condition })
+    }
+
+    /// DataFusion can run the first whatever the other columns are. The second goes through an index, if there is one.
+    pub(super) fn scans(&self) -> [String; 2] {
+        let (name, first) = (&self.name, &self.columns[0]);
+        [
+            format!("SELECT {first} FROM {name}"),
+            format!("SET LOCAL enable_seqscan = off; SELECT {first} FROM {name} ORDER BY 1"),
+        ]
+    }
+
+    pub(super) fn removal(&self, dice: &mut Dice) -> String {
+        let Table { own_rows, condition, columns, .. } = self;
+        let (delete, column) = (format!("DELETE FROM {own_rows} WHERE {condition}; "), dice.pick(columns));
+        let update = format!("UPDATE {own_rows} SET {column} = {column} WHERE {condition}; ");
+        match dice.roll(5) {
+            0 => update + &delete,
+            1 => format!("SAVEPOINT s; {delete}RELEASE s; "),
+            2 => format!("{delete}SAVEPOINT s; {}ROLLBACK TO s; ", self.insertion()),
+            _ => delete,
+        }
+    }
+
+    pub(super) fn insertion(&self) -> String {
+        let (name, list) = (&self.name, self.columns.join(", "));
+        format!("INSERT INTO {name} ({list}) OVERRIDING SYSTEM VALUE TABLE replicas.{name}; ")
+    }
+
+    pub(super) fn clean_up(&self) -> String {
+        format!("DROP TABLE replicas.{}; ", self.name)
+    }
+}

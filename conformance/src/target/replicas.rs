@@ -1,0 +1,40 @@
+//! Redoubt with a reader and a standby.
+
+use super::{Kind, Target, run};
+use crate::generators::ReplicaPorts;
+use crate::ports::unused_port;
+use std::process::Command;
+
+/// A busy machine must cause no failover.
+const WRITER_ARGUMENTS: &str = "--processes --readers=1 --copies=1 -carchive_mode=on \
+    -credoubt.writer_lease_ms=120000 -credoubt.reader_timeout_s=600";
+
+impl Target {
+    /// The ports that [`Target::start_with_replicas`] needs: the cluster address, the reader address and two instances.
+    pub const PORTS_WITH_READER: u16 = 4;
+
+    /// Starts on a fresh directory, with a reader. Returns a standby of it too, which ends when it is dropped.
+    pub fn start_with_replicas(&mut self) -> Result<(Target, ReplicaPorts), String> {
+        let Kind::Redoubt(binary) = &self.kind else { return Err("only Redoubt gets replicas".into()) };
+        let (binary, home) = (binary.clone(), self.home.join("standby"));
+        self.remove_data()?;
+        std::fs::create_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))?;
+        self.has_members = true;
+        self.start_with(WRITER_ARGUMENTS)?;
+        self.sql("postgres", "SELECT pg_switch_wal()")?;
+
+        let mut standby = Target::redoubt(&self.suite, binary.clone(), home, unused_port());
+        standby.settings = self.settings;
+        let mut restore = Command::new(binary);
+        run(restore
+            .args(["restore", "--standby", "--from"])
+            .arg(self.data())
+            .arg("-D")
+            .arg(standby.remove_data()?))?;
+        standby.start()?;
+
+        let ports = ReplicaPorts { reader: self.port + Self::PORTS_WITH_READER - 1, standby: standby.port };
+        self.wait_until_ready(ports.reader)?;
+        Ok((standby, ports))
+    }
+}
