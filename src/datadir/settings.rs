@@ -11,7 +11,7 @@ use redoubt_embedded::EmbeddedOptions;
 use redoubt_io::{Choice, IoMethod};
 use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_protocol::VolumeGeometry;
-use redoubt_session::settings::{DEFINITIONS, Parameter, Settings, Source};
+use redoubt_session::settings::{Parameter, Settings, Source};
 use redoubt_session::{ConfigurationFiles, FileSetting, Unreadable};
 use redoubt_wire::{DEFAULT_HBA_FILE, HbaRules, IdentMaps, Rules, Tls};
 use std::fs;
@@ -205,14 +205,9 @@ fn load_file(settings: &mut Settings, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Any name with a dot may be set, so that a slip in one of ours would go unnoticed.
 pub(crate) fn warn_of_unknown(settings: &Settings) {
-    for name in settings.custom_names().filter(|name| name.starts_with("redoubt.")) {
-        let known = DEFINITIONS.iter().map(|definition| definition.name);
-        let nearest = known.min_by_key(|known| strsim::osa_distance(known, name)).unwrap_or_default();
-        tracing::warn!(
-            "unrecognized configuration parameter \"{name}\" is ignored; the nearest is \"{nearest}\""
-        );
+    for warning in settings.custom_names().filter_map(redoubt_commands::unknown_settings::warning) {
+        tracing::warn!("{}", warning.message());
     }
 }
 

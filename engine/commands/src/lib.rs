@@ -15,4 +15,5 @@ pub mod scram;
 pub mod sequence;
 pub mod steps;
 pub mod table_locks;
+pub mod unknown_settings;
 pub mod vacuum;

@@ -22,6 +22,7 @@ impl LoginRoles {
 impl Session {
     /// Takes the strongest role that is allowed, which RESET returns to. As in PostgreSQL, `session_authorization` is only checked.
     pub(crate) fn finish_login_settings(&mut self, LoginRoles(roles): LoginRoles) -> PgResult<()> {
+        self.warn_of_unknown_login_settings();
         let tx = self.tx();
         let (config, _, source) = self.settings.borrow().row(Parameter::DefaultTextSearchConfig);
         let needs_schema =
@@ -53,5 +54,14 @@ impl Session {
             self.settings.set_fact(parameter, &tx.canonical_setting(Some(parameter), &text)?);
         }
         self.commit().map(drop)
+    }
+
+    /// Slips in the server's own configuration are for its log, and not for every client.
+    fn warn_of_unknown_login_settings(&self) {
+        for name in self.settings.borrow().custom_names() {
+            if !self.instance.settings().custom_names().any(|configured| configured == name) {
+                self.warn_of_unknown_setting(name);
+            }
+        }
     }
 }

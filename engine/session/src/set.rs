@@ -21,6 +21,12 @@ pub enum SystemChange<'a> {
 }
 
 impl Session {
+    pub(crate) fn warn_of_unknown_setting(&self, name: &str) {
+        if let Some(warning) = redoubt_commands::unknown_settings::warning(name) {
+            self.notice(warning);
+        }
+    }
+
     pub(crate) fn set_characteristics(&self, modes: &TransactionModes) -> PgResult<()> {
         let on_off = |on: bool| if on { "on" } else { "off" };
         if let Some(level) = modes.isolation {
@@ -66,6 +72,9 @@ impl Session {
         };
         if !self.tx().has_parameter_privilege(name, redoubt_catalog::acl::Privileges::ALTER_SYSTEM)? {
             return denied(&format!("set parameter \"{name}\""));
+        }
+        if value.is_some() {
+            self.warn_of_unknown_setting(name);
         }
         // In PostgreSQL 15, a custom parameter must be known to the session. What an upgrade has left can be reset.
         let is_word = |part: &str| {

@@ -132,6 +132,7 @@ pub(crate) fn changed_settings_list(
     if let Some(value) = &value {
         known.map_or(Ok(()), |parameter| tx.review_stored_setting(parameter, value))?;
         tx.settings.borrow().clone().set_base(name, value, Source::Database)?;
+        crate::unknown_settings::warning(name).into_iter().for_each(|warning| tx.notice(warning));
     }
     let name = known.map_or(name.as_str(), |parameter| parameter.definition().name);
     if value.is_some() && name.eq_ignore_ascii_case(UNFINISHED_IMPORT) && !tx.facts.superuser() {
