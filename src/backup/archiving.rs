@@ -6,7 +6,7 @@ use crate::datadir::requests::{self, Call};
 use crate::datadir::{config, directory, settings};
 use crate::error::{Error, Result};
 use crate::instance::reports::ArchiverStatus;
-use metrics::{counter, describe_counter, describe_gauge, gauge};
+use metrics::{counter, gauge};
 use redoubt_archive::{
     Archive, ArchiveError, Archiver, CatalogSource, CommitTime, Files, Host, Limits, Location, LogPin,
     Position, Request, Stop, Time,
@@ -31,7 +31,7 @@ pub(crate) const FILES: [&str; 4] = ["postgresql.conf", config::AUTO_FILE, "pg_h
 /// The engine counts time from 2000-01-01.
 pub(crate) const ENGINE_EPOCH: Time = Time(946_684_800_000_000);
 /// Left by a writer that ended before everything was archived. It holds the volume's last LSN.
-const BEHIND_FILE: &str = "archive_behind";
+pub(crate) const BEHIND_FILE: &str = "archive_behind";
 /// After so long, a paused cluster whose archive is behind starts a writer to try again.
 const WAKE_AFTER: Duration = Duration::from_secs(15);
 /// This part of the nodes' log may be pinned. Six nodes may share one, and small commits leave its blocks half empty.
@@ -264,57 +264,27 @@ pub(crate) fn measure() {
     let proven = drills.proven().unwrap_or_default();
     let lag = Time::now().since(status.archived.time);
     let window = status.restorable_from.map_or(Duration::ZERO, |from| status.archived.time.since(from.time));
-    for (name, value, help) in [
-        ("redoubt_archive_lsn", status.archived.lsn.get() as f64, "How far the log is archived."),
-        ("redoubt_archive_lag_seconds", lag.as_secs_f64(), "Time since the archive last held every commit."),
-        (
-            "redoubt_archive_window_seconds",
-            window.as_secs_f64(),
-            "How far back from there any moment can be restored.",
-        ),
-        ("redoubt_archive_bytes", status.bytes as f64, "Size of the archive."),
-        ("redoubt_archive_proven_lsn", proven.lsn.get() as f64, "The newest point that a drill has proven."),
-        (
-            "redoubt_archive_proven_timestamp_seconds",
-            proven.time.0 as f64 / 1e6,
-            "Its time; 0 before the first drill.",
-        ),
-        (
-            "redoubt_archive_drill_interval_seconds",
-            (running.drills.interval)().as_secs_f64(),
-            "How often drills are scheduled; 0 is never.",
-        ),
-        ("redoubt_archive_drill_failed", drills.error.is_some().into(), "1 if the last drill has failed."),
-        (
-            "redoubt_archive_unshared_instances",
-            running.unshared().len() as f64,
-            "Instances that do not see the writer's archive.",
-        ),
+    for (name, value) in [
+        ("redoubt_archive_lsn", status.archived.lsn.get() as f64),
+        ("redoubt_archive_lag_seconds", lag.as_secs_f64()),
+        ("redoubt_archive_window_seconds", window.as_secs_f64()),
+        ("redoubt_archive_bytes", status.bytes as f64),
+        ("redoubt_archive_proven_lsn", proven.lsn.get() as f64),
+        ("redoubt_archive_proven_timestamp_seconds", proven.time.0 as f64 / 1e6),
+        ("redoubt_archive_drill_interval_seconds", (running.drills.interval)().as_secs_f64()),
+        ("redoubt_archive_drill_failed", drills.error.is_some().into()),
+        ("redoubt_archive_unshared_instances", running.unshared().len() as f64),
     ] {
-        describe_gauge!(name, help);
         gauge!(name).set(value);
     }
-    for (name, value, help) in [
-        ("redoubt_archive_failures_total", status.failed_count, "Attempts to archive that failed."),
-        (
-            "redoubt_archive_gaps_total",
-            status.gap_count,
-            "Times that records were gone before they were archived.",
-        ),
-        (
-            "redoubt_archive_throttled_seconds_total",
-            status.throttled.as_secs(),
-            "Time that writers have waited because the archive was behind.",
-        ),
-        (
-            "redoubt_archive_damaged_total",
-            status.damaged_count,
-            "Archived objects that were read back damaged.",
-        ),
-        ("redoubt_archive_repaired_total", status.repaired_count, "Damaged objects that were replaced."),
-        ("redoubt_archive_scrubbed_bytes_total", status.scrubbed_bytes, "What the scrub has read back."),
+    for (name, value) in [
+        ("redoubt_archive_failures_total", status.failed_count),
+        ("redoubt_archive_gaps_total", status.gap_count),
+        ("redoubt_archive_throttled_seconds_total", status.throttled.as_secs()),
+        ("redoubt_archive_damaged_total", status.damaged_count),
+        ("redoubt_archive_repaired_total", status.repaired_count),
+        ("redoubt_archive_scrubbed_bytes_total", status.scrubbed_bytes),
     ] {
-        describe_counter!(name, help);
         counter!(name).absolute(value);
     }
 }

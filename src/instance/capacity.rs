@@ -22,7 +22,6 @@ pub(crate) fn start(pool: &BufferPool, host: &Host, settings: &Settings) -> Resu
     if let Err(error) = tikv_jemalloc_ctl::background_thread::write(true) {
         tracing::warn!(%error, "an idle instance will not give memory back");
     }
-    metrics::describe_gauge!("redoubt_capacity_units", "The instance's capacity now, in units of 2 GB.");
     let window_ticks = settings.int(Parameter::ScaleDownAfter) as usize * TICKS_PER_S as usize;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let mut capacity =

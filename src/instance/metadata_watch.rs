@@ -12,10 +12,6 @@ const METRIC: &str = "redoubt_metadata_writable";
 pub(super) fn start(directory: &Path) -> Result<()> {
     let Some(machine) = Machine::read(directory)? else { return Ok(()) };
     let (store, mut was_writable) = (machine.connect()?, true);
-    metrics::describe_gauge!(
-        METRIC,
-        "Whether the metadata store answers this instance and takes writes: 1 or 0."
-    );
     let watch = move || loop {
         let probed = store.probe();
         metrics::gauge!(METRIC).set(u8::from(probed.is_ok()));

@@ -3,6 +3,8 @@
 //! Sessions count as they go; what the volume and the buffer pool know is asked for when somebody asks. Without
 //! the setting `redoubt.metrics_address` there is no recorder, and counting costs nothing.
 
+pub(crate) mod list;
+
 use crate::error::{Context, Error, Result};
 use crate::instance::health::{InstanceStatus, Probe, Tolerance};
 use crate::instance::reports::WriterStatus;
@@ -13,7 +15,7 @@ use hyper::header::CONTENT_TYPE;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use metrics::{counter, describe_counter, describe_gauge, gauge};
+use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use redoubt_access::Engine;
 use redoubt_client::{ReadOnlyVolume, Volume};
@@ -64,7 +66,7 @@ impl MetricsServer {
             .set_buckets_for_metric(Matcher::Full("redoubt_commit_wait_seconds".into()), &WAIT_BOUNDS_S)
             .and_then(PrometheusBuilder::install_recorder)
             .map_err(|error| Error::Refused(format!("metrics: {error}")))?;
-        describe();
+        list::describe();
         Ok(MetricsServer { handle, listener, services })
     }
 
@@ -157,60 +159,6 @@ fn answer(request: &Request<Incoming>, sources: &Sources) -> Response<Full<Bytes
 
 fn parse_lag_ms(query: &str) -> Option<u64> {
     query.strip_prefix("lag=")?.trim_end_matches("ms").parse().ok()
-}
-
-fn describe() {
-    describe_gauge!("redoubt_disk_full", "Whether writes fail because the nodes' disks are full: 1 or 0.");
-    describe_gauge!("redoubt_is_writer", "Whether this instance is the writer: 1 or 0.");
-    describe_gauge!(
-        "redoubt_reader_lag_seconds",
-        "How long the writer's records take to show on this reader."
-    );
-    describe_gauge!("redoubt_sessions", "Sessions now.");
-    describe_counter!("redoubt_redo_bytes_total", "Bytes of changes written to each copy.");
-    describe_counter!("redoubt_mtrs_total", "Mini-transactions appended to the log.");
-    describe_counter!("redoubt_buffer_hits_total", "Pages asked for that were in shared_buffers.");
-    describe_counter!("redoubt_page_reads_total", "Pages read from storage nodes.");
-    describe_counter!(
-        "redoubt_page_read_round_trips_total",
-        "Reads from storage nodes; those under way together count once."
-    );
-    describe_gauge!("redoubt_buffer_pages", "Pages in shared_buffers now.");
-    describe_counter!("redoubt_file_cache_hits_total", "Pages read from the file cache.");
-    describe_gauge!("redoubt_file_cache_pages", "Pages in the file cache now.");
-    describe_counter!("redoubt_log_writes_total", "Flushed writes of the log (nodes in this process).");
-    describe_counter!("redoubt_datafusion_tasks_total", "Parts of divided queries that this reader has run.");
-    describe_counter!("redoubt_datafusion_retries_total", "Divided queries that ran again without readers.");
-    describe_counter!("redoubt_hedged_reads_total", "Page reads for which a second segment was asked.");
-    describe_gauge!(
-        "redoubt_log_chunks",
-        "Chunks of the nodes' log that are in use (nodes in this process)."
-    );
-    describe_counter!(
-        "redoubt_records_applied_total",
-        "Records applied to make pages (nodes in this process)."
-    );
-    describe_counter!("redoubt_images_written_total", "Page images written (nodes in this process).");
-    describe_counter!(
-        "redoubt_deltas_written_total",
-        "Deltas written in the place of images (nodes in this process)."
-    );
-    describe_counter!(
-        "redoubt_page_jobs_stolen_total",
-        "Jobs done for other shards (nodes in this process)."
-    );
-    describe_counter!("redoubt_images_scrubbed_total", "Page images checked (nodes in this process).");
-    describe_counter!("redoubt_damage_found_total", "Damaged copies found (nodes in this process).");
-    describe_counter!("redoubt_damage_repaired_total", "Damaged copies replaced (nodes in this process).");
-    describe_counter!("redoubt_damaged_reads_total", "Page reads that met a damaged copy.");
-    describe_gauge!("redoubt_copies_missing", "The most segments that a protection group lacks.");
-    describe_gauge!("redoubt_write_failures_tolerated", "Further nodes that may fail while commits go on.");
-    describe_gauge!("redoubt_data_failures_tolerated", "Further nodes that may be lost without losing data.");
-    describe_gauge!("redoubt_configuration_differences", "Differences from the cluster at the last reload.");
-    describe_gauge!("redoubt_vdl", "The durable end of the log (VDL), an LSN.");
-    describe_gauge!("redoubt_unacked_bytes", "Bytes of redo above the volume durable LSN.");
-    describe_gauge!("redoubt_quorum_lag_records", "Records a node's segment is behind its group's quorum.");
-    describe_gauge!("redoubt_segment_ready", "Whether a node's segment takes records: 1 or 0.");
 }
 
 impl Sources {

@@ -1,6 +1,6 @@
 //! The documents say what the binary does: the tutorial runs, and what is generated or counted is current.
 
-use redoubt_conformance::{redoubt_binary, scratch_dir, unused_ports};
+use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_ports};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -44,9 +44,34 @@ fn the_generated_pages_are_current() {
             .expect("it runs")
             .success()
     );
-    for name in ["cli.md", "redoubt-settings.md"] {
+    for name in ["cli.md", "metrics.md", "redoubt-settings.md"] {
         let current = fs::read_to_string(dir.join(name)).expect("it was written");
         assert!(read(&format!("docs/{name}")) == current, "docs/{name} is out of date: run `make docs`");
+    }
+}
+
+/// Those that a server exports, and those that the code names for other occasions.
+#[test]
+fn every_metric_is_listed() {
+    let (port, page) = (unused_ports(2), read("docs/metrics.md"));
+    let address = format!("127.0.0.1:{}", port + 1);
+    let arguments = ["--copies=1", "--init-archive", &format!("-credoubt.metrics_address={address}")];
+    let _server = Server::start_with(&scratch_dir("listed").join("data"), port, &arguments);
+    let printed =
+        |command: &mut Command| String::from_utf8(command.output().expect("it runs").stdout).expect("text");
+    let exported =
+        printed(Command::new("curl").args(["-qs", "--noproxy", "*", &format!("http://{address}/metrics")]));
+    assert!(exported.contains("# TYPE redoubt_archive_lsn "), "{exported}");
+    for (name, kind) in exported.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')) {
+        let help =
+            exported.lines().find_map(|line| line.strip_prefix(&format!("# HELP {name} "))).expect(name);
+        assert!(page.contains(&format!("| `{name}` | {kind} | {help} |")), "docs/metrics.md lacks {name}");
+    }
+    let search = ["grep", "-ohE", r#"((counter|gauge|histogram)!\(|METRIC: &str = )"redoubt_\w+"#, "*.rs"];
+    let named = printed(Command::new("git").args(search).current_dir(checkout("")));
+    assert!(named.contains("redoubt_capacity_units"), "{named}");
+    for (_, name) in named.lines().filter_map(|line| line.split_once('"')) {
+        assert!(page.contains(&format!("`{name}`")), "src/instance/metrics/list.rs lacks {name}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! What sessions count for `/metrics`. The handles are made once; counting is one atomic addition, and
 //! nothing at all when no recorder is installed.
 
-use metrics::{Counter, Histogram, counter, describe_counter, describe_histogram, histogram};
+use metrics::{Counter, Histogram, counter, histogram};
 use std::time::Duration;
 
 /// Kinds of statements, by the first word of the command tag; the last stands for all others.
@@ -19,23 +19,6 @@ pub struct Measures {
 
 impl Measures {
     pub fn new() -> Measures {
-        describe_counter!("redoubt_commits_total", "Transactions committed.");
-        describe_counter!("redoubt_rollbacks_total", "Transactions rolled back.");
-        describe_counter!("redoubt_statements_total", "Statements completed, by kind.");
-        describe_counter!(
-            "redoubt_parses_total",
-            "Statements' texts parsed; a plan that is used again needs none."
-        );
-        describe_counter!("redoubt_plans_total", "Statements planned; a plan that is used again is not.");
-        describe_histogram!(
-            "redoubt_commit_wait_seconds",
-            "Time from a commit until a write quorum had it, where somebody waited."
-        );
-        describe_counter!("redoubt_datafusion_subtrees_total", "Parts of plans that DataFusion has run.");
-        describe_counter!(
-            "redoubt_datafusion_spilled_joins_total",
-            "Hash joins that DataFusion has spilled."
-        );
         // They are there before the first one.
         counter!("redoubt_datafusion_spilled_joins_total").increment(0);
         counter!("redoubt_datafusion_subtrees_total").increment(0);

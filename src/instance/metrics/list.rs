@@ -1,0 +1,99 @@
+//! Every metric with its HELP text, for `/metrics` and for `docs/metrics.md`.
+
+use MetricType::{Counter, Gauge, Histogram};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum MetricType {
+    Counter,
+    Gauge,
+    Histogram,
+}
+
+/// A name, its type and its HELP text.
+pub(crate) type Metric = (&'static str, MetricType, &'static str);
+
+/// Under their headings in the manual.
+#[rustfmt::skip]
+pub(crate) const METRICS: &[(&str, &[Metric])] = &[
+    ("Sessions and queries", &[
+        ("redoubt_commit_wait_seconds", Histogram, "Time from a commit until a write quorum had it, where somebody waited."),
+        ("redoubt_commits_total", Counter, "Transactions committed."),
+        ("redoubt_datafusion_retries_total", Counter, "Divided queries that ran again without readers."),
+        ("redoubt_datafusion_spilled_joins_total", Counter, "Hash joins that DataFusion has spilled."),
+        ("redoubt_datafusion_subtrees_total", Counter, "Parts of plans that DataFusion has run."),
+        ("redoubt_datafusion_tasks_total", Counter, "Parts of divided queries that this reader has run."),
+        ("redoubt_parses_total", Counter, "Statements' texts parsed; a plan that is used again needs none."),
+        ("redoubt_plans_total", Counter, "Statements planned; a plan that is used again is not."),
+        ("redoubt_rollbacks_total", Counter, "Transactions rolled back."),
+        ("redoubt_sessions", Gauge, "Sessions now."),
+        ("redoubt_statements_total", Counter, "Statements completed. Label: kind."),
+    ]),
+    ("Caches", &[
+        ("redoubt_buffer_hits_total", Counter, "Pages asked for that were in shared_buffers."),
+        ("redoubt_buffer_pages", Gauge, "Pages in shared_buffers now."),
+        ("redoubt_file_cache_hits_total", Counter, "Pages read from the file cache."),
+        ("redoubt_file_cache_pages", Gauge, "Pages in the file cache now."),
+        ("redoubt_page_read_round_trips_total", Counter, "Reads from storage nodes; those under way together count once."),
+        ("redoubt_page_reads_total", Counter, "Pages read from storage nodes."),
+    ]),
+    ("Instances", &[
+        ("redoubt_capacity_units", Gauge, "The instance's capacity now, in units of 2 GB."),
+        ("redoubt_configuration_differences", Gauge, "Differences from the cluster at the last reload."),
+        ("redoubt_is_writer", Gauge, "Whether this instance is the writer: 1 or 0."),
+        ("redoubt_metadata_writable", Gauge, "Whether the metadata store answers this instance and takes writes: 1 or 0."),
+        ("redoubt_reader_lag_seconds", Gauge, "How long the writer's records take to show on this reader."),
+    ]),
+    ("The archive, from a writer that has one", &[
+        ("redoubt_archive_bytes", Gauge, "Size of the archive."),
+        ("redoubt_archive_damaged_total", Counter, "Archived objects that were read back damaged."),
+        ("redoubt_archive_drill_failed", Gauge, "1 if the last drill has failed."),
+        ("redoubt_archive_drill_interval_seconds", Gauge, "How often drills are scheduled; 0 is never."),
+        ("redoubt_archive_failures_total", Counter, "Attempts to archive that failed."),
+        ("redoubt_archive_gaps_total", Counter, "Times that records were gone before they were archived."),
+        ("redoubt_archive_lag_seconds", Gauge, "Time since the archive last held every commit."),
+        ("redoubt_archive_lsn", Gauge, "How far the log is archived."),
+        ("redoubt_archive_proven_lsn", Gauge, "The newest point that a drill has proven."),
+        ("redoubt_archive_proven_timestamp_seconds", Gauge, "The time of the newest point that a drill has proven; 0 before the first."),
+        ("redoubt_archive_repaired_total", Counter, "Damaged objects that were replaced."),
+        ("redoubt_archive_scrubbed_bytes_total", Counter, "What the scrub has read back."),
+        ("redoubt_archive_throttled_seconds_total", Counter, "Time that writers have waited because the archive was behind."),
+        ("redoubt_archive_unshared_instances", Gauge, "Instances that do not see the writer's archive."),
+        ("redoubt_archive_window_seconds", Gauge, "How far back from the archive's end any moment can be restored."),
+    ]),
+    ("Storage nodes, from an embedded server", &[
+        ("redoubt_damage_found_total", Counter, "Damaged copies found."),
+        ("redoubt_damage_repaired_total", Counter, "Damaged copies replaced."),
+        ("redoubt_deltas_written_total", Counter, "Deltas written in the place of images."),
+        ("redoubt_images_scrubbed_total", Counter, "Page images checked."),
+        ("redoubt_images_written_total", Counter, "Page images written."),
+        ("redoubt_log_chunks", Gauge, "Chunks of the nodes' log that are in use."),
+        ("redoubt_log_writes_total", Counter, "Flushed writes of the log."),
+        ("redoubt_page_jobs_stolen_total", Counter, "Jobs done for other shards."),
+        ("redoubt_records_applied_total", Counter, "Records applied to make pages."),
+    ]),
+    ("The volume, from the writer", &[
+        ("redoubt_copies_missing", Gauge, "The most segments that a protection group lacks."),
+        ("redoubt_damaged_reads_total", Counter, "Page reads that met a damaged copy."),
+        ("redoubt_data_failures_tolerated", Gauge, "Further nodes that may be lost without losing data."),
+        ("redoubt_disk_full", Gauge, "Whether writes fail because the nodes' disks are full: 1 or 0."),
+        ("redoubt_hedged_reads_total", Counter, "Page reads for which a second segment was asked."),
+        ("redoubt_mtrs_total", Counter, "Mini-transactions appended to the log."),
+        ("redoubt_quorum_lag_records", Gauge, "Records that a node's segment is behind its group's quorum. Labels: pg, node."),
+        ("redoubt_redo_bytes_total", Counter, "Bytes of changes written to each copy."),
+        ("redoubt_segment_ready", Gauge, "Whether a node's segment takes records: 1 or 0. Labels: pg, node."),
+        ("redoubt_unacked_bytes", Gauge, "Bytes of redo above the volume durable LSN."),
+        ("redoubt_vdl", Gauge, "The durable end of the log (VDL), an LSN."),
+        ("redoubt_write_failures_tolerated", Gauge, "Further nodes that may fail while commits go on."),
+    ]),
+];
+
+/// Gives the texts to the recorder.
+pub(super) fn describe() {
+    for &(name, metric_type, help) in METRICS.iter().flat_map(|(_, metrics)| *metrics) {
+        match metric_type {
+            Counter => metrics::describe_counter!(name, help),
+            Gauge => metrics::describe_gauge!(name, help),
+            Histogram => metrics::describe_histogram!(name, help),
+        }
+    }
+}
