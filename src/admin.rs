@@ -11,6 +11,7 @@ pub(crate) mod major_upgrade;
 pub(crate) mod nodes;
 mod probes;
 pub(crate) mod reachability;
+pub(crate) mod signalling;
 pub(crate) mod status;
 pub(crate) mod upgrade;
 

@@ -6,22 +6,26 @@ mod cluster;
 mod config;
 mod credentials;
 mod ctl;
+mod hints;
 mod import;
 mod inspect;
 mod keys;
 mod major_upgrade;
 mod nodes;
 mod output;
+mod parsing;
 mod reference;
 mod restore;
 mod salvage;
+mod signalling;
 mod start;
 mod status;
 
 use crate::admin::upgrade;
 use crate::datadir::directory::Mode;
+use crate::error::Result;
 use crate::{program, progress};
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -44,6 +48,16 @@ struct Arguments {
 enum Command {
     /// Starts a cluster: an engine and six storage nodes over one directory, in this process or in one each.
     Start(start::StartArguments),
+    /// Stops all that runs in a directory. Other machines' members go on.
+    Stop(signalling::StopArguments),
+    /// Says whether a cluster is healthy, what is wrong, and how to mend it.
+    ///
+    /// As pg_ctl does, it exits with 3 if nothing runs in the directory, and with 4 if that holds no cluster.
+    Status(status::Arguments),
+    /// Has a running cluster read its configuration again. Fails if the files do not load.
+    Reload(signalling::Arguments),
+    /// Makes a base backup in a running cluster's archive, as `ctl backup create` does.
+    Backup(backups::CreateArguments),
     /// Runs one storage node of a cluster of processes.
     Node(start::NodeArguments),
     /// Runs the engine of a cluster of processes. A second one fences the first.
@@ -56,7 +70,7 @@ enum Command {
     /// Shows and changes a cluster: status, failover, nodes, backups, clones, keys, upgrades.
     #[command(subcommand)]
     Ctl(ctl::Command),
-    /// Moves a database from a running PostgreSQL 13 to 18 into a running cluster.
+    /// Moves a database from a running PostgreSQL, of any of versions 13 to 18, into a running cluster.
     Import(import::Arguments),
     /// Makes a new data directory from an archive, as of any moment in it.
     Restore(restore::Arguments),
@@ -89,7 +103,7 @@ pub(crate) struct Place {
 
 /// Does what the command line says. A failure is one line on standard error.
 pub(crate) fn run() -> ExitCode {
-    let matches = <Arguments as clap::CommandFactory>::command().get_matches();
+    let matches = parsing::matches();
     let arguments =
         <Arguments as clap::FromArgMatches>::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let is_terminal = std::io::stderr().is_terminal();
@@ -103,9 +117,29 @@ pub(crate) fn run() -> ExitCode {
         .with_target(false)
         .init();
     progress::set_display(output::progress_bar);
-    let user = administered(&matches).map_or(Ok(()), crate::datadir::user::become_owner_of);
-    let done = user.and_then(|()| match arguments.command {
+    let (subject, is_status) =
+        (parsing::Subject::of(&matches), matches!(arguments.command, Command::Status(_)));
+    let prepared = subject.as_ref().map_or(Ok(()), parsing::Subject::prepare);
+    prepared.and_then(|()| dispatch(arguments.command)).unwrap_or_else(|error| {
+        eprintln!(
+            "redoubt: {}",
+            subject.map_or_else(|| error.to_string(), |subject| subject.explain(&error))
+        );
+        match (arguments.detailed_exit_codes, is_status) {
+            (true, _) => ExitCode::from(error.class() as u8),
+            (_, true) => ExitCode::from(status::EXIT_UNKNOWN),
+            _ => ExitCode::FAILURE,
+        }
+    })
+}
+
+fn dispatch(command: Command) -> Result<ExitCode> {
+    let done = match command {
         Command::Start(arguments) => start::run(arguments),
+        Command::Stop(arguments) => signalling::stop(arguments),
+        Command::Status(arguments) => return status::run(&arguments),
+        Command::Reload(arguments) => signalling::reload(arguments),
+        Command::Backup(arguments) => backups::run(backups::Arguments::Create(arguments)),
         Command::Node(arguments) => start::node(arguments),
         Command::Writer(arguments) => start::writer(arguments),
         Command::Reader(arguments) => start::reader(arguments),
@@ -117,36 +151,12 @@ pub(crate) fn run() -> ExitCode {
         Command::Backtrack(arguments) => restore::backtrack(arguments),
         Command::UpgradePostgres(arguments) => major_upgrade::run(arguments),
         Command::Completions { shell } => {
-            output::print(&reference::completions(shell, &Arguments::command()))
+            output::print(&reference::completions(shell, &parsing::definition()))
         }
-        Command::Generate(what) => reference::generate(&what, Arguments::command()),
+        Command::Generate(what) => reference::generate(&what, parsing::definition()),
         Command::Formats { all } => output::line(upgrade::compatible_formats(all)),
-    });
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("redoubt: {error}");
-            if arguments.detailed_exit_codes {
-                ExitCode::from(error.class() as u8)
-            } else {
-                ExitCode::FAILURE
-            }
-        }
-    }
-}
-
-/// The existing directory or archive that a command works on, unless it runs a member or makes a new directory.
-fn administered(matches: &clap::ArgMatches) -> Option<&std::path::Path> {
-    let (command, matches) = matches.subcommand()?;
-    if !["ctl", "backtrack", "upgrade-postgres", "cluster"].contains(&command)
-        || matches.subcommand_name() == Some("clone")
-    {
-        return None;
-    }
-    let mut levels = std::iter::successors(Some(matches), |level| Some(level.subcommand()?.1));
-    let given = levels
-        .find_map(|level| ["directory", "place"].iter().find_map(|id| level.try_get_raw(id).ok()??.next()));
-    given.map(AsRef::as_ref)
+    };
+    done.map(|()| ExitCode::SUCCESS)
 }
 
 /// What `--processes` asks for.

@@ -21,6 +21,7 @@ pub(crate) mod permissions;
 pub(crate) mod registry;
 pub(crate) mod requests;
 pub(crate) mod room;
+pub(crate) mod running;
 pub(crate) mod settings;
 pub(crate) mod shared_config;
 pub(crate) mod staging;

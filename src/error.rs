@@ -5,7 +5,7 @@ use redoubt_client::{MetadataError, OpenError};
 use redoubt_error::PgError;
 use serde::{Deserialize, Serialize};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -18,7 +18,7 @@ pub(crate) enum Error {
     /// The process that would answer does not run, or cannot be reached. A later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
-    #[error("no {name} answers in \"{}\": {source}", .directory.display())]
+    #[error("{}", not_running(name, directory, source))]
     NotRunning { name: &'static str, directory: PathBuf, source: io::Error },
     #[error("directory \"{}\" holds no cluster", .0.display())]
     NoCluster(PathBuf),
@@ -120,6 +120,10 @@ pub(crate) enum Failure {
 }
 
 impl Error {
+    pub(crate) fn stopped(directory: &Path) -> Self {
+        Self::Unavailable(format!("no server is running in \"{}\"", directory.display()))
+    }
+
     /// The error without its contexts.
     pub(crate) fn cause(&self) -> &Self {
         match self {
@@ -191,5 +195,16 @@ pub(crate) trait Context<T> {
 impl<T, E: Into<Error>> Context<T> for Result<T, E> {
     fn context(self, context: impl ToString) -> Result<T> {
         self.map_err(|error| Error::Context { context: context.to_string(), source: Box::new(error.into()) })
+    }
+}
+
+/// That a socket is missing, or left over, says no more than that its process does not run.
+fn not_running(name: &str, directory: &Path, source: &io::Error) -> String {
+    let directory = directory.display();
+    match source.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {
+            format!("no {name} is running in \"{directory}\"")
+        }
+        _ => format!("no {name} answers in \"{directory}\": {source}"),
     }
 }

@@ -68,3 +68,27 @@ pub(crate) fn spawn_or_run(name: &str, work: impl FnOnce() + Send + 'static) {
         run();
     }
 }
+
+/// An argument as a shell takes it.
+pub(crate) fn quoted(argument: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
+    if !argument.is_empty() && argument.chars().all(plain) {
+        return argument.to_owned();
+    }
+    format!("'{}'", argument.replace('\'', "'\\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::quoted;
+
+    #[test]
+    fn lines_can_be_pasted() {
+        let check = |argument: &str, expect: &str| assert_eq!(quoted(argument), expect);
+        check("/data/node-1", "/data/node-1");
+        check("work_mem=64MB", "work_mem=64MB");
+        check("a b", "'a b'");
+        check("it's", "'it'\\''s'");
+        check("", "''");
+    }
+}

@@ -1,5 +1,7 @@
 //! What all members of a cluster say of themselves.
 
+pub(crate) mod diagnosis;
+
 use crate::admin::nodes::Registered;
 use crate::cluster::Overview;
 use crate::cluster::standby::{self, StandbyStatus};
@@ -15,7 +17,7 @@ use redoubt_session::cluster::Member;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
-/// The document of `redoubt ctl status --json`.
+/// The facts in the document of `redoubt ctl status --json`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Status {
     pub(crate) mode: Kind,
@@ -45,7 +47,23 @@ pub(crate) enum Kind {
     Standby,
 }
 
+impl Kind {
+    fn of(topology: &Topology) -> Self {
+        match topology {
+            Topology::Embedded => Self::Embedded,
+            Topology::Processes => Self::Processes,
+            Topology::Machine(_) => Self::Machine,
+            Topology::Standby(_) => Self::Standby,
+        }
+    }
+}
+
 impl Status {
+    /// The writer, wherever it runs.
+    pub(crate) fn any_writer(&self) -> Option<&WriterStatus> {
+        self.writer.as_ref().or(self.remote_writer.as_ref())
+    }
+
     /// Asks the members of the cluster that a directory is a part of.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
         let mut status = Self::as_reported(dir)?;
@@ -90,8 +108,10 @@ impl Status {
                 });
             }
             Topology::Embedded => {
-                let absent = || Error::Unavailable(format!("no server is running in \"{}\"", dir.display()));
-                return Ok(Self { writer: Some(control::ask(dir).ok_or_else(absent)?), ..Self::default() });
+                return Ok(Self {
+                    writer: Some(control::ask(dir).ok_or_else(|| Error::stopped(dir))?),
+                    ..Self::default()
+                });
             }
             Topology::Machine(machine) => (
                 Kind::Machine,

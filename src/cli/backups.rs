@@ -1,11 +1,13 @@
 //! `redoubt ctl backup` and `snapshot`.
 
-use crate::admin::backups::{self, Listing, Verified};
-use crate::cli::output;
+use crate::admin::backups::{self, Listing, Snapshot, Verified};
+use crate::cli::output::{self, size};
 use crate::error::{Error, Result};
 use crate::instance::reports::{ArchivedMoment, ArchiverStatus};
 use clap::{Args, Subcommand};
 use serde_json::json;
+
+const DAMAGED: &str = "(damaged)";
 
 /// Arguments of `redoubt ctl backup`.
 #[derive(Subcommand)]
@@ -13,13 +15,7 @@ pub(crate) enum Arguments {
     /// Which moments can be restored, base backups, restore points, snapshots, and how the archiver is doing.
     List(Which),
     /// Has a running cluster make a base backup now, and waits for it.
-    Create {
-        #[command(flatten)]
-        which: Which,
-        /// Copies all pages, even if few have changed since the last full backup.
-        #[arg(long)]
-        full: bool,
-    },
+    Create(CreateArguments),
     /// Reads the archive as a new machine would, and compares every page with the running cluster.
     Drill(Which),
     /// Declares a running cluster the primary after a copy of it has claimed its archive too, so that standbys follow again.
@@ -42,6 +38,15 @@ pub(crate) enum Arguments {
 }
 
 #[derive(Args)]
+pub(crate) struct CreateArguments {
+    #[command(flatten)]
+    which: Which,
+    /// Copies all pages, even if few have changed since the last full backup.
+    #[arg(long)]
+    full: bool,
+}
+
+#[derive(Args)]
 pub(crate) struct Which {
     /// A cluster's directory, or an archive.
     #[arg(short = 'D', long = "pgdata", visible_alias = "from", value_name = "DIR")]
@@ -56,6 +61,8 @@ pub(crate) struct Which {
 pub(crate) enum SnapshotArguments {
     /// Keeps the present moment of a running cluster in its archive, whatever else expires.
     Create(Named),
+    /// The snapshots, with their times and sizes.
+    List(Which),
     /// Deletes a snapshot, and frees what nothing else needs.
     Drop(Named),
 }
@@ -78,7 +85,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             let lsn = backups::claim(&place)?.to_string();
             output::either(json, &json!({ "lsn": lsn }), "this cluster is the primary of its archive\n")
         }
-        Arguments::Create { which: Which { place, json }, full } => {
+        Arguments::Create(CreateArguments { which: Which { place, json }, full }) => {
             let lsn = backups::create(&place, full)?.to_string();
             output::either(
                 json,
@@ -128,17 +135,11 @@ fn verify(place: &str, json: bool) -> Result<()> {
     }
 }
 
-/// Labels and values for what is known of the archive's soundness.
-pub(super) fn proof_rows(archiver: &ArchiverStatus) -> impl Iterator<Item = (&'static str, String)> {
-    let proven = archiver
-        .proven
-        .as_ref()
-        .map_or("nothing yet; redoubt ctl backup drill proves the archive".into(), |at| {
-            format!("the archive at {} (LSN {})", at.time, at.lsn)
-        });
-    [("proven", proven)]
-        .into_iter()
-        .chain(archiver.warnings.iter().map(|warning| ("warning", warning.clone())))
+/// What drills have proven.
+pub(super) fn proof(archiver: &ArchiverStatus) -> String {
+    archiver.proven.as_ref().map_or("nothing yet; redoubt ctl backup drill proves the archive".into(), |at| {
+        format!("the archive at {} (LSN {})", at.time, at.lsn)
+    })
 }
 
 pub(super) fn snapshot(arguments: SnapshotArguments) -> Result<()> {
@@ -149,6 +150,10 @@ pub(super) fn snapshot(arguments: SnapshotArguments) -> Result<()> {
             let text = format!("snapshot \"{name}\" is at LSN {lsn}\n");
             output::either(which.json, &json!({ "name": name, "lsn": lsn }), &text)
         }
+        SnapshotArguments::List(Which { place, json }) => {
+            let snapshots = backups::list(&place)?.snapshots;
+            output::either(json, &json!({ "snapshots": snapshots }), &snapshot_table(&snapshots))
+        }
         SnapshotArguments::Drop(Named { name, which }) => {
             backups::drop_snapshot(&which.place, &name)?;
             output::either(which.json, &json!({ "name": name }), &format!("snapshot \"{name}\" is dropped\n"))
@@ -156,8 +161,18 @@ pub(super) fn snapshot(arguments: SnapshotArguments) -> Result<()> {
     }
 }
 
+fn snapshot_table(snapshots: &[Snapshot]) -> String {
+    if snapshots.is_empty() {
+        return "there are no snapshots\n".into();
+    }
+    let row = |Snapshot { at, name, bytes }: &Snapshot| {
+        let (time, lsn) = at.clone().map_or((DAMAGED.into(), String::new()), |at| (at.time, at.lsn));
+        [name.clone(), time, lsn, size(*bytes)]
+    };
+    output::table(["name", "time", "LSN", "size"], snapshots.iter().map(row))
+}
+
 fn table(list: &Listing) -> String {
-    const DAMAGED: &str = "(damaged)";
     let moment = |at: &ArchivedMoment| format!("{}  {:<10}", at.time, at.lsn);
     let state = list.archiver.as_ref().map_or("not running here".into(), |archiver| match &archiver.error {
         Some(error) => format!("{} ms behind, failing: {error}", archiver.lag_ms),
@@ -168,7 +183,10 @@ fn table(list: &Listing) -> String {
         ("size", format!("{} in {} objects", size(list.bytes), list.objects)),
         ("archiver", state),
     ];
-    lines.extend(list.archiver.iter().flat_map(proof_rows));
+    if let Some(archiver) = &list.archiver {
+        lines.push(("proven", proof(archiver)));
+        lines.extend(archiver.warnings.iter().map(|warning| ("warning", warning.clone())));
+    }
     lines.extend(list.warning.clone().map(|warning| ("warning", warning)));
     if list.windows.is_empty() {
         lines.push(("restorable", "nothing: there is no complete base backup".into()));
@@ -193,8 +211,4 @@ fn table(list: &Listing) -> String {
         lines.push(("hold", format!("{}  {}  {clone}", hold.since, hold.id)));
     }
     lines.iter().map(|(label, value)| format!("{label:<17}{}\n", value.trim_end())).collect()
-}
-
-fn size(bytes: u64) -> String {
-    format!("{:.1} MB", bytes as f64 / f64::from(1 << 20))
 }

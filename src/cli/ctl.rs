@@ -1,6 +1,6 @@
 //! The commands of `redoubt ctl`.
 
-use super::{backups, check, config, credentials, inspect, keys, nodes, restore, status};
+use super::{backups, check, config, credentials, inspect, keys, nodes, restore, signalling, status};
 use crate::admin::{clones, console, upgrade};
 use crate::cli::output;
 use crate::cluster;
@@ -11,15 +11,12 @@ use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Nodes, zones, epochs, and how far everything is durable.
-    Status {
-        /// The cluster's directory.
-        #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
-        directory: PathBuf,
-        /// One JSON document instead of a table.
-        #[arg(long)]
-        json: bool,
-    },
+    /// As `redoubt status`, but it fails only without a cluster, or if an embedded server or a standby does not answer.
+    Status(status::Arguments),
+    /// The same as `redoubt stop`.
+    Stop(signalling::StopArguments),
+    /// The same as `redoubt reload`.
+    Reload(signalling::Arguments),
     /// Checks the indexes and constraints of a running cluster against its rows, and says how to mend what is damaged.
     Check(check::Arguments),
     /// Makes a reader the writer. Sessions that are between transactions move with the role.
@@ -52,10 +49,12 @@ pub(crate) enum Command {
     /// Lists the archive, makes base backups, and verifies them.
     #[command(subcommand)]
     Backup(backups::Arguments),
-    /// Moments that are kept until they are dropped. `backup list` shows them.
+    /// Moments that are kept until they are dropped.
     #[command(subcommand)]
     Snapshot(backups::SnapshotArguments),
     /// Makes a new data directory that shares its pages with an archive, as of now or of any moment in it.
+    ///
+    /// `--from DIR -D NEW_DIR` works too, as with `restore`.
     Clone(restore::CloneArguments),
     /// Has a running clone copy the pages that it shares into its own volume, and waits for that.
     Detach {
@@ -78,7 +77,9 @@ pub(crate) enum Command {
 
 pub(super) fn run(command: Command) -> Result<()> {
     match command {
-        Command::Status { directory, json } => status::run(&directory, json),
+        Command::Status(arguments) => status::run_ctl(&arguments),
+        Command::Stop(arguments) => signalling::stop(arguments),
+        Command::Reload(arguments) => signalling::reload(arguments),
         Command::Check(arguments) => check::run(arguments),
         Command::Failover { directory, if_writer: true, .. } if !cluster::can_hand_over(&directory)? => {
             output::line("no writer with a reader runs here")

@@ -4,6 +4,7 @@ use crate::admin::inspect::{self, Subject};
 use crate::cli::output;
 use crate::error::Result;
 use clap::{ArgGroup, Args};
+use redoubt_archive::Position;
 use redoubt_page::{Lsn, PageId};
 use std::path::PathBuf;
 
@@ -20,16 +21,16 @@ pub(crate) struct Arguments {
     /// The number of a page of the volume: its newest image, the records above that, and what they make of it.
     #[arg(long, value_name = "PAGE")]
     page: Option<u64>,
-    /// With --page: as of this record number; without, as far as the node knows that everything is durable.
+    /// With --page: as of this LSN or record number; without, as far as the node knows that everything is durable.
     #[arg(long, value_name = "LSN", requires = "page")]
-    lsn: Option<u64>,
-    /// Record numbers: the blocks of the node's log that hold them, and these records.
+    lsn: Option<Position>,
+    /// LSNs or record numbers: the blocks of the node's log that hold them, and these records.
     #[arg(long, value_name = "FROM..TO", value_parser = stretch)]
     log: Option<(Lsn, Lsn)>,
 }
 
 pub(super) fn run(Arguments { directory, node, page, lsn, log }: Arguments) -> Result<()> {
-    let page = page.map(|page| Subject::Page { page: PageId::new(page), at: lsn.map(Lsn::new) });
+    let page = page.map(|page| Subject::Page { page: PageId::new(page), at: lsn.map(|lsn| lsn.0) });
     let subject =
         page.or(log.map(|(from, to)| Subject::Log { from, to })).expect("one of the two is required");
     output::print(&inspect::run(&directory, node, subject)?)
@@ -38,8 +39,7 @@ pub(super) fn run(Arguments { directory, node, page, lsn, log }: Arguments) -> R
 /// Reads `FROM..TO`, both included.
 fn stretch(text: &str) -> Result<(Lsn, Lsn)> {
     let (from, to) = text.split_once("..").ok_or("a stretch is FROM..TO")?;
-    let number =
-        |text: &str| text.trim().parse().map(Lsn::new).map_err(|_| format!("not a number: {text:?}"));
+    let number = |text: &str| text.trim().parse().map(|Position(lsn)| lsn);
     let (from, to) = (number(from)?, number(to)?);
     if from > to { Err("a stretch begins before it ends".into()) } else { Ok((from, to)) }
 }
@@ -55,6 +55,7 @@ mod tests {
             assert_eq!(got, expect, "{text}");
         };
         check("5..9", Some((5, 9)));
+        check("0/A..0/10", Some((10, 16)));
         check("7..7", Some((7, 7)));
         check("9..5", None);
         check("5", None);

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 /// Arguments of `redoubt ctl node`.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
+    /// What to do.
     #[arg(value_enum)]
     action: Action,
     /// The node's number.

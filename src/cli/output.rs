@@ -20,6 +20,22 @@ pub(super) fn either(json: bool, document: &impl Serialize, text: &str) -> Resul
     if json { line(format!("{:#}", serde_json::to_value(document)?)) } else { print(text) }
 }
 
+/// Each column is as wide as its longest cell.
+pub(super) fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    let rows = Vec::from_iter([header.map(String::from)].into_iter().chain(rows));
+    let widths: [usize; N] =
+        std::array::from_fn(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0));
+    let line = |row: &[String; N]| {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}  "));
+        format!("{}\n", String::from_iter(cells).trim_end())
+    };
+    rows.iter().map(line).collect()
+}
+
+pub(super) fn size(bytes: u64) -> String {
+    format!("{:.1} MB", bytes as f64 / f64::from(1 << 20))
+}
+
 /// It is drawn only on a terminal.
 pub(super) fn progress_bar(label: &str) -> Box<dyn FnMut(u64, u64)> {
     let style =

@@ -3,7 +3,7 @@
 use super::cluster::JoinArguments;
 use crate::cli::output;
 use crate::datadir::options::{CustomEndpoint, Start, parse_instance};
-use crate::datadir::{copies, settings};
+use crate::datadir::{copies, running, settings};
 use crate::error::Result;
 use crate::instance::rehearsal;
 use crate::{cluster, launch};
@@ -99,6 +99,7 @@ pub(crate) struct NodeArguments {
 
 /// Arguments of `redoubt writer`.
 #[derive(Args)]
+#[command(mut_args = hide_unless_for_writer)]
 pub(crate) struct WriterArguments {
     #[command(flatten)]
     start: StartArguments,
@@ -156,6 +157,7 @@ pub(super) fn run(arguments: StartArguments) -> Result<()> {
     if let Some(name) = &arguments.print {
         return output::line(settings::value_of(&start, name)?);
     }
+    let _announced = running::announce(&start.directory);
     let node = arguments.node.map(|id| MemberName::Node(NodeId::new(id)));
     launch::start(&start, &arguments.joining.into(), node.or(arguments.writer.then_some(MemberName::Writer)))
 }
@@ -165,7 +167,7 @@ pub(super) fn node(arguments: NodeArguments) -> Result<()> {
     if !rehearse.is_empty() {
         return rehearsal::check_node(&directory, &settings);
     }
-    let joining = joining.into();
+    let (joining, _announced) = (joining.into(), running::announce(&directory));
     launch::node::run(&launch::node::Options { directory, id, joining, zone, listen, settings, owned })
 }
 
@@ -178,4 +180,14 @@ pub(super) fn writer(WriterArguments { start, exclusive, owned }: WriterArgument
 
 pub(super) fn reader(ReaderArguments { directory, id, settings, owned }: ReaderArguments) -> Result<()> {
     launch::instance(&cluster::InstanceOptions { directory, id, settings, owned })
+}
+
+/// A writer accepts all options of `start`, so that scripts can give both the same. These mean nothing to it.
+fn hide_unless_for_writer(argument: clap::Arg) -> clap::Arg {
+    match argument.get_id().as_str() {
+        "processes" | "readers" | "endpoint" | "node" | "writer" | "print" | "init_archive" | "join"
+        | "advertise" => argument.hide(true),
+        "directory" => argument.help("The cluster's directory"),
+        _ => argument,
+    }
 }

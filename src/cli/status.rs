@@ -1,136 +1,204 @@
-//! `redoubt ctl status`.
+//! `redoubt status` and `ctl status`.
 
+use crate::admin::status::diagnosis::{Diagnosis, Trouble, Verdict};
 use crate::admin::status::{Kind, Status};
-use crate::cli::output;
+use crate::cli::{Place, backups, output};
 use crate::cluster::standby::StandbyStatus;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::instance::health::Tolerance;
 use crate::instance::reports::{GroupStatus, HeldSegment, NodeStatus, SegmentStatus, WriterStatus};
+use redoubt_archive::Position;
+use redoubt_page::Lsn;
 use redoubt_session::cluster::Member;
 use redoubt_version::PostgresVersion;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::process::ExitCode;
 
-pub(super) fn run(directory: &Path, json: bool) -> Result<()> {
-    let status = Status::seen_from(directory)?;
-    let status = if json { status.with_members(directory)? } else { status };
-    output::either(json, &status, &status.standby.as_ref().map_or_else(|| table(&status), standby_table))
+/// The exit codes of `pg_ctl status`.
+const EXIT_NOT_RUNNING: u8 = 3;
+pub(super) const EXIT_UNKNOWN: u8 = 4;
+
+/// Arguments of `redoubt status`.
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    place: Place,
+    /// One JSON document instead of text.
+    #[arg(long)]
+    json: bool,
 }
 
-fn table(status: &Status) -> String {
-    let writer = status.writer.as_ref().or(status.remote_writer.as_ref());
-    let mut out = match &status.writer {
-        Some(writer) => format!("writer      {}\n", writer.pid),
-        None if writer.is_some() => "writer      not here\n".into(),
-        None if status.mode == Kind::Machine => "writer      not here, and does not answer\n".into(),
-        None => "writer      not running\n".into(),
+pub(super) fn run(Arguments { place, json }: &Arguments) -> Result<ExitCode> {
+    let diagnosis = Diagnosis::of(&place.directory)?;
+    output::either(*json, &diagnosis, &text(&diagnosis))?;
+    Ok(if diagnosis.running { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_RUNNING) })
+}
+
+/// Scripts wait for an embedded server or a standby by this command's failure.
+pub(super) fn run_ctl(Arguments { place, json }: &Arguments) -> Result<()> {
+    let diagnosis = Diagnosis::of(&place.directory)?;
+    match (&diagnosis.status, diagnosis.troubles.first()) {
+        (Status { mode: Kind::Embedded | Kind::Standby, writer: None, standby: None, .. }, Some(trouble)) => {
+            Err(Error::Unavailable(format!("{}; {}", trouble.problem, trouble.remedy)))
+        }
+        _ => output::either(*json, &diagnosis, &text(&diagnosis)),
+    }
+}
+
+fn text(Diagnosis { verdict, troubles, status, .. }: &Diagnosis) -> String {
+    let headline = match verdict {
+        Verdict::Healthy if status.standby.is_some() => "healthy: the standby follows its archive",
+        Verdict::Healthy => "healthy: the cluster takes reads and writes",
+        Verdict::Paused => "paused: the next connection starts a writer",
+        Verdict::Degraded => "degraded: clients are served, but the cluster needs attention",
+        Verdict::Unavailable => "unavailable: the cluster takes no writes",
+        Verdict::Stopped => "stopped",
     };
-    out.extend(writer.map(writer_table));
-    out.extend(
-        writer
-            .filter(|writer| writer.disk_full)
-            .map(|_| "disk        full: writes fail until space is freed\n"),
+    let mut paragraphs = vec![format!("{headline}\n")];
+    paragraphs.extend(
+        troubles.iter().map(|Trouble { problem, remedy }| row("trouble", problem) + &row("remedy", remedy)),
     );
-    out.extend(writer.and_then(|writer| Some(survival_row(status.mode, writer.copies, writer.tolerates?))));
+    if *verdict != Verdict::Stopped {
+        paragraphs.extend(status.standby.as_ref().map(standby_table));
+        paragraphs.extend(status.any_writer().map(|writer| summary(status, writer)));
+        paragraphs.extend(tables(status));
+    }
+    paragraphs.join("\n")
+}
+
+fn summary(status: &Status, writer: &WriterStatus) -> String {
+    let mut out =
+        row("writer", status.writer.as_ref().map_or("not here".into(), |own| format!("pid {}", own.pid)));
+    out += &row("port", writer.port);
+    out += &row("PostgreSQL", writer.postgres_version.unwrap_or(PostgresVersion::default().major()));
+    out.extend(writer.copies.map(|copies| row("copies", copies)));
+    out.extend(writer.tolerates.map(|left| row("survives", survival(status.mode, writer.copies, left))));
+    out += &row("durable", format!("up to LSN {}", lsn(writer.vdl)));
+    out += &match &writer.archiver {
+        None => row("archive", "off: there are no backups without archive_mode = on"),
+        // The last proof may be of a former location.
+        Some(archiver) if archiver.error.is_some() => row("archive", "failing"),
+        Some(archiver) => {
+            row("archive", format!("up to LSN {}, {} ms behind", archiver.archived_lsn, archiver.lag_ms))
+                + &row("proven", backups::proof(archiver))
+        }
+    };
     let of_nodes = status.nodes.iter().flat_map(|node| &node.process).flat_map(|process| &process.io_method);
-    let io_methods: BTreeSet<_> =
-        of_nodes.chain(writer.and_then(|writer| writer.io_method.as_ref())).collect();
-    out.extend(io_methods.iter().map(|method| format!("I/O         {method}\n")));
-    let proofs = writer.iter().flat_map(|writer| &writer.archiver).flat_map(super::backups::proof_rows);
-    out.extend(proofs.map(|(label, value)| format!("{label:<11} {value}\n")));
-    if let Some(instances) = status.instances.as_ref().filter(|instances| !instances.is_empty()) {
-        out += "\ninstance     role          pid   port          LSN   lag ms  connections\n";
-        out.extend(instances.iter().map(instance_row));
-    }
-    let held = status.nodes.iter().flat_map(|node| &node.process).flat_map(|process| &process.segments);
-    let taking: Vec<_> = held.filter(|held| held.images.is_some()).collect();
-    for group in writer.iter().flat_map(|writer| &writer.groups) {
-        let GroupStatus { pg, pgcl, tail, membership_epoch, .. } = group;
-        out += &format!("\ngroup {pg}: PGCL {pgcl}, tail {tail}, membership epoch {membership_epoch}\n");
-        out += "  node  zone  segment          SCL  state\n";
-        out.extend(group.segments.iter().map(|segment| segment_row(group, segment, &taking)));
-    }
-    if !status.nodes.is_empty() {
-        out += "\nnode  zone      pid  listen                 from writer   from peers  log writes  chunks\n";
-        out.extend(status.nodes.iter().map(node_row));
-    }
+    out.extend(
+        BTreeSet::from_iter(of_nodes.chain(&writer.io_method)).iter().map(|method| row("I/O", method)),
+    );
     out
 }
 
-fn survival_row(mode: Kind, copies: Option<usize>, Tolerance { writes, data }: Tolerance) -> String {
-    let text = match mode {
+fn tables(status: &Status) -> Vec<String> {
+    let mut tables = Vec::new();
+    if let Some(instances) = status.instances.as_ref().filter(|instances| !instances.is_empty()) {
+        let header = ["instance", "role", "pid", "port", "LSN", "lag", "connections"];
+        tables.push(output::table(header, instances.iter().map(instance_row)));
+    }
+    if !status.nodes.is_empty() {
+        let header =
+            ["node", "zone", "pid", "listen", "from writer", "from peers", "log writes", "log in use"];
+        tables.push(output::table(header, status.nodes.iter().map(node_row)));
+    }
+    let Some(writer) = status.any_writer() else { return tables };
+    let [vdl, vcl, next, floor] = [writer.vdl, writer.vcl, writer.next_lsn, writer.read_floor].map(lsn);
+    let numbering = if status.mode == Kind::Embedded {
+        "its nodes run inside the writer, and count from 0\n"
+    } else {
+        ""
+    };
+    tables.push(format!(
+        "volume: epoch {}, VDL {vdl}, VCL {vcl}, next LSN {next}, read floor {floor}\n{numbering}",
+        writer.volume_epoch
+    ));
+    let held = status.nodes.iter().flat_map(|node| &node.process).flat_map(|process| &process.segments);
+    let taking: Vec<_> = held.filter(|held| held.images.is_some()).collect();
+    for group @ GroupStatus { pg, pgcl, tail, membership_epoch, .. } in &writer.groups {
+        let rows = group.segments.iter().map(|segment| segment_row(group, segment, &taking));
+        let table = output::table(["node", "zone", "segment", "complete to LSN", "state"], rows);
+        let (pgcl, tail) = (lsn(*pgcl), lsn(*tail));
+        tables.push(format!(
+            "group {pg}: PGCL {pgcl}, tail {tail}, membership epoch {membership_epoch}\n{table}"
+        ));
+    }
+    tables
+}
+
+fn survival(mode: Kind, copies: Option<usize>, Tolerance { writes, data }: Tolerance) -> String {
+    match mode {
         _ if data < 0 => "nothing: too few nodes answer to vouch for the data".into(),
         _ if writes < 0 => "no further failure, and commits wait for nodes".into(),
         _ if copies == Some(1) => "a crash, but no damage to its one copy".into(),
         Kind::Embedded => "damage to copies, but not the loss of their one disk".into(),
         _ => format!("further node failures: {writes} with commits going on, {data} without loss"),
-    };
-    format!("survives    {text}\n")
+    }
 }
 
-fn writer_table(writer: &WriterStatus) -> String {
-    let lines = [
-        ("port", writer.port.into()),
-        ("PostgreSQL", writer.postgres_version.unwrap_or(PostgresVersion::default().major()).into()),
-        ("copies", writer.copies.unwrap_or_default() as u64),
-        ("epoch", writer.volume_epoch),
-        ("VDL", writer.vdl),
-        ("VCL", writer.vcl),
-        ("next LSN", writer.next_lsn),
-        ("read floor", writer.read_floor),
-    ];
-    lines.map(|(label, value)| format!("{label:<11} {value}\n")).concat()
-}
-
-fn instance_row(Member { id, role, pid, port, lsn, lag_us, connections, .. }: &Member) -> String {
-    let (role, lag_ms) = (format!("{role:?}").to_lowercase(), *lag_us as f64 / 1e3);
-    format!("instance-{id:<3} {role:<8} {pid:>8} {port:>6} {lsn:>12} {lag_ms:>8.1} {connections:>12}\n")
+fn instance_row(member @ Member { role, pid, port, lag_us, connections, .. }: &Member) -> [String; 7] {
+    let (role, lag) = (format!("{role:?}").to_lowercase(), format!("{:.1} ms", *lag_us as f64 / 1e3));
+    [member.name(), role, pid.to_string(), port.to_string(), lsn(member.lsn), lag, connections.to_string()]
 }
 
 /// With the segment's part in a change of its group's membership, and how far it is with the images that a peer gives it.
-fn segment_row(group: &GroupStatus, status: &SegmentStatus, taking: &[&HeldSegment]) -> String {
+fn segment_row(group: &GroupStatus, status: &SegmentStatus, taking: &[&HeldSegment]) -> [String; 5] {
     let SegmentStatus { node, zone, segment, scl, .. } = *status;
-    let state = if status.ready { "ready" } else { status.failed.as_deref().unwrap_or("not connected") };
-    let mut out = format!("  {node:>4}  {:>4}  {segment:>7}  {scl:>11}  {state}", zone.unwrap_or('-'));
+    let mut state =
+        if status.ready { "ready" } else { status.failed.as_deref().unwrap_or("not connected") }.to_owned();
     match &group.change {
         Some(change) if change.joining == segment => {
-            out +=
-                &format!(", joining ({}): counts from SCL {}, is at {scl}", change.step, change.join_point);
+            state += &format!(", joining ({}): counts from LSN {}", change.step, lsn(change.join_point));
         }
-        Some(change) if change.leaving == segment => out += ", leaving",
+        Some(change) if change.leaving == segment => state += ", leaving",
         _ => {}
     }
     for images in taking.iter().filter(|held| held.segment == segment).flat_map(|held| &held.images) {
         let page = images.next_page.map_or("the last".into(), |page| page.to_string());
-        out += &format!(", images from segment {} up to page {page}", images.source);
+        state += &format!(", images from segment {} up to page {page}", images.source);
     }
-    out + "\n"
+    [node.to_string(), zone.unwrap_or('-').into(), segment.to_string(), lsn(scl), state]
 }
 
-fn node_row(NodeStatus { node, zone, process, .. }: &NodeStatus) -> String {
-    let Some(said) = process else { return format!("{node:>4}  {zone:>4}  not running\n") };
-    format!(
-        "{node:>4}  {zone:>4}  {:>7}  {:<21}  {:>11}  {:>11}  {:>10}  {:>6}\n",
-        said.pid,
-        said.listen,
-        said.writer_record_bytes,
-        said.peer_record_bytes,
-        said.log_writes,
-        said.chunks_in_use
-    )
+fn node_row(NodeStatus { node, zone, process, .. }: &NodeStatus) -> [String; 8] {
+    let (node, zone) = (node.to_string(), zone.to_string());
+    let Some(said) = process else {
+        return [&node, &zone, "-", "not running", "", "", "", ""].map(String::from);
+    };
+    let log_bytes =
+        said.chunks_in_use.saturating_mul(redoubt_node::ShardOptions::default().chunk_bytes as u64);
+    let [from_writer, from_peers, log] =
+        [said.writer_record_bytes, said.peer_record_bytes, log_bytes].map(output::size);
+    [
+        node,
+        zone,
+        said.pid.to_string(),
+        said.listen.clone(),
+        from_writer,
+        from_peers,
+        said.log_writes.to_string(),
+        log,
+    ]
 }
 
 fn standby_table(said: &StandbyStatus) -> String {
     let lines = [
-        ("standby", Some(said.pid.to_string())),
+        ("standby", Some(format!("pid {}", said.pid))),
         ("port", Some(said.port.to_string())),
         ("follows", Some(said.archive.clone())),
-        ("failing", said.error.clone()),
         ("received", Some(said.received_lsn.clone())),
         ("replayed", Some(said.replayed.lsn.clone())),
         ("last commit", said.replayed.last_commit.clone()),
         ("complete at", said.complete_at.clone()),
         ("lag ms", Some(said.lag_ms.to_string())),
     ];
-    lines.into_iter().filter_map(|(label, value)| Some(format!("{label:<12} {}\n", value?))).collect()
+    lines.into_iter().filter_map(|(label, value)| Some(row(label, value?))).collect()
+}
+
+fn row(label: &str, value: impl std::fmt::Display) -> String {
+    format!("{label:<11} {value}\n")
+}
+
+/// As `pg_lsn` spells it.
+fn lsn(number: u64) -> String {
+    Position(Lsn::new(number)).to_string()
 }

@@ -195,11 +195,10 @@ impl Link {
 
     /// Connects to the router and waits for its answer to a request.
     pub(super) fn ask(directory: &Path, request: &Request) -> Result<(Self, Order)> {
-        let link = Self::connect(directory).map_err(|error| {
-            Error::Unavailable(format!(
-                "no cluster started with --readers is running in \"{}\": {error}",
-                directory.display()
-            ))
+        let link = Self::connect(directory).map_err(|source| Error::NotRunning {
+            name: "cluster started with --readers",
+            directory: directory.into(),
+            source,
         })?;
         match link.send(request, &[]).and_then(|()| link.receive()) {
             Ok((Order::Refused(reason), _)) => Err(reason.into()),

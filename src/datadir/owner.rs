@@ -3,6 +3,7 @@
 use crate::datadir::requests::Call;
 use crate::error::{Error, Result};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 pub(crate) const SOCKET: &str = "owner";
@@ -35,6 +36,8 @@ pub(crate) struct Description {
     pub(crate) formats: String,
     /// Those of the command line.
     pub(crate) settings: Vec<String>,
+    /// With a router on one machine: the instances that should run now. Empty during a pause.
+    pub(crate) instances: Option<BTreeSet<u16>>,
 }
 
 /// Whether a `redoubt start` runs in a directory, and is not stopping.

@@ -1,6 +1,7 @@
 //! What `redoubt start` does for other commands. It keeps its process id throughout, so that a service manager notices nothing.
 
 use crate::admin::upgrade;
+use crate::cluster::scaling::Wanted;
 use crate::datadir::options::Start;
 use crate::datadir::owner::{Description, MAINTENANCE_FILE, Request, SOCKET};
 use crate::datadir::requests::{self, Call};
@@ -22,8 +23,8 @@ pub(crate) struct Owner {
 }
 
 impl Owner {
-    /// For who has locked the directory.
-    pub(crate) fn serve(start: &Start) -> Result<Self> {
+    /// For who has locked the directory. `wanted` is there if instances come and go with the load.
+    pub(crate) fn serve(start: &Start, wanted: Option<Wanted>) -> Result<Self> {
         let (pid, formats) = (std::process::id(), upgrade::formats());
         let description = Description {
             pid,
@@ -31,9 +32,14 @@ impl Owner {
             binary: program::binary()?,
             formats,
             settings: start.settings.clone(),
+            instances: (start.readers > 0).then(|| (1..=start.readers + 1).collect()),
         };
         let handle = move |request, call: Call| match request {
-            Request::Describe => call.answer(Ok(&description)),
+            Request::Describe => {
+                let instances =
+                    wanted.as_ref().map(|wanted| wanted.lock().clone()).or(description.instances.clone());
+                call.answer(Ok(Description { instances, ..description.clone() }))
+            }
             Request::Rehearse => call.answer(rehearsal::run()),
             Request::CheckBinary => call.answer(upgrade::check_server()),
             Request::Upgrade { run } => {

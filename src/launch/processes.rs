@@ -20,6 +20,7 @@ use crate::datadir::{control, settings};
 use crate::error::{Context, Error, Result};
 use crate::instance::{rehearsal, server};
 use crate::launch::owner::Owner;
+use crate::program::quoted;
 use crate::{program, signals};
 use child::Child;
 use redoubt_io::DirectoryLock;
@@ -192,7 +193,7 @@ impl Members<'_> {
     /// Keeps the members running until this process is told to stop.
     fn attend(&mut self, reloads: &mpsc::Receiver<()>, wanted: Option<&Wanted>) -> Result<()> {
         // When this is gone, the writer knows that no other follows it.
-        let _owner = Owner::serve(self.start)?;
+        let _owner = Owner::serve(self.start, wanted.cloned())?;
         loop {
             std::thread::park_timeout(LOOK);
             match reloads.try_recv() {
@@ -372,29 +373,5 @@ fn instance_line(start: &Start, id: u16) -> Vec<String> {
 fn add_settings(line: &mut Vec<String>, start: &Start) {
     for setting in &start.settings {
         line.extend(["-c".into(), setting.clone()]);
-    }
-}
-
-/// An argument as a shell takes it.
-fn quoted(argument: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
-    if !argument.is_empty() && argument.chars().all(plain) {
-        return argument.to_owned();
-    }
-    format!("'{}'", argument.replace('\'', "'\\''"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::quoted;
-
-    #[test]
-    fn lines_can_be_pasted() {
-        let check = |argument: &str, expect: &str| assert_eq!(quoted(argument), expect);
-        check("/data/node-1", "/data/node-1");
-        check("work_mem=64MB", "work_mem=64MB");
-        check("a b", "'a b'");
-        check("it's", "'it'\\''s'");
-        check("", "''");
     }
 }

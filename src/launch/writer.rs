@@ -104,7 +104,7 @@ fn serve(
     if *found != Found::Cluster {
         progress::step("volume-made");
     }
-    let _owner = (mode == Mode::Embedded).then(|| Owner::serve(start)).transpose()?;
+    let _owner = (mode == Mode::Embedded).then(|| Owner::serve(start, None)).transpose()?;
     crate::backup::archiving::pin_log(&storage.volume, &front.settings)?;
     storage.volume.inherit(&cloning::opener(&start.directory))?;
     let (volume, nodes) = (storage.volume.clone(), storage.nodes.clone());

@@ -1,6 +1,7 @@
 //! Three machines made of network namespaces, over IPv6. Each has an etcd, two storage nodes and an instance. The test's
 //! own thread is in a fourth namespace, with the bridge.
 
+mod commands;
 mod copies;
 mod declared;
 mod duplicates;

@@ -4,6 +4,7 @@ mod authentication;
 mod caches;
 mod certificates;
 mod clocks;
+mod commands;
 mod container;
 mod contention;
 mod deployment;

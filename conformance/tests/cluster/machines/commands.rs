@@ -1,0 +1,40 @@
+//! `redoubt status`, `reload` and `stop` in the directories of members.
+
+use super::loopback::{Site, refused};
+use crate::{local, wait};
+
+#[test]
+fn each_member_is_stopped_by_itself_and_missed_by_the_others() {
+    let mut site = Site::new();
+    site.start("etcd");
+    let token = site.run(&format!("cluster init --copies 1 --metadata etcd://{}", local(site.etcd_port())));
+    site.environment.insert("REDOUBT_JOIN", token.expect("a token"));
+    site.start("n1 i1 i2");
+    let wait_for = |site: &Site, name: &str, text: &str| {
+        wait(text, || site.run(&format!("ctl status -D {name}")).is_ok_and(|said| said.contains(text)));
+    };
+    let stop = |site: &mut Site, name: &str| {
+        wait(name, || site.run(&format!("stop -D {name}")).is_ok());
+        site.wait_for_end(name);
+    };
+    ["n1", "i1", "i2"].iter().for_each(|name| wait_for(&site, name, "healthy"));
+
+    refused(site.run("reload -D n1"), "only storage nodes run here");
+    site.shell("echo work_mem=7MB >>i2/postgresql.conf")
+        .and_then(|_| site.run("reload -D i2"))
+        .expect("reloaded");
+    wait("the setting", || site.sql("SHOW work_mem") == "7MB");
+
+    stop(&mut site, "i2");
+    wait_for(&site, "n1", "instance-2 does not answer");
+    wait_for(&site, "i2", "start it with: redoubt start -D i2");
+    site.run("status -D i2").expect_err("nothing runs there");
+    site.stop("etcd");
+    wait_for(&site, "i1", "the metadata store cannot be read");
+
+    // It has no lock or socket yet.
+    site.start("i2");
+    wait("it waits", || site.log("i2").contains("waiting for the metadata store"));
+    refused(site.run("reload -D i2"), "still starting");
+    ["i2", "i1", "n1"].iter().for_each(|name| stop(&mut site, name));
+}

@@ -1,0 +1,97 @@
+//! `redoubt stop` and `reload`: signals to the processes that run in a directory.
+
+use crate::admin::status::Status;
+use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::options::Start;
+use crate::datadir::running::{self, Process, ProcessKind};
+use crate::datadir::settings;
+use crate::datadir::topology::Topology;
+use crate::error::{Context, Error, Result};
+use redoubt_session::settings::Settings;
+use redoubt_version::PostgresVersion;
+use rustix::process::Signal;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a reload waits for a server that is starting.
+const START_LIMIT: Duration = Duration::from_secs(5);
+
+/// Stops all that runs in a directory, also what was started by hand. Without a `limit` it does not wait.
+pub(crate) fn stop(dir: &Path, is_immediate: bool, limit: Option<Duration>) -> Result<()> {
+    let (processes, begun) = (find(dir)?, Instant::now());
+    if is_immediate {
+        processes.iter().try_for_each(|process| process.signal(Signal::KILL))?;
+    }
+    for stage in processes.chunk_by(|a, b| a.kind == b.kind) {
+        for process in stage.iter().filter(|process| process.kind != ProcessKind::Owned) {
+            process.signal(Signal::TERM)?;
+        }
+        while let Some((limit, left)) = limit.zip(stage.iter().find(|process| process.is_alive())) {
+            if begun.elapsed() > limit {
+                return Err(Error::Unavailable(format!(
+                    "process {} has not stopped within {} s; run this again, or kill it with --mode immediate",
+                    left.pid,
+                    limit.as_secs()
+                )));
+            }
+            std::thread::park_timeout(POLL_INTERVAL);
+        }
+    }
+    Ok(())
+}
+
+/// Has the instances read their configuration again. Fails if the directory's files do not load.
+pub(crate) fn reload(dir: &Path) -> Result<()> {
+    let (mut servers, begun) = (find(dir)?, Instant::now());
+    servers.retain(|process| process.kind <= ProcessKind::Server);
+    if servers.is_empty() {
+        return Err("only storage nodes run here, and they read their settings when they start".into());
+    }
+    // Until then the signal would kill it.
+    while !servers.iter().all(|server| server.catches(Signal::HUP)) {
+        if begun.elapsed() > START_LIMIT {
+            return Err(Error::Unavailable(
+                "the server is still starting; try again when it is ready".into(),
+            ));
+        }
+        std::thread::park_timeout(POLL_INTERVAL);
+    }
+    servers.iter().try_for_each(|server| server.signal(Signal::HUP))?;
+    let loaded = load_settings(dir, &Status::of(dir).unwrap_or_default());
+    loaded.context("the server keeps its present settings")?.iter().for_each(settings::warn_of_unknown);
+    Ok(())
+}
+
+/// What a reload would give the directory's server, if one runs. Only for commands: it sets the process's PostgreSQL version.
+pub(super) fn load_settings(dir: &Path, status: &Status) -> Result<Option<Settings>> {
+    let server = running::processes(dir).into_iter().rfind(|process| process.kind <= ProcessKind::Server);
+    let Some(server) = server else { return Ok(None) };
+    let start = Start { directory: dir.into(), settings: server.settings(), ..Start::default() };
+    let load = |version: PostgresVersion| {
+        version.make_current();
+        settings::load_again(&start).map(|(settings, _)| Some(settings))
+    };
+    match status.any_writer().and_then(|writer| PostgresVersion::from_major(writer.postgres_version?)) {
+        Some(version) => load(version),
+        // Only a writer tells its version.
+        None => PostgresVersion::ALL.into_iter().map(load).reduce(Result::or).expect("there are versions"),
+    }
+}
+
+fn find(dir: &Path) -> Result<Vec<Process>> {
+    if directory::examine(dir, Mode::of(dir).unwrap_or_default())? == Found::Empty {
+        return Err(Error::NoCluster(dir.into()));
+    }
+    let processes = running::processes(dir);
+    if !processes.is_empty() {
+        return Ok(processes);
+    }
+    Topology::of(dir)?;
+    if running::is_running(dir) {
+        return Err(
+            "the server's process cannot be seen from here; run this as its user, in its container".into()
+        );
+    }
+    Err(Error::stopped(dir))
+}

@@ -1,0 +1,337 @@
+//! What a status means: a verdict, and each trouble with its remedy.
+
+use super::{Kind, Status};
+use crate::admin::nodes::Registered;
+use crate::admin::signalling;
+use crate::backup::archiving;
+use crate::cluster::standby::StandbyStatus;
+use crate::datadir::directory::Mode;
+use crate::datadir::joining::Machine;
+use crate::datadir::owner::{self, Description};
+use crate::datadir::requests::Call;
+use crate::datadir::running;
+use crate::datadir::shared_config::SharedConfig;
+use crate::datadir::topology::Topology;
+use crate::error::{Class, Error, Result};
+use crate::instance::reports::{ArchiverStatus, WriterStatus};
+use crate::program::quoted;
+use redoubt_commands::unknown_settings;
+use redoubt_session::cluster::Role;
+use redoubt_session::settings::{Parameter, Settings};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// As in the packaged alert rules.
+const MAX_READER_LAG_S: u64 = 5;
+const MAX_ARCHIVE_LAG_S: u64 = 300;
+/// How long `redoubt start` may take to describe itself.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// From best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Verdict {
+    Healthy,
+    Paused,
+    /// Clients are served, but something needs attention.
+    Degraded,
+    /// Nothing can be committed.
+    Unavailable,
+    Stopped,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Trouble {
+    pub(crate) problem: String,
+    pub(crate) remedy: String,
+}
+
+/// The document of `redoubt status --json`.
+#[derive(Serialize)]
+pub(crate) struct Diagnosis {
+    pub(crate) verdict: Verdict,
+    pub(crate) troubles: Vec<Trouble>,
+    /// Whether any member runs in this directory.
+    pub(crate) running: bool,
+    #[serde(flatten)]
+    pub(crate) status: Status,
+}
+
+impl Diagnosis {
+    /// Fails only if the directory holds no cluster that can be read. It does not end a pause.
+    pub(crate) fn of(dir: &Path) -> Result<Self> {
+        let topology = Topology::of(dir)?;
+        let status = match Status::seen_from(dir) {
+            Err(error) if error.class() == Class::Unavailable => {
+                Status { mode: Kind::of(&topology), ..Status::default() }
+            }
+            status => status?.with_members(dir)?,
+        };
+        let running = running::is_running(dir);
+        let mut findings =
+            Findings { dir: dir.into(), topology, verdict: Verdict::Healthy, troubles: Vec::new() };
+        findings.check_all(&status, running);
+        Ok(Self { verdict: findings.verdict, troubles: findings.troubles, running, status })
+    }
+}
+
+/// The command that starts a directory.
+pub(crate) fn start_command(dir: &Path, topology: &Topology) -> String {
+    let words = match topology {
+        Topology::Machine(machine) if machine.is_node => "node",
+        _ if topology.mode() == Mode::Processes && matches!(Machine::read(dir), Ok(None)) => {
+            "start --processes"
+        }
+        _ => "start",
+    };
+    command(words, dir)
+}
+
+fn command(words: &str, dir: &Path) -> String {
+    format!("redoubt {words} -D {}", quoted(&dir.to_string_lossy()))
+}
+
+struct Findings {
+    dir: PathBuf,
+    topology: Topology,
+    verdict: Verdict,
+    troubles: Vec<Trouble>,
+}
+
+impl Findings {
+    fn add(&mut self, verdict: Verdict, problem: impl ToString, remedy: impl ToString) {
+        self.verdict = self.verdict.max(verdict);
+        self.troubles.push(Trouble { problem: problem.to_string(), remedy: remedy.to_string() });
+    }
+
+    fn degrade(&mut self, problem: impl ToString, remedy: impl ToString) {
+        self.add(Verdict::Degraded, problem, remedy);
+    }
+
+    fn check_all(&mut self, status: &Status, is_running: bool) {
+        let writer = status.any_writer();
+        if !is_running {
+            let verdict = if writer.is_some() { Verdict::Degraded } else { Verdict::Stopped };
+            let remedy = format!("start it with: {}", start_command(&self.dir, &self.topology));
+            self.add(verdict, Error::stopped(&self.dir), remedy);
+        }
+        if self.verdict != Verdict::Stopped {
+            let expected = self.expected_instances(status);
+            match (writer, &status.standby) {
+                (Some(writer), _) => self.check_volume(writer),
+                (_, Some(standby)) => self.check_standby(standby),
+                _ if status.mode == Kind::Processes && expected.as_ref().is_some_and(BTreeSet::is_empty) => {
+                    self.verdict = Verdict::Paused
+                }
+                _ => self.note_silence(status.mode, expected.is_some()),
+            }
+            self.check_nodes(status);
+            self.check_instances(status, expected.unwrap_or_default());
+            let timeout_s =
+                self.check_files(status).map_or(0, |settings| settings.int(Parameter::ArchiveTimeout));
+            if let Some(archiver) = writer.and_then(|writer| writer.archiver.as_ref()) {
+                self.check_archive(archiver, timeout_s as u64);
+            }
+        }
+        if writer.is_none() && self.dir.join(archiving::BEHIND_FILE).exists() {
+            self.degrade(
+                "the archive lacks the last writer's last commits",
+                "make redoubt.archive_location writable; the next writer archives them",
+            );
+        }
+        self.check_metadata(status);
+    }
+
+    fn note_silence(&mut self, mode: Kind, has_router: bool) {
+        let problem = if mode == Kind::Standby { "the standby does not answer" } else { "no writer answers" };
+        let mut remedy =
+            "wait if it is starting, recovering or failing over; the server's log tells".to_owned();
+        if mode == Kind::Processes && !has_router {
+            remedy += &format!(". If it was stopped: {}", command("writer", &self.dir));
+        }
+        self.add(Verdict::Unavailable, problem, remedy);
+    }
+
+    fn check_volume(&mut self, writer: &WriterStatus) {
+        if writer.disk_full {
+            self.add(
+                Verdict::Unavailable,
+                "the disk is full, and writes fail",
+                "free space, or drop a table; nothing has to be restarted",
+            );
+        }
+        match writer.tolerates {
+            Some(left) if left.data < 0 => self.add(
+                Verdict::Unavailable,
+                "too few storage nodes answer to vouch for the data",
+                "bring nodes back; if their disks are lost, see redoubt restore and redoubt salvage",
+            ),
+            Some(left) if left.writes < 0 => self.add(
+                Verdict::Unavailable,
+                "there is no write quorum, and commits wait",
+                format!("bring at least {} of the missing storage nodes back", -left.writes),
+            ),
+            _ => {}
+        }
+        let changing = writer.groups.iter().filter(|group| group.change.is_some()).count();
+        if changing > 0 {
+            self.degrade(
+                format!("segments are being replaced in {changing} of {} groups", writer.groups.len()),
+                "wait, and keep the other nodes running",
+            );
+        }
+    }
+
+    /// One trouble for each node, however many groups it is in.
+    fn check_nodes(&mut self, status: &Status) {
+        let segments = status
+            .any_writer()
+            .into_iter()
+            .flat_map(|writer| &writer.groups)
+            .flat_map(|group| &group.segments);
+        let mut failing = BTreeMap::from_iter(
+            segments.filter(|segment| !segment.ready).map(|segment| (segment.node, &segment.failed)),
+        );
+        for node in &status.nodes {
+            let id = node.node;
+            let Some(process) = &node.process else {
+                failing.remove(&id);
+                let start = command(&format!("node --id {id}"), &self.dir);
+                self.degrade(
+                    format!("node {id} does not answer"),
+                    format!("unless it is starting, start it with: {start}"),
+                );
+                continue;
+            };
+            if process.segments.iter().any(|segment| segment.joined && !segment.clean) {
+                self.degrade(
+                    format!("node {id} has segments that are not repaired yet"),
+                    "wait, and keep the other nodes running; if that lasts, check its disk",
+                );
+            }
+        }
+        for (id, failure) in failing {
+            let remedy = match status.mode {
+                Kind::Machine => format!(
+                    "check its process, disk and network. If it is gone for good, add another to its zone, then: {}",
+                    command(&format!("ctl node drain {id}"), &self.dir)
+                ),
+                _ => "if that lasts, check the disk, and see the server's log".into(),
+            };
+            self.degrade(
+                format!("node {id} takes no writes: {}", failure.as_deref().unwrap_or("not connected")),
+                remedy,
+            );
+        }
+    }
+
+    /// Nothing if there is no router, or nobody tells.
+    fn expected_instances(&self, status: &Status) -> Option<BTreeSet<u16>> {
+        if status.mode == Kind::Machine {
+            let instance = |member: &Registered| match member {
+                Registered::Instance { id, .. } => Some(*id),
+                Registered::Node { .. } => None,
+            };
+            return Some(status.members.as_ref()?.iter().filter_map(instance).collect());
+        }
+        let call = Call::to(&self.dir, owner::SOCKET).ok()?;
+        call.ask::<Description>(&owner::Request::Describe, Some(PATIENCE)).ok()?.instances
+    }
+
+    fn check_instances(&mut self, status: &Status, mut missing: BTreeSet<u16>) {
+        for member in status.instances.iter().flatten() {
+            missing.remove(&member.id);
+            let (name, lag_s) = (member.name(), member.lag_us / 1_000_000);
+            match member.role {
+                Role::Starting => {
+                    self.degrade(format!("{name} is starting"), "wait; if that lasts, see its log")
+                }
+                Role::Reader if lag_s >= MAX_READER_LAG_S => self.degrade(
+                    format!("{name} is {lag_s} s behind the writer"),
+                    "check its load and its network",
+                ),
+                _ => {}
+            }
+        }
+        for id in missing {
+            let (advice, words) = match status.mode {
+                Kind::Machine => {
+                    ("start it on its machine. If that is gone for good", "cluster remove-instance")
+                }
+                _ => ("unless it is starting, start it with", "reader --id"),
+            };
+            self.degrade(
+                format!("instance-{id} does not answer"),
+                format!("{advice}: {}", command(&format!("{words} {id}"), &self.dir)),
+            );
+        }
+    }
+
+    fn check_archive(&mut self, archiver: &ArchiverStatus, timeout_s: u64) {
+        let lag_s = archiver.lag_ms / 1000;
+        match &archiver.error {
+            Some(error) => self.degrade(
+                format!("archiving fails: {error}"),
+                "make that place writable, or correct redoubt.archive_location and restart",
+            ),
+            None if lag_s > MAX_ARCHIVE_LAG_S + timeout_s => self.degrade(
+                format!("the archive is {lag_s} s behind"),
+                "check that its store answers, and is fast enough",
+            ),
+            None => {}
+        }
+        for warning in &archiver.warnings {
+            self.degrade(
+                warning,
+                format!("mend that, then prove the archive with: {}", command("ctl backup drill", &self.dir)),
+            );
+        }
+    }
+
+    fn check_standby(&mut self, standby: &StandbyStatus) {
+        let lag_s = standby.lag_ms / 1000;
+        match &standby.error {
+            Some(error) => self.degrade(
+                format!("the standby does not follow: {error}"),
+                "make the archive readable; after a gap in its log, make a new standby with redoubt restore --standby",
+            ),
+            None if lag_s > MAX_ARCHIVE_LAG_S => self.degrade(
+                format!("the standby is {lag_s} s behind"),
+                "check that the primary archives, and that no long transaction here holds replay up",
+            ),
+            None => {}
+        }
+    }
+
+    fn check_files(&mut self, status: &Status) -> Option<Settings> {
+        let remedy = format!("correct it, then: {}", command("reload", &self.dir));
+        let loaded = signalling::load_settings(&self.dir, status);
+        let settings = loaded
+            .map_err(|error| self.degrade(format!("the configuration does not load: {error}"), &remedy))
+            .ok()??;
+        for warning in settings.custom_names().filter_map(unknown_settings::warning) {
+            self.degrade(warning.message(), &remedy);
+        }
+        Some(settings)
+    }
+
+    fn check_metadata(&mut self, status: &Status) {
+        const REMEDY: &str =
+            "until it is back there is no failover; if its data are lost, see redoubt cluster rebuild";
+        let Topology::Machine(machine) = &self.topology else { return };
+        if status.members.is_none() {
+            return self.degrade("the metadata store cannot be read", REMEDY);
+        }
+        if let Err(error) = machine.connect().and_then(|store| Ok(store.probe()?)) {
+            return self.degrade(format!("the metadata store takes no writes: {error}"), REMEDY);
+        }
+        // Files that do not load are a trouble already.
+        for difference in
+            SharedConfig::of(&self.dir).and_then(|shared| shared.differences()).unwrap_or_default()
+        {
+            self.degrade(difference, "reload to share an edit; otherwise see redoubt ctl config --help");
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Hints for wrong guesses. clap compares a word only with the commands beside it, and so offers `restore` for `restart`.
+
+use clap::Command;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use std::ffi::OsString;
+
+/// Commands of other tools, and what does their job here.
+const COMMANDS: &[(&[&str], &str)] = &[
+    (
+        &["init", "initdb"],
+        "the first 'redoubt start -D DIR' makes the directory; for several machines, see 'redoubt cluster init'",
+    ),
+    (&["restart"], "use 'redoubt stop', then 'redoubt start', or your service manager"),
+    (&["run", "serve", "server", "up"], "try 'redoubt start'"),
+    (&["shutdown", "kill", "down"], "try 'redoubt stop'"),
+    (&["basebackup"], "try 'redoubt backup'"),
+    (&["switchover"], "try 'redoubt ctl failover'"),
+    (
+        &["upgrade"],
+        "'redoubt ctl upgrade' moves to a new binary, and 'redoubt upgrade-postgres' to a later PostgreSQL",
+    ),
+    (
+        &["psql", "sql", "shell", "connect", "dump", "createdb"],
+        "use PostgreSQL's clients, such as 'psql -h 127.0.0.1 -U postgres'",
+    ),
+    (&["log", "logs", "logrotate"], "the server logs to its standard error"),
+    (&["version"], "try 'redoubt --version'"),
+];
+
+/// Options of `pg_ctl start` and `postgres`.
+const START_OPTIONS: &[(&[&str], &str)] = &[
+    (
+        &["-l", "--log", "-w", "--wait", "-W", "--no-wait", "-d", "--daemon"],
+        "the server stays in the foreground; try 'redoubt start -D DIR 2>FILE &', and wait with pg_isready",
+    ),
+    (&["-o", "--options"], "give the server's options directly, such as '-p 5433 -c work_mem=64MB'"),
+    (&["-k"], "try '-c unix_socket_directories=DIR'"),
+];
+
+const SYNONYMS: &[(&[&str], &str)] =
+    &[(&["delete", "remove", "rm"], "drop"), (&["ls", "show"], "list"), (&["add", "new", "take"], "create")];
+
+/// Replaces clap's hints, if there is a better one.
+pub(super) fn add(mut error: clap::Error, root: &Command, words: &[OsString]) -> clap::Error {
+    let words = words.iter().skip(1).filter_map(|word| word.to_str());
+    let words = Vec::from_iter(words.filter(|word| *word != "--detailed-exit-codes"));
+    let typed = Vec::from_iter(words.iter().copied().take_while(|word| !word.starts_with('-')));
+    let wrong = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
+    let wrong = wrong.map(ToString::to_string).unwrap_or_default();
+    let hint = match error.kind() {
+        ErrorKind::InvalidSubcommand => {
+            error.remove(ContextKind::SuggestedSubcommand);
+            for_command(root, &typed, &wrong)
+        }
+        ErrorKind::UnknownArgument if !wrong.starts_with('-') => below_ctl(root, &typed)
+            .or_else(|| std::path::Path::new(&wrong).is_dir().then(|| "a directory follows -D".into())),
+        ErrorKind::UnknownArgument if typed == ["start"] => look_up(START_OPTIONS, &wrong).map(String::from),
+        ErrorKind::UnknownArgument if typed.is_empty() && words.len() > 1 => {
+            Some("the command comes first, as in 'redoubt start -D DIR'".into())
+        }
+        ErrorKind::MissingRequiredArgument if wrong.contains("--pgdata") => Some(match typed[..] {
+            ["restore" | "salvage"] => "name the new directory with -D; PGDATA is not read here".into(),
+            _ => "name the directory with -D, or set PGDATA".into(),
+        }),
+        _ => None,
+    };
+    if let Some(hint) = hint {
+        error.remove(ContextKind::SuggestedArg);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
+    }
+    error
+}
+
+/// The command of any level whose name is nearest. Among equals, that which shares most words with what was typed.
+fn for_command(root: &Command, typed: &[&str], wrong: &str) -> Option<String> {
+    if let Some(hint) = look_up(COMMANDS, wrong) {
+        return Some(hint.into());
+    }
+    let meant = look_up(SYNONYMS, wrong).unwrap_or(wrong);
+    let ranked = paths(root).into_iter().filter_map(|path| {
+        let name = *path.last()?;
+        let distance = strsim::osa_distance(name, meant);
+        let is_near = distance <= 1 + meant.len() / 8 || meant.len() > 2 && name.starts_with(meant);
+        let unshared = typed.iter().filter(|word| !path.contains(word)).count();
+        is_near.then_some(((distance, unshared, path.len()), path))
+    });
+    let ranked = Vec::from_iter(ranked);
+    let best = ranked.iter().map(|(rank, _)| rank).min()?;
+    let nearest = ranked
+        .iter()
+        .filter(|(rank, _)| rank == best)
+        .map(|(_, path)| format!("'redoubt {}'", path.join(" ")));
+    below_ctl(root, typed).or(Some(format!("try {}", Vec::from_iter(nearest).join(" or "))))
+}
+
+/// If the words are right but for a missing `ctl`.
+fn below_ctl(root: &Command, typed: &[&str]) -> Option<String> {
+    let line = [&["redoubt", "ctl"], typed].concat();
+    let error = root.clone().try_get_matches_from(&line).err();
+    error
+        .is_none_or(|error| error.kind() == ErrorKind::MissingRequiredArgument)
+        .then(|| format!("try '{}'", line.join(" ")))
+}
+
+/// The words of every command below this one.
+fn paths(command: &Command) -> Vec<Vec<&str>> {
+    let mut all = Vec::new();
+    for below in super::reference::visible(command) {
+        all.push(vec![below.get_name()]);
+        all.extend(paths(below).into_iter().map(|rest| [vec![below.get_name()], rest].concat()));
+    }
+    all
+}
+
+fn look_up(table: &[(&[&str], &'static str)], word: &str) -> Option<&'static str> {
+    table.iter().find(|(words, _)| words.contains(&word)).map(|(_, answer)| *answer)
+}

@@ -1,0 +1,135 @@
+//! Reading the command line: PGDATA, the order of `pg_ctl`'s words, and the directory that a command names.
+
+use super::{Arguments, hints};
+use crate::admin::status::diagnosis::start_command;
+use crate::datadir::directory::Mode;
+use crate::datadir::topology::Topology;
+use crate::datadir::{running, user};
+use crate::error::{Error, Result};
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Command, CommandFactory};
+use std::ffi::OsString;
+use std::path::Path;
+
+/// All commands, as users meet them.
+pub(super) fn definition() -> Command {
+    let is_empty = std::env::var_os("PGDATA").is_some_and(|value| value.is_empty());
+    if is_empty { Arguments::command() } else { with_pgdata(Arguments::command()) }
+}
+
+/// Exits if the words are wrong, or ask for help.
+pub(super) fn matches() -> ArgMatches {
+    let words = command_first(std::env::args_os().collect());
+    let parsed = definition().try_get_matches_from(&words).or_else(|error| match error.kind() {
+        ErrorKind::ArgumentConflict => with_clone_as_restore().try_get_matches_from(&words).or(Err(error)),
+        _ => Err(error),
+    });
+    parsed.unwrap_or_else(|error| hints::add(error, &definition(), &words).exit())
+}
+
+/// The directory or archive that `-D` or PGDATA gives to a command.
+pub(super) struct Subject<'a> {
+    command: Vec<&'a str>,
+    path: &'a Path,
+    is_from_environment: bool,
+}
+
+impl<'a> Subject<'a> {
+    pub(super) fn of(matches: &'a ArgMatches) -> Option<Self> {
+        let (command, levels): (Vec<_>, Vec<_>) =
+            std::iter::successors(matches.subcommand(), |(_, level)| level.subcommand()).unzip();
+        let ids: &[&str] = if command == ["ctl", "clone"] { &["from"] } else { &["directory", "place"] };
+        let level = *levels.last()?;
+        let (id, path) = ids.iter().find_map(|id| Some((id, level.try_get_raw(id).ok()??.next()?)))?;
+        let is_from_environment = level.value_source(id) == Some(ValueSource::EnvVariable);
+        Some(Self { command, path: Path::new(path), is_from_environment })
+    }
+
+    /// Refuses PostgreSQL's directories. Root becomes the owner of others, unless the command runs a member or makes a directory.
+    pub(super) fn prepare(&self) -> Result<()> {
+        if self.path.join("PG_VERSION").exists() && Mode::of(self.path).is_none() {
+            let dir = self.path.display();
+            return Err(format!(
+                "directory \"{dir}\" is PostgreSQL's; name another with -D, and move data with redoubt import"
+            )
+            .into());
+        }
+        match self.command[..] {
+            ["ctl", "clone"] => Ok(()),
+            [
+                "ctl" | "stop" | "status" | "reload" | "backup" | "backtrack" | "upgrade-postgres"
+                | "cluster",
+                ..,
+            ] => user::become_owner_of(self.path),
+            _ => Ok(()),
+        }
+    }
+
+    /// The line for a failure. That a socket is missing has several causes, which a look at the directory tells apart.
+    pub(super) fn explain(&self, error: &Error) -> String {
+        let text = match (error, Topology::of(self.path)) {
+            (Error::NotRunning { .. }, Err(unusable)) => unusable.to_string(),
+            (Error::NotRunning { .. }, Ok(topology)) if !running::is_running(self.path) => {
+                format!(
+                    "{}; start it with: {}",
+                    Error::stopped(self.path),
+                    start_command(self.path, &topology)
+                )
+            }
+            (Error::NotRunning { .. }, Ok(topology)) => match (&self.command[..], topology) {
+                (["ctl", "check"], _) => error.to_string(),
+                (_, Topology::Standby(_)) => {
+                    "this is a standby; run that on its primary, or see redoubt ctl promote".into()
+                }
+                (["backup"] | ["ctl", "backup" | "snapshot", _], _) => {
+                    format!("{error}; if it is off, set it in postgresql.conf and restart")
+                }
+                _ => error.to_string(),
+            },
+            _ => error.to_string(),
+        };
+        if self.is_from_environment && Mode::of(self.path).is_none() {
+            format!("PGDATA: {text}")
+        } else {
+            text
+        }
+    }
+}
+
+/// PGDATA names the cluster that exists, so it is never taken for the target of a restore.
+fn with_pgdata(command: Command) -> Command {
+    if ["restore", "salvage"].contains(&command.get_name()) {
+        return command;
+    }
+    command.mut_subcommands(with_pgdata).mut_args(|argument| match argument.get_long() {
+        Some("pgdata") => argument.env("PGDATA").hide_env_values(true),
+        _ => argument,
+    })
+}
+
+/// For `ctl clone --from OLD -D NEW`. By itself, `-D` names the clone's source.
+fn with_clone_as_restore() -> Command {
+    Arguments::command().mut_subcommand("ctl", |ctl| {
+        ctl.mut_subcommand("clone", |clone| {
+            clone
+                .mut_arg("from", |from| from.short(None).alias(None).long("from"))
+                .mut_arg("directory", |directory| directory.short('D').long("pgdata"))
+        })
+    })
+}
+
+/// `pg_ctl` takes its command after the options too. A member's command is never moved: it is found by its first word.
+fn command_first(mut words: Vec<OsString>) -> Vec<OsString> {
+    let is_one_of =
+        |at: usize, known: &[&str]| words.get(at).is_some_and(|word| known.iter().any(|known| word == known));
+    let first = 1 + usize::from(is_one_of(1, &["--detailed-exit-codes"]));
+    let is_command =
+        |at: &usize| is_one_of(*at, &["stop", "status", "reload"]) && !is_one_of(at - 1, &["-D", "--pgdata"]);
+    if words.get(first).is_some_and(|word| word.as_encoded_bytes().starts_with(b"-"))
+        && let Some(at) = (first..words.len()).find(is_command)
+    {
+        words[first..=at].rotate_right(1);
+    }
+    words
+}

@@ -1,0 +1,70 @@
+//! `redoubt stop` and `reload`, with the options of `pg_ctl`.
+
+use crate::admin::signalling;
+use crate::cli::{Place, output};
+use crate::error::Result;
+use std::time::Duration;
+
+/// Arguments of `redoubt stop`.
+#[derive(clap::Args)]
+pub(crate) struct StopArguments {
+    #[command(flatten)]
+    common: Arguments,
+    /// How to stop.
+    #[arg(short, long, value_enum, default_value = "fast")]
+    mode: Mode,
+    /// How long to wait.
+    #[arg(short, long, value_name = "SECONDS", env = "PGCTLTIMEOUT", default_value_t = 60)]
+    timeout: u64,
+    /// Returns when all has stopped; the default.
+    #[arg(short, long, overrides_with = "no_wait")]
+    wait: bool,
+    /// Returns at once.
+    #[arg(short = 'W', long)]
+    no_wait: bool,
+}
+
+/// Arguments of both commands.
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    place: Place,
+    /// Prints only errors and warnings.
+    #[arg(short, long)]
+    silent: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Mode {
+    #[value(alias = "s", hide = true)]
+    Smart,
+    /// Rolls back open transactions, and archives the last commits.
+    #[value(alias = "f")]
+    Fast,
+    /// Kills the processes, as a crash would.
+    #[value(alias = "i")]
+    Immediate,
+}
+
+pub(super) fn stop(StopArguments { common, mode, timeout, wait, no_wait }: StopArguments) -> Result<()> {
+    if mode == Mode::Smart {
+        return Err(
+            "--mode smart is not supported: a stop does not wait for clients to leave; use --mode fast"
+                .into(),
+        );
+    }
+    let limit = (wait || !no_wait).then(|| Duration::from_secs(timeout));
+    signalling::stop(&common.place.directory, mode == Mode::Immediate, limit)?;
+    common.say(if limit.is_some() { "server stopped" } else { "server shutting down" })
+}
+
+pub(super) fn reload(arguments: Arguments) -> Result<()> {
+    signalling::reload(&arguments.place.directory)?;
+    arguments.say("server signaled")
+}
+
+impl Arguments {
+    fn say(&self, line: &str) -> Result<()> {
+        if self.silent { Ok(()) } else { output::line(line) }
+    }
+}

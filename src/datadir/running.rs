@@ -1,0 +1,149 @@
+//! The processes that run a directory's members, as the kernel shows them: those with a member's command that have one of its
+//! lock files open. No pid file is believed, since it may be stale, or copied from a directory whose server runs.
+
+use crate::datadir::requests;
+use crate::error::{Context, Result};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, kill_process};
+use std::fs::{self, File, Metadata};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// The file of a [`redoubt_io::DirectoryLock`].
+const LOCK_FILE: &str = ".lock";
+
+/// In the order in which they are stopped: engines need their nodes to the end.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ProcessKind {
+    /// A writer or reader that was started by hand.
+    Engine,
+    /// `redoubt start`.
+    Server,
+    /// A member that stops with its server.
+    Owned,
+    /// A storage node that was started by itself.
+    Node,
+}
+
+pub(crate) struct Process {
+    pub(crate) pid: Pid,
+    pub(crate) kind: ProcessKind,
+    arguments: Vec<String>,
+    /// Tells it from a later process with its id.
+    start_ticks: u64,
+}
+
+/// While the result lives, this member is found even before it has a lock: while it waits for etcd or a backtrack, say.
+pub(crate) fn announce(dir: &Path) -> Option<File> {
+    File::open(dir.join(LOCK_FILE)).ok()
+}
+
+/// Those that this user can see, sorted by kind.
+pub(crate) fn processes(dir: &Path) -> Vec<Process> {
+    // A writer that has fenced another has locked only its pid file.
+    let files = folders(dir).flat_map(|folder| [folder.join(LOCK_FILE), folder.join("pid")]);
+    let locks =
+        Vec::from_iter(files.filter_map(|path| Some((path.canonicalize().ok()?, path.metadata().ok()?))));
+    let pids = entries(Path::new("/proc")).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
+    let members = pids.filter_map(Pid::from_raw).filter_map(Process::of);
+    let mut found = Vec::from_iter(members.filter(|process| process.has_open(&locks)));
+    found.sort_by_key(|process| process.kind);
+    found
+}
+
+/// Whether any member runs. One in another container shows only by its sockets.
+pub(crate) fn is_running(dir: &Path) -> bool {
+    let listens = |folder: PathBuf| {
+        ["owner", "control", "standby"].iter().any(|socket| requests::connect(&folder, socket).is_ok())
+    };
+    folders(dir).any(listens) || !processes(dir).is_empty()
+}
+
+impl Process {
+    /// Does nothing if it has ended.
+    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
+        match self.is_alive().then(|| kill_process(self.pid, signal)) {
+            None | Some(Ok(()) | Err(Errno::SRCH)) => Ok(()),
+            Some(Err(error)) => {
+                Err(std::io::Error::from(error)).context(format!("could not signal process {}", self.pid))
+            }
+        }
+    }
+
+    /// Whether it still has its locks and ports.
+    pub(crate) fn is_alive(&self) -> bool {
+        start_ticks(self.pid) == Some(self.start_ticks)
+    }
+
+    /// Whether it has a handler for a signal. Where the system does not tell, that is assumed.
+    pub(crate) fn catches(&self, signal: Signal) -> bool {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid)).unwrap_or_default();
+        let mask = status
+            .lines()
+            .find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
+        mask.is_none_or(|mask| mask & (1 << (signal.as_raw() - 1)) != 0)
+    }
+
+    /// What its command line gives with `-c`.
+    pub(crate) fn settings(&self) -> Vec<String> {
+        let (mut words, mut settings) = (self.arguments.iter(), Vec::new());
+        while let Some(word) = words.next() {
+            match word.strip_prefix("-c") {
+                Some("") => settings.extend(words.next().cloned()),
+                attached => {
+                    settings.extend(attached.map(|setting| setting.trim_start_matches('=').to_owned()))
+                }
+            }
+        }
+        settings
+    }
+
+    fn of(pid: Pid) -> Option<Self> {
+        let (start_ticks, line) = (start_ticks(pid)?, fs::read(format!("/proc/{pid}/cmdline")).ok()?);
+        let arguments = Vec::from_iter(String::from_utf8_lossy(&line).split('\0').skip(1).map(String::from));
+        let has = |option| arguments.iter().any(|word| word.split('=').next() == Some(option));
+        let kind = match arguments.iter().find(|word| !word.starts_with('-'))?.as_str() {
+            "node" | "writer" | "reader" if has("--owned") => ProcessKind::Owned,
+            "node" => ProcessKind::Node,
+            "writer" | "reader" => ProcessKind::Engine,
+            "start" if has("--node") => ProcessKind::Node,
+            "start" if has("--writer") => ProcessKind::Engine,
+            "start" => ProcessKind::Server,
+            _ => return None,
+        };
+        Some(Self { pid, kind, arguments, start_ticks })
+    }
+
+    /// Paths differ between containers, so they count only to tell hard links apart.
+    fn has_open(&self, files: &[(PathBuf, Metadata)]) -> bool {
+        entries(Path::new(&format!("/proc/{}/fd", self.pid))).any(|descriptor| {
+            let Ok(open) = descriptor.metadata() else { return false };
+            files.iter().any(|(path, file)| {
+                (file.dev(), file.ino()) == (open.dev(), open.ino())
+                    && (file.nlink() == 1 || descriptor.read_link().is_ok_and(|target| target == *path))
+            })
+        })
+    }
+}
+
+/// Nothing once it has ended. Its first thread may be a zombie before the others have.
+fn start_ticks(pid: Pid) -> Option<u64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let fields = Vec::from_iter(stat.rsplit_once(')')?.1.split_whitespace());
+    let (state, threads, started) = (*fields.first()?, *fields.get(17)?, fields.get(19)?);
+    started.parse().ok().filter(|_| state != "Z" || threads != "1")
+}
+
+/// The directory and its members' folders. Any other folder may be another cluster's directory.
+fn folders(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let is_own = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        ["volume", "origin", "writer", "node-", "instance-"]
+            .contains(&name.trim_end_matches(char::is_numeric))
+    };
+    std::iter::once(dir.to_owned()).chain(entries(dir).filter(is_own))
+}
+
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+}
