@@ -58,6 +58,16 @@ pub(super) fn add(mut error: clap::Error, root: &Command, words: &[OsString]) ->
         ErrorKind::UnknownArgument if typed.is_empty() && words.len() > 1 => {
             Some("the command comes first, as in 'redoubt start -D DIR'".into())
         }
+        ErrorKind::UnknownArgument => {
+            let group = typed.iter().try_fold(root, |command, word| command.find_subcommand(word));
+            let names =
+                Vec::from_iter(group.into_iter().flat_map(super::reference::visible).map(Command::get_name));
+            (!typed.is_empty() && !names.is_empty())
+                .then(|| format!("one of these comes first: {}", names.join(", ")))
+        }
+        ErrorKind::MissingRequiredArgument if wrong.contains("<NEW_DIR>") => {
+            Some("try 'redoubt ctl clone --from DIR -D NEW_DIR'".into())
+        }
         ErrorKind::MissingRequiredArgument if wrong.contains("--pgdata") => Some(match typed[..] {
             ["restore" | "salvage"] => "name the new directory with -D; PGDATA is not read here".into(),
             _ => "name the directory with -D, or set PGDATA".into(),

@@ -1,7 +1,7 @@
 //! Reading the command line: PGDATA, the order of `pg_ctl`'s words, and the directory that a command names.
 
 use super::{Arguments, hints};
-use crate::admin::status::diagnosis::start_command;
+use crate::admin::status::diagnosis::start_advice;
 use crate::datadir::directory::Mode;
 use crate::datadir::topology::Topology;
 use crate::datadir::{running, user};
@@ -40,7 +40,8 @@ impl<'a> Subject<'a> {
         let (command, levels): (Vec<_>, Vec<_>) =
             std::iter::successors(matches.subcommand(), |(_, level)| level.subcommand()).unzip();
         let ids: &[&str] = if command == ["ctl", "clone"] { &["from"] } else { &["directory", "place"] };
-        let level = *levels.last()?;
+        // A rehearsal runs beside its server, and answers to that.
+        let level = *levels.last().filter(|level| !level.try_contains_id("rehearse").unwrap_or(false))?;
         let (id, path) = ids.iter().find_map(|id| Some((id, level.try_get_raw(id).ok()??.next()?)))?;
         let is_from_environment = level.value_source(id) == Some(ValueSource::EnvVariable);
         Some(Self { command, path: Path::new(path), is_from_environment })
@@ -66,16 +67,17 @@ impl<'a> Subject<'a> {
         }
     }
 
+    fn is_missing_source(&self) -> bool {
+        let is_url = self.path.to_string_lossy().contains("://");
+        self.command[0] == "ctl" && !is_url && matches!(self.path.try_exists(), Ok(false))
+    }
+
     /// The line for a failure. That a socket is missing has several causes, which a look at the directory tells apart.
     pub(super) fn explain(&self, error: &Error) -> String {
         let text = match (error, Topology::of(self.path)) {
             (Error::NotRunning { .. }, Err(unusable)) => unusable.to_string(),
             (Error::NotRunning { .. }, Ok(topology)) if !running::is_running(self.path) => {
-                format!(
-                    "{}; start it with: {}",
-                    Error::stopped(self.path),
-                    start_command(self.path, &topology)
-                )
+                format!("{}; {}", Error::stopped(self.path), start_advice(self.path, &topology))
             }
             (Error::NotRunning { .. }, Ok(topology)) => match (&self.command[..], topology) {
                 (["ctl", "check"], _) => error.to_string(),
@@ -87,6 +89,18 @@ impl<'a> Subject<'a> {
                 }
                 _ => error.to_string(),
             },
+            (Error::Archive(_), _) if self.is_missing_source() => {
+                format!(
+                    "\"{}\" does not exist; name a cluster's directory or an archive",
+                    self.path.display()
+                )
+            }
+            _ if self.command == ["start"]
+                && error.to_string().contains("Address already in use")
+                && running::is_running(self.path) =>
+            {
+                format!("{error}; this directory's server is running already")
+            }
             _ => error.to_string(),
         };
         if self.is_from_environment && Mode::of(self.path).is_none() {

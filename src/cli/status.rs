@@ -4,6 +4,7 @@ use crate::admin::status::diagnosis::{Diagnosis, Trouble, Verdict};
 use crate::admin::status::{Kind, Status};
 use crate::cli::{Place, backups, output};
 use crate::cluster::standby::StandbyStatus;
+use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
 use crate::instance::health::Tolerance;
 use crate::instance::reports::{GroupStatus, HeldSegment, NodeStatus, SegmentStatus, WriterStatus};
@@ -36,6 +37,7 @@ pub(super) fn run(Arguments { place, json }: &Arguments) -> Result<ExitCode> {
 
 /// Scripts wait for an embedded server or a standby by this command's failure.
 pub(super) fn run_ctl(Arguments { place, json }: &Arguments) -> Result<()> {
+    Topology::of(&place.directory)?;
     let diagnosis = Diagnosis::of(&place.directory)?;
     match (&diagnosis.status, diagnosis.troubles.first()) {
         (Status { mode: Kind::Embedded | Kind::Standby, writer: None, standby: None, .. }, Some(trouble)) => {
@@ -69,7 +71,9 @@ fn text(Diagnosis { verdict, troubles, status, .. }: &Diagnosis) -> String {
 fn summary(status: &Status, writer: &WriterStatus) -> String {
     let mut out =
         row("writer", status.writer.as_ref().map_or("not here".into(), |own| format!("pid {}", own.pid)));
-    out += &row("port", writer.port);
+    let has_router = status.instances.as_ref().is_some_and(|instances| !instances.is_empty());
+    let remark = if has_router { ", this instance's own; the cluster's port follows a failover" } else { "" };
+    out += &row("port", format!("{}{remark}", writer.port));
     out += &row("PostgreSQL", writer.postgres_version.unwrap_or(PostgresVersion::default().major()));
     out.extend(writer.copies.map(|copies| row("copies", copies)));
     out.extend(writer.tolerates.map(|left| row("survives", survival(status.mode, writer.copies, left))));

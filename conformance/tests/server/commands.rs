@@ -75,6 +75,8 @@ fn a_wrong_guess_gets_the_right_hint() {
         ("redoubt node list", "try 'redoubt ctl node list'"),
         ("redoubt ctl restore", "try 'redoubt restore'"),
         ("redoubt ctl snapshot delete s", "try 'redoubt ctl snapshot drop'"),
+        ("redoubt ctl snapshot -D data", "comes first: create, list, drop"),
+        ("redoubt ctl clone -D new", "--from DIR -D NEW_DIR"),
         ("redoubt start -l log", "stays in the foreground"),
         ("redoubt -D data start", "the command comes first"),
         ("redoubt status .", "a directory follows -D"),
@@ -85,6 +87,7 @@ fn a_wrong_guess_gets_the_right_hint() {
         assert!(!shell.check(line, 2, hint).contains("similar"), "{line}");
     }
     assert!(!shell.check("redoubt writer --help", 0, "--exclusive").contains("--processes"));
+    shell.check("redoubt ctl snapshot list -D slip", 1, "\"slip\" does not exist");
     shell.check("redoubt status", 4, "PGDATA: directory \"data\" holds no cluster");
     shell.check("redoubt ctl failover -D slip", 1, "redoubt: directory \"slip\" holds no cluster");
 }
@@ -103,6 +106,7 @@ fn a_directory_of_postgresql_is_left_alone() {
 fn an_embedded_server_is_backed_up_reloaded_and_stopped() {
     let shell = Shell::new();
     let server = shell.start("data", "--copies=1 --init-archive");
+    shell.check(&format!("redoubt start -p {}", server.port), 1, "is running already");
     shell.check("redoubt backup", 0, "base backup done");
     shell.check("redoubt ctl backup drill", 0, "proven");
     assert!(shell.check("redoubt status", 0, "VDL 0/").starts_with("healthy"));

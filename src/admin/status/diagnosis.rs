@@ -5,7 +5,7 @@ use crate::admin::nodes::Registered;
 use crate::admin::signalling;
 use crate::backup::archiving;
 use crate::cluster::standby::StandbyStatus;
-use crate::datadir::directory::Mode;
+use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::Machine;
 use crate::datadir::owner::{self, Description};
 use crate::datadir::requests::Call;
@@ -62,23 +62,41 @@ pub(crate) struct Diagnosis {
 impl Diagnosis {
     /// Fails only if the directory holds no cluster that can be read. It does not end a pause.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
-        let topology = Topology::of(dir)?;
+        let running = running::is_running(dir);
+        let topology = match Topology::of(dir) {
+            Err(Error::NoCluster(_)) if running => return Ok(Self::of_first_start(dir)),
+            topology => topology?,
+        };
         let status = match Status::seen_from(dir) {
             Err(error) if error.class() == Class::Unavailable => {
                 Status { mode: Kind::of(&topology), ..Status::default() }
             }
             status => status?.with_members(dir)?,
         };
-        let running = running::is_running(dir);
         let mut findings =
             Findings { dir: dir.into(), topology, verdict: Verdict::Healthy, troubles: Vec::new() };
         findings.check_all(&status, running);
         Ok(Self { verdict: findings.verdict, troubles: findings.troubles, running, status })
     }
+
+    fn of_first_start(dir: &Path) -> Self {
+        let trouble = Trouble {
+            problem: "the cluster is being made".into(),
+            remedy: "wait; if that lasts, see the server's log".into(),
+        };
+        let mode = if directory::volume_dir(dir).exists() { Mode::Embedded } else { Mode::Processes };
+        let mode = Topology::to_start(dir, mode).as_ref().map(Kind::of).unwrap_or_default();
+        Self {
+            verdict: Verdict::Unavailable,
+            troubles: vec![trouble],
+            running: true,
+            status: Status { mode, ..Status::default() },
+        }
+    }
 }
 
-/// The command that starts a directory.
-pub(crate) fn start_command(dir: &Path, topology: &Topology) -> String {
+/// The remedy for a directory in which nothing runs. Its port and readers are not on record.
+pub(crate) fn start_advice(dir: &Path, topology: &Topology) -> String {
     let words = match topology {
         Topology::Machine(machine) if machine.is_node => "node",
         _ if topology.mode() == Mode::Processes && matches!(Machine::read(dir), Ok(None)) => {
@@ -86,7 +104,7 @@ pub(crate) fn start_command(dir: &Path, topology: &Topology) -> String {
         }
         _ => "start",
     };
-    command(words, dir)
+    format!("start it, adding its usual options: {}", command(words, dir))
 }
 
 fn command(words: &str, dir: &Path) -> String {
@@ -114,7 +132,7 @@ impl Findings {
         let writer = status.any_writer();
         if !is_running {
             let verdict = if writer.is_some() { Verdict::Degraded } else { Verdict::Stopped };
-            let remedy = format!("start it with: {}", start_command(&self.dir, &self.topology));
+            let remedy = start_advice(&self.dir, &self.topology);
             self.add(verdict, Error::stopped(&self.dir), remedy);
         }
         if self.verdict != Verdict::Stopped {

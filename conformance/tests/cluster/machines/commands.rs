@@ -27,7 +27,7 @@ fn each_member_is_stopped_by_itself_and_missed_by_the_others() {
 
     stop(&mut site, "i2");
     wait_for(&site, "n1", "instance-2 does not answer");
-    wait_for(&site, "i2", "start it with: redoubt start -D i2");
+    wait_for(&site, "i2", "redoubt start -D i2");
     site.run("status -D i2").expect_err("nothing runs there");
     site.stop("etcd");
     wait_for(&site, "i1", "the metadata store cannot be read");
