@@ -1,5 +1,5 @@
-//! The processes that run a directory's members, as the kernel shows them: those with a member's command that have one of its
-//! lock files open. No pid file is believed, since it may be stale, or copied from a directory whose server runs.
+//! The processes that run a directory's members, as the kernel shows them: those with a member's command that hold one of its
+//! lock files. No pid file is believed, since it may be stale, or copied from a directory whose server runs.
 
 use crate::datadir::requests;
 use crate::error::{Context, Result};
@@ -35,7 +35,7 @@ pub(crate) struct Process {
 
 /// While the result lives, this member is found even before it has a lock: while it waits for etcd or a backtrack, say.
 pub(crate) fn announce(dir: &Path) -> Option<File> {
-    File::open(dir.join(LOCK_FILE)).ok()
+    File::options().write(true).open(dir.join(LOCK_FILE)).ok()
 }
 
 /// Those that this user can see, sorted by kind.
@@ -46,7 +46,7 @@ pub(crate) fn processes(dir: &Path) -> Vec<Process> {
         Vec::from_iter(files.filter_map(|path| Some((path.canonicalize().ok()?, path.metadata().ok()?))));
     let pids = entries(Path::new("/proc")).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
     let members = pids.filter_map(Pid::from_raw).filter_map(Process::of);
-    let mut found = Vec::from_iter(members.filter(|process| process.has_open(&locks)));
+    let mut found = Vec::from_iter(members.filter(|process| process.holds(&locks)));
     found.sort_by_key(|process| process.kind);
     found
 }
@@ -115,15 +115,23 @@ impl Process {
     }
 
     /// Paths differ between containers, so they count only to tell hard links apart.
-    fn has_open(&self, files: &[(PathBuf, Metadata)]) -> bool {
+    fn holds(&self, files: &[(PathBuf, Metadata)]) -> bool {
         entries(Path::new(&format!("/proc/{}/fd", self.pid))).any(|descriptor| {
             let Ok(open) = descriptor.metadata() else { return false };
             files.iter().any(|(path, file)| {
                 (file.dev(), file.ino()) == (open.dev(), open.ino())
                     && (file.nlink() == 1 || descriptor.read_link().is_ok_and(|target| target == *path))
+                    && is_writable_or_locked(&descriptor)
             })
         })
     }
+}
+
+/// Other programs have a command `start` too, and may read the file, as a backup tool does.
+fn is_writable_or_locked(descriptor: &Path) -> bool {
+    let details = descriptor.with_file_name("../fdinfo").join(descriptor.file_name().unwrap_or_default());
+    descriptor.symlink_metadata().is_ok_and(|link| !link.permissions().readonly())
+        || fs::read_to_string(details).is_ok_and(|details| details.contains("\nlock:"))
 }
 
 /// Nothing once it has ended. Its first thread may be a zombie before the others have.

@@ -137,6 +137,8 @@ fn an_embedded_server_is_backed_up_reloaded_and_stopped() {
     assert!(!members::is_running(server.pid()));
     assert_eq!(server.stop(), Some(0));
     assert!(shell.check("redoubt status", 3, "redoubt start -D data").starts_with("stopped"));
+    // Another program with a command `start`, which reads a lock file.
+    shell.check(r#"echo '"$1" stop; exit' >start; bash start "$0" <data/.lock"#, 1, "no server is running");
     for words in ["stop", "reload", "backup", "ctl status", "ctl check", "ctl failover"] {
         let said = shell.check(
             &format!("redoubt --detailed-exit-codes {words}"),
