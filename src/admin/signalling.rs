@@ -17,17 +17,23 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a reload waits for a server that is starting.
 const START_LIMIT: Duration = Duration::from_secs(5);
 
-/// Stops all that runs in a directory, also what was started by hand. Without a `limit` it does not wait.
-pub(crate) fn stop(dir: &Path, is_immediate: bool, limit: Option<Duration>) -> Result<()> {
+/// Stops all that runs in a directory, also what was started by hand.
+/// Even without `waits`, it waits for a process that needs one of those that are signalled later.
+pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration) -> Result<()> {
     let (processes, begun) = (find(dir)?, Instant::now());
     if is_immediate {
         processes.iter().try_for_each(|process| process.signal(Signal::KILL))?;
     }
+    let last_signalled =
+        processes.iter().map(|process| process.kind).rfind(|kind| *kind != ProcessKind::Owned);
     for stage in processes.chunk_by(|a, b| a.kind == b.kind) {
         for process in stage.iter().filter(|process| process.kind != ProcessKind::Owned) {
             process.signal(Signal::TERM)?;
         }
-        while let Some((limit, left)) = limit.zip(stage.iter().find(|process| process.is_alive())) {
+        if !waits && Some(stage[0].kind) >= last_signalled {
+            break;
+        }
+        while let Some(left) = stage.iter().find(|process| process.is_alive()) {
             if begun.elapsed() > limit {
                 return Err(Error::Unavailable(format!(
                     "process {} has not stopped within {} s; run this again, or kill it with --mode immediate",

@@ -19,7 +19,7 @@ pub(crate) struct StopArguments {
     /// Returns when all has stopped; the default.
     #[arg(short, long, overrides_with = "no_wait")]
     wait: bool,
-    /// Returns at once.
+    /// Returns when the last process has been told to stop.
     #[arg(short = 'W', long)]
     no_wait: bool,
 }
@@ -53,9 +53,9 @@ pub(super) fn stop(StopArguments { common, mode, timeout, wait, no_wait }: StopA
                 .into(),
         );
     }
-    let limit = (wait || !no_wait).then(|| Duration::from_secs(timeout));
-    signalling::stop(&common.place.directory, mode == Mode::Immediate, limit)?;
-    common.say(if limit.is_some() { "server stopped" } else { "server shutting down" })
+    let waits = wait || !no_wait;
+    signalling::stop(&common.place.directory, mode == Mode::Immediate, waits, Duration::from_secs(timeout))?;
+    common.say(if waits { "server stopped" } else { "server shutting down" })
 }
 
 pub(super) fn reload(arguments: Arguments) -> Result<()> {

@@ -177,6 +177,10 @@ fn members_that_are_missing_are_named_and_those_started_by_hand_are_stopped() {
     shell.wait_for("redoubt status", "healthy");
     let pids = ["node-1", "node-2", "node-3", "instance-1", "instance-2"]
         .map(|member| members::pid(&server.dir, member));
+    // The nodes outlast the engines, also without waiting.
+    members::signal(&server.dir, "instance-2", "-STOP");
+    shell.check("redoubt stop -W -t 0", 1, &format!("process {} has not stopped", pids[4]));
+    members::signal(&server.dir, "instance-2", "-CONT");
     shell.check("redoubt ctl stop", 0, "server stopped");
     assert!(!pids.iter().any(|pid| members::is_running(pid.parse().expect("a number"))));
     shell.check("redoubt ctl status", 0, "redoubt start --processes -D data");
