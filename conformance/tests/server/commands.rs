@@ -225,6 +225,9 @@ fn a_mistyped_setting_draws_a_warning() {
         &["redoubt.read_consistency"],
     );
     check("", "SELECT set_config('Redoubt.Executer', 'row', true)", &["redoubt.executor"]);
+    let for_each_row =
+        "BEGIN; SELECT set_config('redoubt.executer', n::text, true) FROM generate_series(1, 3) n; ROLLBACK;";
+    check("", &for_each_row.repeat(2), &["redoubt.executor"]);
     check("", "SET redoubt.work_mem = 1", &["work_mem"]);
     check("-c redoubt.executer=row", "SELECT", &["redoubt.executor"]);
     check("", "CREATE FUNCTION f() RETURNS int SET redoubt.executer = 'row' RETURN 1", &["redoubt.executor"]);

@@ -7,9 +7,14 @@ const PREFIX: &str = "redoubt.";
 /// No setting has a longer name.
 const COMPARED_CHARS: usize = 64;
 
+/// Whether a name begins with `redoubt.`.
+pub fn has_prefix(name: &str) -> bool {
+    name.get(..PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(PREFIX))
+}
+
 /// The warning for a name that begins with `redoubt.` and is no setting. It names the nearest that is.
 pub fn warning(name: &str) -> Option<PgError> {
-    if !name.get(..PREFIX.len())?.eq_ignore_ascii_case(PREFIX) || Parameter::by_name(name).is_some() {
+    if !has_prefix(name) || Parameter::by_name(name).is_some() {
         return None;
     }
     let typed = String::from_iter(name[PREFIX.len()..].chars().take(COMPARED_CHARS)).to_ascii_lowercase();

@@ -2,6 +2,7 @@
 
 use crate::session::Session;
 use redoubt_commands::options;
+use redoubt_commands::unknown_settings;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::random::Prng;
 use redoubt_sql::tree::TransactionModes;
@@ -22,8 +23,15 @@ pub enum SystemChange<'a> {
 
 impl Session {
     pub(crate) fn warn_of_unknown_setting(&self, name: &str) {
-        if let Some(warning) = redoubt_commands::unknown_settings::warning(name) {
+        if let Some(warning) = unknown_settings::warning(name) {
             self.notice(warning);
+        }
+    }
+
+    /// Once in a session, which knows the name from then on: a function may set it for every row.
+    pub(crate) fn warn_of_new_unknown_setting(&self, name: &str) {
+        if unknown_settings::has_prefix(name) && self.settings.show(name).is_err() {
+            self.warn_of_unknown_setting(name);
         }
     }
 
