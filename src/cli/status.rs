@@ -50,7 +50,7 @@ pub(super) fn run_ctl(Arguments { place, json }: &Arguments) -> Result<()> {
 fn text(Diagnosis { verdict, troubles, status, .. }: &Diagnosis) -> String {
     let headline = match verdict {
         Verdict::Healthy if status.standby.is_some() => "healthy: the standby follows its archive",
-        Verdict::Healthy => "healthy: the cluster takes reads and writes",
+        Verdict::Healthy => "healthy: no trouble was found",
         Verdict::Paused => "paused: the next connection starts a writer",
         Verdict::Degraded => "degraded: clients are served, but the cluster needs attention",
         Verdict::Unavailable => "unavailable: the cluster takes no writes",

@@ -143,7 +143,7 @@ fn start_ticks(pid: Pid) -> Option<u64> {
 }
 
 /// The directory and its members' folders. Any other folder may be another cluster's directory.
-fn folders(dir: &Path) -> impl Iterator<Item = PathBuf> {
+pub(crate) fn folders(dir: &Path) -> impl Iterator<Item = PathBuf> {
     let is_own = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         ["volume", "origin", "writer", "node-", "instance-"]

@@ -37,6 +37,7 @@ fn writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
     let (mut early, mut session) = (OpenSession::start(&server), OpenSession::start(&server));
     assert_eq!(early.run("BEGIN; INSERT INTO t VALUES (1000);"), "00000");
     let filling = disk.fill(80 << 20);
+    assert!(members::status(&disk.0)["troubles"].to_string().contains("nearly full"));
     assert_eq!(session.run(FLOOD), "53100");
     assert_eq!(early.run("COMMIT;"), "53100");
     let error = server.try_psql("INSERT INTO t VALUES (1001)").expect_err("no room");

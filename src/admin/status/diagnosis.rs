@@ -26,8 +26,10 @@ use std::time::Duration;
 /// As in the packaged alert rules.
 const MAX_READER_LAG_S: u64 = 5;
 const MAX_ARCHIVE_LAG_S: u64 = 300;
-/// How long `redoubt start` may take to describe itself.
+/// How long `redoubt start` may take to describe itself, and the metadata store to take a write.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// With less than this beyond its reserve, a disk is nearly full.
+const MIN_FREE_BYTES: u64 = 64 << 20;
 
 /// From best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -111,6 +113,15 @@ fn command(words: &str, dir: &Path) -> String {
     format!("redoubt {words} -D {}", quoted(&dir.to_string_lossy()))
 }
 
+/// The store's own retries may outlast the operator's wait for a status.
+fn probe_metadata(machine: Machine) -> Result<()> {
+    let (tell, told) = std::sync::mpsc::channel();
+    crate::program::spawn_or_run("redoubt-probe", move || {
+        let _is_late = tell.send(machine.connect().and_then(|store| Ok(store.probe()?)));
+    });
+    told.recv_timeout(PATIENCE).map_err(|_| format!("no answer within {} s", PATIENCE.as_secs()))?
+}
+
 struct Findings {
     dir: PathBuf,
     topology: Topology,
@@ -159,15 +170,35 @@ impl Findings {
                 "make redoubt.archive_location writable; the next writer archives them",
             );
         }
+        if !writer.is_some_and(|writer| writer.disk_full) {
+            self.check_room();
+        }
         self.check_metadata(status);
     }
 
-    fn note_silence(&mut self, mode: Kind, has_router: bool) {
+    /// The writer reports a full disk only when writes have waited for a while, and not if a quorum has room.
+    fn check_room(&mut self) {
+        let is_short =
+            |folder: &PathBuf| matches!(redoubt_archive::missing_bytes(folder, MIN_FREE_BYTES), Ok(1..));
+        let short = running::folders(&self.dir).find(is_short);
+        if let Some(folder) = short {
+            self.degrade(
+                format!("the disk of \"{}\" is nearly full", folder.display()),
+                "free space before writes fail",
+            );
+        }
+    }
+
+    fn note_silence(&mut self, mode: Kind, are_instances_known: bool) {
         let problem = if mode == Kind::Standby { "the standby does not answer" } else { "no writer answers" };
         let mut remedy =
             "wait if it is starting, recovering or failing over; the server's log tells".to_owned();
-        if mode == Kind::Processes && !has_router {
-            remedy += &format!(". If it was stopped: {}", command("writer", &self.dir));
+        if mode == Kind::Processes && !are_instances_known {
+            // A writer that is started by hand would fence the router's.
+            remedy += &match crate::cluster::members(&self.dir) {
+                Some(_) => ". A server of an earlier release may only be paused: connect to it".into(),
+                None => format!(". If it was stopped: {}", command("writer", &self.dir)),
+            };
         }
         self.add(Verdict::Unavailable, problem, remedy);
     }
@@ -342,7 +373,7 @@ impl Findings {
         if status.members.is_none() {
             return self.degrade("the metadata store cannot be read", REMEDY);
         }
-        if let Err(error) = machine.connect().and_then(|store| Ok(store.probe()?)) {
+        if let Err(error) = probe_metadata(machine.clone()) {
             return self.degrade(format!("the metadata store takes no writes: {error}"), REMEDY);
         }
         // Files that do not load are a trouble already.
