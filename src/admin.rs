@@ -21,6 +21,7 @@ use crate::instance::server::Services;
 /// What every server offers of this layer.
 pub(crate) const SERVICES: Services = Services {
     operate: console::operate,
+    dial_writer: |directory, socket| crate::cluster::dial(directory, None, socket),
     measure: archiving::measure,
     probe: probes::answer,
     check_upgrade: upgrade::check_server,

@@ -136,7 +136,7 @@ fn failover_here(directory: &Path, to: Option<u16>) -> Result<Member> {
 
 /// Connects to a socket in the directory of an instance's machine, or of the writer's. If another machine has no such socket,
 /// the stream ends at once.
-fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io::Result<UnixStream> {
+pub(crate) fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io::Result<UnixStream> {
     if let Ok(link) = Link::connect(directory) {
         let (ours, theirs) = UnixStream::pair()?;
         link.send(&Request::Dial { instance, socket: socket.into() }, &[theirs.into()])?;

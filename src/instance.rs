@@ -6,6 +6,7 @@ pub(crate) mod catalog_copy;
 pub(crate) mod checks;
 pub(crate) mod group_commit;
 pub(crate) mod health;
+mod history;
 mod metadata_watch;
 pub(crate) mod metrics;
 pub(crate) mod node;

@@ -5,7 +5,8 @@ import { existsSync, readFileSync } from 'node:fs';
 import { chromium } from 'playwright-core';
 
 const { CHROMIUM, CONSOLE, REDOUBT_BIN, SCREENSHOTS, WORK } = process.env;
-const psql = sql => execFileSync('psql', ['-XAtqc', sql], { encoding: 'utf8' }).trim();
+const psql = (sql, ...words) => execFileSync('psql', [...words, '-XAtqc', sql], { encoding: 'utf8' }).trim();
+const HOSTILE = '<img src=x>';
 const children = [];
 process.on('exit', () => children.forEach(child => child.kill()));
 function background(program, words, input = '') {
@@ -28,10 +29,27 @@ const see = (hasText, where = 'body') => page.locator(where, { hasText }).first(
 const press = (name, within = page) => within.getByRole('button', { name, exact: true }).click();
 const row = hasText => page.locator('tr', { hasText });
 const open = name => page.getByRole('link', { name, exact: true }).click();
-const picture = name => SCREENSHOTS && page.screenshot({ path: `${SCREENSHOTS}/${name}.png` });
+const picture = name => SCREENSHOTS && page.screenshot({ path: `${SCREENSHOTS}/${name}.png`, fullPage: true });
 async function logIn(role) {
   await page.getByLabel('Role').fill(role);
   await press('Log in');
+}
+async function drag(chart, from, to) {
+  const area = page.locator('.u-over').nth(chart);
+  await area.hover();
+  const { x, y, width } = await area.boundingBox();
+  await page.mouse.move(x + from * width, y + 20);
+  await page.mouse.down();
+  await page.mouse.move(x + to * width, y + 20, { steps: 4 });
+  await page.mouse.up();
+  await page.mouse.move(0, 0);
+  await see('Zoom out');
+}
+async function divideBy(dimension, ...names) {
+  await press(dimension);
+  await see(dimension, '[aria-pressed=true]');
+  for (const name of names) await see(name, '.legend');
+  assert.equal(await page.locator('img').count(), 0);
 }
 async function confirm(outcome) {
   await press('Confirm');
@@ -48,12 +66,51 @@ await logIn('postgres');
 psql('CREATE ROLE plain LOGIN; CREATE TABLE "<img src=x>" AS SELECT 1 AS v');
 background('psql', ['-X'], 'BEGIN; UPDATE "<img src=x>" SET v = 2; SELECT pg_sleep(600);\n');
 await see('SELECT pg_sleep($1)', 'td');
-background('psql', ['-Xc', 'DELETE FROM "<img src=x>"']);
+background('psql', ['-Xc', 'DELETE FROM "<img src=x>" WHERE v <> 4711']);
 await press('Plan', row('DELETE FROM "<img src=x>"'));
 await see('Seq Scan on "<img src=x>"', 'pre');
 assert.equal(await page.locator('img').count(), 0);
-await picture('load');
+assert.doesNotMatch(await page.textContent('body'), /4711/);
+await picture('plan');
 await press('Close');
+
+psql('CREATE TABLE counted AS SELECT generate_series(1, 3) AS v');
+psql(`CREATE ROLE "${HOSTILE} role" LOGIN; CREATE INDEX "${HOSTILE} index" ON counted (v)`);
+psql(`CREATE DATABASE "<img src>  db"`);
+psql('SELECT v FROM counted;'.repeat(7));
+await see(/FROM counted7[\d.]+ m?s3postgres/, 'tr');
+const { instances } = JSON.parse(execFileSync(REDOUBT_BIN, ['ctl', 'status', '--json', '-D', `${WORK}/data`]));
+const reader = instances.find(instance => instance.role === 'reader');
+for (const application of [`${HOSTILE} app`, '__proto__']) {
+  psql('SELECT pg_sleep(2) AS on_reader', '-d', `port=${reader.port} user='${HOSTILE} role' application_name='${application}'`);
+}
+await divideBy('Statement', `DELETE FROM "${HOSTILE}"`, 'on_reader');
+await divideBy('Role', 'postgres', `${HOSTILE} role`);
+await divideBy('Application', `${HOSTILE} app`, '__proto__');
+await divideBy('Client', '127.0.0.1');
+await divideBy('Instance', 'instance-1', 'instance-2');
+await divideBy('Wait', 'Lock:transactionid');
+for (const reading of [/Memory[\d.]+ [MG]B/, /Reader lag[\d.]+ m?s/, /Free disk[\d.]+ [MGT]B/]) await see(reading, 'figure');
+await picture('load');
+
+// The left of the period is before the cluster's start.
+await drag(1, 0.05, 0.2);
+await see('No statement ran');
+await press('Zoom out');
+await see('Drag over');
+await drag(0, 0.7, 0.999);
+await see('on_reader', 'td');
+await picture('narrowed');
+await press('5 min');
+
+await open('Sizes');
+await see(`public.${HOSTILE} index`, 'td');
+await see(psql("SELECT 'public.counted' || pg_size_pretty(pg_total_relation_size('counted'))"), 'tr');
+assert.equal(await page.locator('img').count(), 0);
+await picture('sizes');
+await page.getByLabel('Sizes of').selectOption('<img src>  db');
+await see('This database has no tables');
+await open('Load');
 
 await press('Log out');
 await logIn('plain');
@@ -66,6 +123,7 @@ await press('Log out');
 await logIn('postgres');
 
 await see(`blocked by ${psql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'")}`);
+await see(/^[1-9][\d.]* [kM]B$/, 'td');
 await picture('sessions');
 await press('Cancel', row('blocks 1 session'));
 assert.equal(psql('TABLE "<img src=x>"'), '1');
@@ -102,6 +160,15 @@ await confirm(/starting again|is the writer/);
 await logIn('postgres');
 await see('postgres on reader instance-1');
 assert.equal(psql('SHOW redoubt.instance'), 'instance-2');
+await open('Load');
+await press('1 hour');
+await divideBy('Instance', 'instance-1', 'instance-2');
+await press('Plan', row(`DELETE FROM "${HOSTILE}"`));
+await see(`Seq Scan on "${HOSTILE}"`, 'pre');
+await press('Close');
+await press('5 min');
+await see('5 min', '[aria-pressed=true]');
+await picture('after-failover');
 
 assert.deepEqual(problems, []);
 await browser.close();

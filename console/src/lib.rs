@@ -5,6 +5,7 @@
 
 mod format;
 mod guard;
+pub mod history;
 mod logins;
 mod questions;
 
@@ -27,7 +28,11 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/console.css", "text/css", include_str!("../web/console.css")),
     ("/console.js", "text/javascript", include_str!("../web/console.js")),
     ("/elements.js", "text/javascript", include_str!("../web/elements.js")),
-    ("/insights.js", "text/javascript", include_str!("../web/insights.js")),
+    ("/units.js", "text/javascript", include_str!("../web/units.js")),
+    ("/charts.js", "text/javascript", include_str!("../web/charts.js")),
+    ("/load.js", "text/javascript", include_str!("../web/load.js")),
+    ("/sessions.js", "text/javascript", include_str!("../web/sessions.js")),
+    ("/sizes.js", "text/javascript", include_str!("../web/sizes.js")),
     ("/cluster.js", "text/javascript", include_str!("../web/cluster.js")),
     ("/uplot/uPlot.iife.min.js", "text/javascript", include_str!("../web/uplot/uPlot.iife.min.js")),
     ("/uplot/uPlot.min.css", "text/css", include_str!("../web/uplot/uPlot.min.css")),
@@ -64,6 +69,7 @@ type Refusal = (StatusCode, String);
 
 struct Console {
     host: Host,
+    history: Arc<history::History>,
     operate: Box<Operate>,
     logins: logins::Logins,
     turns: Arc<Semaphore>,
@@ -72,6 +78,7 @@ struct Console {
 /// The console of one instance. `operate` may block.
 pub fn routes(
     host: Host,
+    history: Arc<history::History>,
     operate: impl Fn(&Operation) -> Result<Value, String> + Send + Sync + 'static,
 ) -> Router {
     let mut routes = Router::new().route("/api", post(answer));
@@ -80,6 +87,7 @@ pub fn routes(
     }
     let console = Console {
         host,
+        history,
         operate: Box::new(operate),
         logins: logins::Logins::default(),
         turns: Semaphore::new(MAX_SESSIONS).into(),

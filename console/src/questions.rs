@@ -1,5 +1,6 @@
 //! What the pages ask, and the SQL that answers.
 
+use crate::history::{Dimension, Period, StatementKey, Viewer, now_s};
 use crate::logins::Login;
 use crate::{Console, Operation, Refusal};
 use axum::http::StatusCode;
@@ -16,27 +17,32 @@ const SETTINGS: &[(&str, &str)] = &[
     ("statement_timeout", "10s"),
     ("redoubt.executor", "row"),
 ];
-/// Of the chart.
-const BARS: u32 = 60;
 
 const ABOUT: &str = "
     SELECT current_user AS role, current_setting('redoubt.instance') AS instance, pg_is_in_recovery() AS is_reader,
         current_setting('is_superuser')::bool AS may_operate, pg_has_role('pg_monitor', 'USAGE') AS may_monitor,
-        current_setting('archive_mode') <> 'off' AS archives, extract(epoch FROM now()) AS now_s";
+        current_setting('archive_mode') <> 'off' AS archives, current_database() AS database";
 
-const LOAD: &str = "
-    SELECT floor((date_part('epoch', sample_time) - $1) / $2) AS bar,
-        coalesce(wait_event_type || ':' || wait_event, 'CPU') AS wait, count(*) AS samples
-    FROM redoubt_session_history() WHERE sample_time >= to_timestamp($1) GROUP BY 1, 2";
+/// The rule is that of `pg_stat_activity`.
+const VIEWER: &str = "
+    SELECT sees_all, (SELECT json_object_agg(oid, datname) FROM pg_database) AS databases,
+        (SELECT json_object_agg(oid, rolname) FROM pg_roles WHERE sees_all OR pg_has_role(oid, 'USAGE')) AS roles
+    FROM pg_has_role('pg_read_all_stats', 'USAGE') sees_all";
 
-const TOP: &str = "
-    SELECT query_id::text, query, usesysid, pg_get_userbyid(usesysid) AS role, datname AS database,
-        sum(samples) AS samples, json_object_agg(wait, samples) AS waits
-    FROM (SELECT query_id, usesysid, datid, coalesce(wait_event_type || ':' || wait_event, 'CPU') AS wait,
-              min(query) AS query, count(*) AS samples
-          FROM redoubt_session_history() WHERE sample_time >= to_timestamp($1) GROUP BY 1, 2, 3, 4) sampled
-        LEFT JOIN pg_database d ON d.oid = datid
-    GROUP BY 1, 2, 3, 5 ORDER BY 6 DESC, 1 LIMIT 25";
+const DATABASES: &str = "
+    SELECT datname AS name FROM pg_database WHERE datallowconn AND has_database_privilege(oid, 'CONNECT') ORDER BY 1";
+
+const TABLES: &str = "
+    SELECT nspname AS schema, relname AS name, nullif(reltuples, -1) AS rows, pg_table_size(c.oid) AS table_bytes,
+        pg_indexes_size(c.oid) AS index_bytes, pg_total_relation_size(c.oid) AS bytes
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relkind IN ('r', 'm') AND nspname !~ '^(pg_|information_schema$)'
+    ORDER BY bytes DESC NULLS LAST, 1, 2 LIMIT 50";
+
+const INDEXES: &str = "
+    SELECT schemaname AS schema, indexrelname AS name, relname AS table, idx_scan AS scans,
+        pg_relation_size(indexrelid) AS bytes
+    FROM pg_stat_user_indexes WHERE schemaname !~ '^pg_' ORDER BY bytes DESC NULLS LAST, 1, 2 LIMIT 50";
 
 const SESSIONS: &str = "
     SELECT pid, usename AS role, datname AS database, application_name, state, query, query_start::text,
@@ -60,12 +66,19 @@ pub(crate) enum Question {
     LogOut,
     About,
     Load {
-        window_s: u32,
+        #[serde(flatten)]
+        period: Period,
+        by: Option<Dimension>,
     },
     Plan {
-        database: String,
-        usesysid: String,
+        usesysid: u32,
+        datid: u32,
         query_id: String,
+        plan: u32,
+    },
+    Databases,
+    Sizes {
+        database: String,
     },
     Format {
         query: String,
@@ -89,24 +102,7 @@ impl Console {
         ticket: &str,
         question: Question,
     ) -> Result<Value, Refusal> {
-        let session = |database: Option<&str>| {
-            let login =
-                self.logins.find(ticket).ok_or((StatusCode::UNAUTHORIZED, "Please log in.".into()))?;
-            self.host
-                .log_in(
-                    visitor,
-                    &login.user,
-                    database.unwrap_or(&login.database),
-                    Proof::Passed(login.credential),
-                    SETTINGS,
-                )
-                .inspect_err(|error| {
-                    if error.code() == code::INVALID_PASSWORD {
-                        self.logins.remove(ticket);
-                    }
-                })
-                .map_err(refusal)
-        };
+        let session = |database: Option<&str>| self.session(visitor, ticket, database);
         match question {
             Question::LogIn { user, database, password } => {
                 let direct = self
@@ -121,15 +117,25 @@ impl Console {
             }
             Question::LogOut => Ok(self.logins.remove(ticket).into()),
             Question::About => about(&mut session(None)?),
-            Question::Load { window_s } => load(&mut session(None)?, window_s),
-            Question::Plan { database, usesysid, query_id } => {
-                let mut there =
-                    session(Some(&database)).map_err(|(_, reason)| (StatusCode::FORBIDDEN, reason))?;
-                select(
-                    &mut there,
-                    "SELECT line FROM redoubt_sampled_plan($1, $2) line",
-                    &[usesysid, query_id],
-                )
+            Question::Load { period, by } => {
+                let viewer = viewer(session(None)?)?;
+                self.history.report(&viewer, &period, by.unwrap_or(Dimension::Wait), now_s()).map_err(refusal)
+            }
+            Question::Plan { usesysid, datid, query_id, plan } => {
+                let viewer = viewer(session(None)?)?;
+                let id =
+                    query_id.parse().map_err(|_| (StatusCode::BAD_REQUEST, "invalid query_id".into()))?;
+                Ok(self
+                    .history
+                    .plan(&viewer, StatementKey(usesysid, datid, id), plan)
+                    .map_err(refusal)?
+                    .into())
+            }
+            Question::Databases => select(&mut session(None)?, DATABASES, &[]),
+            Question::Sizes { database } => {
+                let there =
+                    &mut session(Some(&database)).map_err(|(_, reason)| (StatusCode::FORBIDDEN, reason))?;
+                Ok(json!({ "tables": select(there, TABLES, &[])?, "indexes": select(there, INDEXES, &[])? }))
             }
             Question::Format { query } => session(None).map(|_| crate::format::formatted(&query).into()),
             Question::Sessions => select(&mut session(None)?, SESSIONS, &[]),
@@ -157,23 +163,34 @@ impl Console {
             }
         }
     }
+
+    fn session(
+        &self,
+        visitor: &Visitor,
+        ticket: &str,
+        database: Option<&str>,
+    ) -> Result<DirectSession, Refusal> {
+        let login = self.logins.find(ticket).ok_or((StatusCode::UNAUTHORIZED, "Please log in.".into()))?;
+        let (database, proof) = (database.unwrap_or(&login.database), Proof::Passed(login.credential));
+        self.host
+            .log_in(visitor, &login.user, database, proof, SETTINGS)
+            .inspect(|direct| direct.session.mark_as_observer())
+            .inspect_err(|error| {
+                if error.code() == code::INVALID_PASSWORD {
+                    self.logins.remove(ticket);
+                }
+            })
+            .map_err(refusal)
+    }
 }
 
 fn about(session: &mut DirectSession) -> Result<Value, Refusal> {
     Ok(select(session, ABOUT, &[])?[0].take())
 }
 
-/// Bars begin at multiples of their width, so that they keep their heights as the window moves.
-fn load(session: &mut DirectSession, window_s: u32) -> Result<Value, Refusal> {
-    let bar_s = f64::from(window_s.clamp(BARS, 86_400) / BARS);
-    let now_s = about(session)?["now_s"].as_f64().unwrap_or_default();
-    let from_s = ((now_s / bar_s).floor() - f64::from(BARS)) * bar_s;
-    let parameters = [from_s.to_string(), bar_s.to_string()];
-    let (samples, top) = (select(session, LOAD, &parameters)?, select(session, TOP, &parameters[..1])?);
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    Ok(
-        json!({ "from_s": from_s, "now_s": now_s, "bar_s": bar_s, "bars": BARS, "cores": cores, "samples": samples, "top": top }),
-    )
+fn viewer(mut session: DirectSession) -> Result<Viewer, Refusal> {
+    serde_json::from_value(select(&mut session, VIEWER, &[])?[0].take())
+        .map_err(|error| (StatusCode::CONFLICT, error.to_string()))
 }
 
 fn select(session: &mut DirectSession, query: &str, parameters: &[String]) -> Result<Value, Refusal> {

@@ -1,8 +1,8 @@
 // The pages Cluster and Backups, from the JSON of `redoubt ctl`.
 import { ask, button, chip, code, counted, dialog, element, empty, section, table, tile } from './elements.js';
+import { bytes } from './units.js';
 
 const forbidden = title => [section(title, empty('This page is for members of pg_monitor.'))];
-const megabytes = bytes => `${(bytes / 2 ** 20).toFixed(1)} MB`;
 const field = (label, name) => element('label', {}, label, element('input', { name, required: true }));
 const toneOf = spare => spare >= 2 ? 'good' : spare === 1 ? 'warn' : 'bad';
 
@@ -60,7 +60,7 @@ export function clusterPage({ about, status }) {
   const zones = [...new Set(groups.flatMap(group => group.segments.map(segment => segment.zone)))].sort();
   const inZone = zone => group => group.segments.filter(one => one.zone === zone).map(one => segmentChip(status, group, one));
   const survives = what => group => {
-    if (status.mode === 'embedded') return chip('warn', 'not the loss of the disk');
+    if (status.mode === 'embedded') return chip('warn', 'no disk failure', 'All copies are on one disk.');
     const spare = group.tolerates[what];
     return chip(toneOf(spare), spare < 0 ? 'no quorum' : counted(spare, 'more failure'));
   };
@@ -99,11 +99,11 @@ export async function backupsPage({ about, status }) {
   if (!status) return forbidden('Backups');
   if (!about.archives) return [section('Backups', empty('Backups, snapshots and clones need archive_mode = on.'))];
   const list = await ask('backups');
-  const moment = { 'Time': row => row.at?.time, 'LSN': row => row.at?.lsn, 'Size': row => megabytes(row.bytes) };
+  const moment = { 'Time': row => row.at?.time, 'LSN': row => row.at?.lsn, 'Size': row => bytes(row.bytes) };
   return [
     section('Restorable', [
       table(list.windows, 'Nothing yet: there is no complete base backup.', { From: row => row.from.time, To: row => row.to.time }),
-      empty([`${megabytes(list.bytes)} in `, code(list.location)]),
+      empty([`${bytes(list.bytes)} in `, code(list.location)]),
     ], about.may_operate && button('Clone', clone)),
     section('Proven by a drill', [
       table([list.archiver?.proven].filter(Boolean), 'Nothing yet: run redoubt ctl backup drill.', { Time: at => at.time, LSN: at => at.lsn }),

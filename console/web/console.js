@@ -1,13 +1,18 @@
 // Login, navigation, and the refresh of the page that is shown.
 import { backupsPage, clusterPage, clusterTiles } from './cluster.js';
 import { ask } from './elements.js';
-import { loadPage, sessionsPage, sessionsTile } from './insights.js';
+import { loadPage } from './load.js';
+import { sessionsPage, sessionsTile } from './sessions.js';
+import { sizesPage } from './sizes.js';
 
 const REFRESH_MS = 2000;
-const PAGES = { '#load': loadPage, '#sessions': sessionsPage, '#cluster': clusterPage, '#backups': backupsPage };
+// How long a chart stays as it is under a pointer that rests.
+const READING_MS = 8000;
+const PAGES = { '#load': loadPage, '#sessions': sessionsPage, '#sizes': sizesPage, '#cluster': clusterPage, '#backups': backupsPage };
 const byId = id => document.getElementById(id);
 let timer;
 let latest = 0;
+let pointedMs = 0;
 
 function leave(reason) {
   sessionStorage.clear();
@@ -16,14 +21,18 @@ function leave(reason) {
   refresh();
 }
 
-// Redrawing would take a selection, the keyboard's focus or half a click away.
-function refreshUnlessInUse() {
-  const inUse = document.querySelector('main :active, main button:focus-visible, select:focus') || !getSelection().isCollapsed;
-  if (document.hidden || inUse) timer = setTimeout(refreshUnlessInUse, REFRESH_MS);
-  else refresh();
+// Redrawing would take a selection, a chart's cursor, the keyboard's focus or half a click away.
+function isInUse() {
+  return document.querySelector('main :active, main button:focus-visible, select:focus') || !getSelection().isCollapsed
+    || (document.querySelector('.u-over:hover') && Date.now() < pointedMs + READING_MS);
 }
 
-async function refresh() {
+function refreshUnlessInUse() {
+  if (document.hidden || isInUse()) timer = setTimeout(refreshUnlessInUse, REFRESH_MS);
+  else refresh({ isPeriodic: true });
+}
+
+async function refresh({ isPeriodic } = {}) {
   const turn = ++latest;
   clearTimeout(timer);
   byId('console').hidden = !sessionStorage.ticket;
@@ -36,6 +45,7 @@ async function refresh() {
     const state = { about, refresh, sessions: await ask('sessions'), status: about.may_monitor && await ask('status') };
     const page = await PAGES[hash](state);
     if (turn !== latest) return;
+    if (isPeriodic && isInUse()) return refreshUnlessInUse();
     byId('who').textContent = `${about.role} on ${about.is_reader ? 'reader' : 'writer'} ${about.instance}`;
     byId('tiles').replaceChildren(...clusterTiles(state), sessionsTile(state));
     byId('page').replaceChildren(...page);
@@ -59,5 +69,6 @@ byId('login').onsubmit = async event => {
   }
 };
 byId('logout').onclick = () => ask('log_out').then(() => leave(''), error => leave(error.message));
+addEventListener('pointermove', () => { pointedMs = Date.now(); });
 addEventListener('hashchange', refresh);
 refresh();

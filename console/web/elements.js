@@ -10,6 +10,15 @@ export async function ask(question, members = {}) {
   throw Object.assign(new Error(await response.text()), { status: response.status });
 }
 
+let last = {};
+
+// For dear questions: the last one's answer serves again while it is fresh.
+export async function askSeldom(fresh_s, question, members) {
+  const key = JSON.stringify([sessionStorage.ticket, question, members]);
+  if (key !== last.key || Date.now() >= last.at_ms + fresh_s * 1000) last = { key, answer: await ask(question, members), at_ms: Date.now() };
+  return last.answer;
+}
+
 export function element(tagAndClasses, properties, ...children) {
   const [tag, ...classes] = tagAndClasses.split('.');
   const node = Object.assign(document.createElement(tag), { className: classes.join(' ') }, properties);
@@ -22,6 +31,13 @@ export const chip = (tone, text, title = '') => element(`span.chip.${tone}`, { t
 export const button = (text, onclick) => element('button', { type: 'button', onclick }, text);
 export const empty = text => element('p.empty', {}, text);
 export const counted = (count, noun) => `${count} ${noun}${count === 1 ? '' : 's'}`;
+export const formatted = async query => element('pre.statement', {}, await ask('format', { query }).catch(() => query));
+
+// A row of buttons of which one is pressed. `options` maps their texts to values.
+export function choices(ariaLabel, options, chosen, choose) {
+  return element('div.choices', { role: 'group', ariaLabel }, Object.entries(options).map(([text, value]) =>
+    Object.assign(button(text, () => choose(value)), { ariaPressed: value === chosen })));
+}
 
 export function tile(href, title, tone, value, note) {
   return element(`a.tile.${tone}`, { href }, element('small', {}, title), element('strong', {}, value), element('small', {}, note));
@@ -31,12 +47,15 @@ export function section(title, content, ...controls) {
   return element('section', {}, element('div.heading', {}, element('h2', {}, title), controls), content);
 }
 
+// Marks a column that is aligned to the right.
+export const numeric = show => Object.assign(show, { className: 'numeric' });
+
 // `columns` maps each heading to what it shows of a row.
 export function table(rows, ifNone, columns) {
   if (!rows.length) return empty(ifNone);
-  const line = (tag, cells) => element('tr', {}, cells.map(cell => element(tag, {}, cell)));
-  const cells = row => Object.values(columns).map(show => show(row));
-  return element('table.rows', {}, line('th', Object.keys(columns)), rows.map(row => line('td', cells(row))));
+  const line = (tag, content) => element('tr', {}, Object.entries(columns).map(([heading, show]) =>
+    element(tag, { className: show.className ?? '' }, content(heading, show))));
+  return element('table.rows', {}, line('th', heading => heading), rows.map(row => line('td', (_, show) => show(row))));
 }
 
 // Shows `content`. With `act`, asks first: it runs on confirmation and returns what to tell the user.

@@ -10,6 +10,7 @@ use crate::datadir::settings;
 use crate::datadir::shared_config::{Scope, SharedConfig};
 use crate::error::{Context, Error, Result};
 use crate::instance::health::{InstanceStatus, Obstacle, Probe};
+use crate::instance::history::{DialWriter, Recording};
 use crate::instance::metrics::MetricsServer;
 use crate::instance::{caches, capacity, metadata_watch, rehearsal, reload, web};
 use crate::signals;
@@ -46,6 +47,7 @@ pub(crate) fn check_start(start: &Start, found: &Found) -> Result<Settings> {
 pub(crate) struct Services {
     /// Carries out a request of the console for the cluster in a directory.
     pub(crate) operate: fn(&Path, &redoubt_console::Operation) -> Result<serde_json::Value>,
+    pub(crate) dial_writer: DialWriter,
     /// Brings their metrics up to date.
     pub(crate) measure: fn(),
     pub(crate) probe: fn(&InstanceStatus, Probe) -> Result<(), Obstacle>,
@@ -75,6 +77,7 @@ pub(crate) struct Server {
     _reloads: std::sync::mpsc::Sender<()>,
     engine: Arc<Engine>,
     front: Front,
+    recording: Option<Recording>,
     _caches: caches::Caches,
     _capacity: Option<std::sync::mpsc::Sender<()>>,
 }
@@ -138,14 +141,20 @@ impl Front {
         let _caches =
             caches::start(engine.pool(), written, caches, &self.settings).map_err(Error::Threads)?;
         let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
-        instance.start_sampling().map_err(Error::Threads)?;
+        let recording = if self.web.has_console() {
+            Recording::start(&instance, engine, &start.directory, self.services.dial_writer).map(Some)
+        } else {
+            instance.start_sampling(None).map(|()| None)
+        };
+        let recording = recording.map_err(Error::Threads)?;
+        let history = recording.as_ref().map(|recording| recording.history.clone());
         instance.start_renewing_columns().map_err(Error::Threads)?;
         let _reloads = reload::start(start, &instance, &self.door)?;
         let directory = start.directory.clone();
         let ident_file = self.settings.text(Parameter::IdentFile).to_owned();
         instance.on_files_asked(move || settings::describe_files(&directory, &ident_file));
         let mut host = self.listeners.host(instance.clone(), self.door.clone());
-        self.runtime.block_on(async { self.web.serve(&mut host, &start.directory, self.services) });
+        self.runtime.block_on(async { self.web.serve(&mut host, &start.directory, self.services, history) });
         let _capacity = capacity::start(engine.pool(), &host, &self.settings)?;
         Ok(Server {
             read_only: None,
@@ -155,6 +164,7 @@ impl Front {
             host,
             engine: engine.clone(),
             front: self,
+            recording,
             _caches,
         })
     }
@@ -186,6 +196,7 @@ impl Server {
         let Front { settings, started, runtime, listeners, metrics, .. } = self.front;
         let (port, ready_after_ms) = (settings.int(Parameter::Port), started.elapsed().as_millis() as u64);
         tracing::info!(port, ready_after_ms, "ready to accept connections");
+        let keeping = self.recording.map(Recording::keep);
         let serving = runtime.enter();
         let metrics = metrics
             .map(|metrics| metrics.serve(volume, self.read_only, nodes, self.engine, self.instance.clone()));
@@ -195,7 +206,9 @@ impl Server {
         runtime.block_on(drain);
         reloads.abort();
         drop(metrics);
+        let last_save = keeping.map(|keeping| keeping.stop());
         self.instance.shut_down();
+        last_save.into_iter().for_each(|wait| wait());
         // Sessions end at their next check; what they had not committed is undone.
         drop(workers);
         runtime.shutdown_timeout(std::time::Duration::from_secs(10));

@@ -3,10 +3,12 @@
 use crate::datadir::credentials::Credentials;
 use crate::error::{Context, Result};
 use crate::instance::server::{self, Services};
+use redoubt_console::history::History;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_wire::{Host, Listeners};
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 
 /// The ports that are set.
 pub(crate) struct Ports {
@@ -41,11 +43,21 @@ impl Ports {
         Ok(Ports { console, data_api })
     }
 
-    pub(crate) fn serve(&self, host: &mut Host, directory: &Path, services: Services) {
+    pub(crate) fn has_console(&self) -> bool {
+        self.console.is_some()
+    }
+
+    pub(crate) fn serve(
+        &self,
+        host: &mut Host,
+        directory: &Path,
+        services: Services,
+        history: Option<Arc<History>>,
+    ) {
         let plain = host.clone();
-        if let Some(address) = self.console {
+        if let Some((address, history)) = self.console.zip(history) {
             let directory = directory.to_owned();
-            let routes = redoubt_console::routes(plain.clone(), move |operation| {
+            let routes = redoubt_console::routes(plain.clone(), history, move |operation| {
                 (services.operate)(&directory, operation).map_err(|reason| reason.to_string())
             });
             host.serve_http(address.port(), routes, true);

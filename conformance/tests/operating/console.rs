@@ -1,5 +1,7 @@
 //! The console's guards and answers. Its pages are tested by `make test-console`.
 
+mod history;
+
 use super::*;
 use serde_json::json;
 
@@ -63,7 +65,7 @@ fn other_sites_and_wrong_logins_are_refused() {
     assert_has(&about(&by_token).unwrap_err(), "401");
 
     let ann = console.log_in("ann", "right", "postgres").unwrap();
-    let elsewhere = json!({ "ask": "plan", "database": "template1", "usesysid": "10", "query_id": "1" });
+    let elsewhere = json!({ "ask": "sizes", "database": "template1" });
     assert_has(&console.ask(&ann, elsewhere).unwrap_err(), "another authentication method");
     console.server.psql("ALTER ROLE ann NOLOGIN");
     assert_has(&about(&ann).unwrap_err(), "not permitted to log in");

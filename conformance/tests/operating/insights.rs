@@ -33,6 +33,49 @@ fn waits_are_sampled_and_shown_to_their_own_role() {
     wait_for(&server, "pg_stat_database WHERE sessions_killed = 2 AND sessions > 5");
 }
 
+/// Each message waits for a lock until it is sampled.
+#[test]
+fn the_history_holds_no_constants() {
+    let server = start(&["autovacuum=off"]);
+    server.psql("CREATE TABLE t (v text); CREATE ROLE ann; ALTER ROLE ann SET a.b = 1");
+    let mut holder = OpenSession::start(&server);
+    holder.run(
+        "BEGIN; LOCK t; ALTER ROLE ann CREATEDB; ALTER ROLE ann SET a.b = 2; SELECT pg_advisory_lock(4711);",
+    );
+    let cut = format!("INSERT INTO t VALUES ('{}')", "secret ".repeat(200));
+    let cases = [
+        ("BEGIN; SELECT 'secret', 4711 FROM t; COMMIT", "SELECT $1, $2 FROM t"),
+        ("/* secret */ TABLE /* secret */ t; -- secret", "TABLE t"),
+        (r"SELECT E'\'secret', $a$secret$a$, X'4711', .4711 FROM t", "SELECT $1, $2, $3, $4 FROM t"),
+        ("SELECT v FROM t ORDER BY 4711 * 2", "SELECT v FROM t ORDER BY $1 * $2"),
+        ("ALTER TABLE t ALTER v SET DEFAULT 'secret'", "ALTER TABLE t ALTER v SET DEFAULT $1"),
+        ("EXPLAIN DELETE FROM t WHERE v = 'secret'", "EXPLAIN DELETE FROM t WHERE v = $1"),
+        ("DO $$BEGIN PERFORM 'secret' FROM t; END$$", "DO $1"),
+        ("ALTER ROLE ann PASSWORD 'secret'", "ALTER ROLE ann PASSWORD $1"),
+        ("ALTER ROLE ann SET search_path TO secret, \"secret\"", "ALTER ROLE ann SET search_path TO $1, $2"),
+        (&cut, "INSERT INTO t VALUES ("),
+        (
+            "PREPARE p AS SELECT pg_advisory_lock(4711) FROM pg_am WHERE amname <> $1 AND length(amname) < 4711;
+             EXECUTE p('secret  (cost=\n''secret')",
+            "EXECUTE p($1)",
+        ),
+    ];
+    let waiters = cases.map(|(sql, _)| in_background(&server, sql));
+    let waiting = "redoubt_session_history() WHERE wait_event_type = 'Lock'";
+    wait_for(&server, &format!("{waiting} HAVING count(DISTINCT pid) = {}", cases.len()));
+    let kept = server.psql(
+        "SELECT DISTINCT query FROM redoubt_session_history();
+         SELECT DISTINCT redoubt_sampled_plan(usesysid, query_id) FROM redoubt_session_history()",
+    );
+    for (_, expect) in cases {
+        assert!(kept.lines().any(|line| line == expect), "{expect} is not in {kept}");
+    }
+    assert_has(&kept, "(length((amname)::text) < ?)");
+    assert!(!kept.contains("secret") && !kept.contains("4711"), "{kept}");
+    server.kill();
+    waiters.into_iter().for_each(|mut waiter| drop(waiter.wait()));
+}
+
 #[test]
 fn a_commit_without_a_quorum_says_so() {
     let server = Server::start_with(

@@ -99,6 +99,8 @@ pub const CHANGE_LOG_NODE: RelNode = RelNode(4);
 pub const TABLE_COUNTERS_NODE: RelNode = RelNode(7);
 /// The list of sequences that are logged ahead.
 pub const LOGGED_AHEAD_NODE: RelNode = RelNode(8);
+/// The console's history.
+pub const HISTORY_NODE: RelNode = RelNode(9);
 /// Numbers below are given out by hand, in this crate and in the catalog's bootstrap facts.
 pub const FIRST_ORDINARY_NODE: u32 = 16384;
 

@@ -48,6 +48,8 @@ pub(crate) struct Activity {
     pub automatic: bool,
     /// It is a subscription's worker.
     pub applies: bool,
+    /// It is the console's.
+    pub is_observer: bool,
     /// If it is a replication connection.
     pub sender: Option<crate::replication::Progress>,
     pub application_name: String,
@@ -59,6 +61,9 @@ pub(crate) struct Activity {
     pub state_change_us: i64,
     pub doing: Doing,
     pub query: String,
+    /// If the query has several statements, the one that runs. Otherwise empty.
+    part: String,
+    part_start_us: i64,
     /// The plan that the query runs by.
     pub plan: Option<Arc<Plan>>,
     /// `wait_event_type` and `wait_event`; filled in when others look.
@@ -66,6 +71,15 @@ pub(crate) struct Activity {
 }
 
 impl Activity {
+    /// The statement of the query that runs.
+    pub(crate) fn statement(&self) -> &str {
+        if self.part.is_empty() { &self.query } else { &self.part }
+    }
+
+    pub(crate) fn statement_start_us(&self) -> i64 {
+        if self.part.is_empty() { self.query_start_us } else { self.part_start_us }
+    }
+
     /// Counts the time in the state that ends now.
     fn change_state(&mut self, doing: Doing, now_us: i64) {
         let spent_us = (now_us - self.state_change_us).max(0).cast_unsigned();
@@ -106,6 +120,7 @@ impl Default for Activity {
             user: 0,
             automatic: false,
             applies: false,
+            is_observer: false,
             sender: None,
             application_name: String::new(),
             client_address: None,
@@ -116,6 +131,8 @@ impl Default for Activity {
             state_change_us: 0,
             doing: Doing::Idle,
             query: String::new(),
+            part: String::new(),
+            part_start_us: 0,
             plan: None,
             wait: None,
         }
@@ -153,12 +170,32 @@ impl Session {
         let mut row = self.registration.activity.lock();
         // The buffers are kept, so that this copies and does not allocate.
         row.query.clear();
+        row.part.clear();
         row.query.push_str(&text[..end]);
         row.query_start_us = now;
         row.change_state(Doing::Active, now);
         row.plan = None;
         row.transaction_start_us =
             if self.txn.get().is_some() { self.facts.transaction_timestamp_us.get() } else { now };
+    }
+
+    /// It goes on to one of the query's several statements.
+    pub(crate) fn report_part(&self, text: &str) {
+        let mut row = self.registration.activity.lock();
+        text[..text.floor_char_boundary(QUERY_BYTES)].clone_into(&mut row.part);
+        row.part_start_us =
+            if self.instance.calls.is_on() { timestamp::now_us() } else { row.query_start_us };
+        row.plan = None;
+    }
+
+    /// EXECUTE runs this plan. That of a routine's EXECUTE is not the statement's.
+    pub(crate) fn report_executed_plan(&self, plan: &Arc<Plan>) {
+        let row = self.registration.activity.lock();
+        let word = row.statement().trim_start().get(.."execute".len());
+        if row.plan.is_none() && word.is_some_and(|word| word.eq_ignore_ascii_case("execute")) {
+            drop(row);
+            self.report_plan(plan);
+        }
     }
 
     /// It runs this plan. That of a very long text may be very large, and is not kept.

@@ -1,5 +1,11 @@
 //! The history of active sessions: a sample of each, once a second, and the plans that they were seen to run.
 
+pub(crate) mod calls;
+mod observing;
+mod redact;
+
+pub use observing::{Observation, ObservedPlan, ObservedSession, ObservedStatement, Observer};
+
 use crate::activity::Activity;
 use crate::functions::{SetFamily, all_rows, columns, may_see, row, session_sets};
 use crate::{Instance, Session};
@@ -13,9 +19,10 @@ use redoubt_statement::settings::Parameter;
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-const INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL_US: i64 = 1_000_000;
 const MAX_PLANS: usize = 256;
 
 pub(crate) const SETS: SetFamily = session_sets! {
@@ -33,11 +40,15 @@ pub(crate) struct History {
     plans: VecDeque<(Statement, Arc<Plan>)>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct Statement {
-    database: Oid,
-    user: Oid,
-    id: i64,
+/// What is counted as one statement.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Statement {
+    /// Where it runs.
+    pub database: Oid,
+    /// The role that has logged in.
+    pub user: Oid,
+    /// Its query id.
+    pub id: i64,
 }
 
 #[derive(Clone, Copy)]
@@ -49,9 +60,8 @@ struct Sample {
 }
 
 impl History {
-    fn add(&mut self, at_us: i64, pid: i32, seen: &Activity, id: i64, text: &str) {
-        let statement = Statement { database: seen.database, user: seen.user, id };
-        self.texts.entry(statement).or_insert_with(|| (text.into(), 0)).1 += 1;
+    fn add(&mut self, at_us: i64, pid: i32, seen: &Activity, statement: Statement, text: &Arc<str>) {
+        self.texts.entry(statement).or_insert_with(|| (text.clone(), 0)).1 += 1;
         self.samples.push_back(Sample { at_us, pid, statement, wait: seen.wait });
         if let Some(plan) = seen.plan.clone() {
             self.plans.retain(|(known, _)| *known != statement);
@@ -72,15 +82,18 @@ impl History {
 }
 
 impl Instance {
-    /// Takes samples for as long as the instance lives.
+    /// Takes samples for as long as the instance lives. Statements are counted only for an observer.
     ///
     /// # Errors
     /// When there can be no thread.
-    pub fn start_sampling(self: &Arc<Self>) -> std::io::Result<()> {
-        let (instance, mut due) = (Arc::downgrade(self), Instant::now());
+    pub fn start_sampling(self: &Arc<Self>, mut observer: Option<Observer>) -> std::io::Result<()> {
+        self.calls.is_on.store(observer.is_some(), Ordering::Relaxed);
+        let instance = Arc::downgrade(self);
         let body = move || {
-            while instance.upgrade().map(|instance| instance.sample()).is_some() {
-                due = (due + INTERVAL).max(Instant::now() + INTERVAL / 2);
+            while instance.upgrade().map(|instance| instance.sample(observer.as_mut())).is_some() {
+                // In the middle of the clock's next second, so that each has one sample.
+                let rest_us = INTERVAL_US * 3 / 2 - timestamp::now_us().rem_euclid(INTERVAL_US);
+                let due = Instant::now() + Duration::from_micros(rest_us.cast_unsigned());
                 while let Some(rest) = due.checked_duration_since(Instant::now()) {
                     std::thread::park_timeout(rest);
                 }
@@ -90,20 +103,33 @@ impl Instance {
         std::thread::Builder::new().name("redoubt-sampler".into()).stack_size(16 << 20).spawn(body).map(drop)
     }
 
-    fn sample(&self) {
+    fn sample(&self, observer: Option<&mut Observer>) {
         let most = self.settings().int(Parameter::SessionHistorySamples) as usize;
         let (all, now_us) =
             (if most > 0 { self.running_activities() } else { Vec::new() }, timestamp::now_us());
-        let mut history = self.history.lock();
+        let (mut history, mut observation) = (self.history.lock(), Observation::default());
         // Thousands of sessions may wait in the same few statements.
         let mut normalized = FxHashMap::default();
         for (pid, seen) in &all {
-            let (id, text) = normalized
-                .entry(&seen.query)
-                .or_insert_with(|| redoubt_extensions::normalized_statement(&seen.query).unwrap_or_default());
-            history.add(now_us, *pid, seen, *id, text);
+            let (id, text) = normalized.entry(seen.statement()).or_insert_with(|| {
+                let (id, text) = redact::statement(seen.statement());
+                (id, Arc::from(text))
+            });
+            let statement = Statement { database: seen.database, user: seen.user, id: *id };
+            history.add(now_us, *pid, seen, statement, text);
+            if observer.is_some() && !seen.is_observer {
+                observation.add(seen, statement, text);
+            }
         }
         history.cut_to(most);
+        drop(history);
+        let Some(observe) = observer else { return };
+        self.calls.is_on.store(most > 0, Ordering::Relaxed);
+        self.calls.drain(&mut observation);
+        observation.commits = std::mem::take(&mut self.totals().unobserved_commits);
+        if most > 0 {
+            observe(self, observation);
+        }
     }
 }
 
@@ -151,6 +177,11 @@ fn sampled_plan(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> 
     let (Some((_, plan)), true) = (found, may_see(env, wanted.user)?) else {
         return Ok(all_rows(Vec::new()));
     };
+    Ok(all_rows(plan_lines(env, &plan)?.into_iter().map(Datum::text).collect()))
+}
+
+/// As EXPLAIN prints them, but without constants.
+fn plan_lines(env: &StatementEnv<'_>, plan: &Plan) -> PgResult<Vec<String>> {
     let context = ExplainContext { catalog: env.catalog, env, path: &env.scope.path };
     let report = Report {
         measured: None,
@@ -162,7 +193,6 @@ fn sampled_plan(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> 
         query_text: None,
         query_id: None,
     };
-    Ok(all_rows(
-        explain(&plan, &ExplainOptions::default(), &report, &context)?.into_iter().map(Datum::text).collect(),
-    ))
+    let lines = explain(plan, &ExplainOptions::default(), &report, &context)?;
+    Ok(lines.iter().map(|line| redact::plan_line(line)).collect())
 }

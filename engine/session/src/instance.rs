@@ -69,6 +69,7 @@ pub struct Instance {
     pub(crate) timekeeper: Timekeeper,
     pub(crate) origins: Arc<crate::replication_origins::Holders>,
     pub(crate) history: Mutex<crate::history::History>,
+    pub(crate) calls: crate::history::calls::Calls,
     totals: Mutex<statistics::Totals>,
     /// Makes up the salts of users that there are not.
     pub(crate) mock_key: [u8; 32],
@@ -183,6 +184,7 @@ impl Instance {
             timekeeper: Timekeeper::default(),
             origins: Arc::default(),
             history: Mutex::default(),
+            calls: Default::default(),
             totals: Mutex::default(),
             mock_key: random_key(),
             reloads: AtomicU32::new(0),
@@ -287,7 +289,11 @@ impl Instance {
         let mut durable = memory::uncharged(|| self.durability.wait(lsn));
         let result = poll_fn(|context| memory::uncharged(|| durable.as_mut().poll(context))).await;
         memory::uncharged(|| drop(durable));
-        self.shared.measures.waited(began.elapsed());
+        let waited = began.elapsed();
+        self.shared.measures.waited(waited);
+        if self.calls.is_on() {
+            session.calls().lock().count_commit_wait(waited);
+        }
         result
     }
 

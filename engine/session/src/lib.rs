@@ -23,7 +23,7 @@ mod extended;
 mod function_call;
 mod functions;
 mod held_rows;
-mod history;
+pub mod history;
 mod instance;
 mod lend;
 mod lifeline;

@@ -1,5 +1,6 @@
 //! What a connection and its session know of each other's end while a statement runs.
 
+use crate::history::calls::SessionCalls;
 use crate::instance::SharedWaker;
 use crate::instance::statistics::Total;
 use parking_lot::Mutex;
@@ -24,6 +25,7 @@ struct Shared {
     wait: WaitSign,
     used: Mutex<Usage>,
     total: Mutex<Total>,
+    calls: Mutex<SessionCalls>,
     memory: Arc<Account>,
 }
 
@@ -74,6 +76,7 @@ impl Lifeline {
             wait: WaitSign::default(),
             used: Mutex::default(),
             total: Mutex::default(),
+            calls: Mutex::default(),
         }))
     }
 
@@ -117,6 +120,10 @@ impl Lifeline {
     /// What has been collected of this session alone.
     pub(crate) fn total(&self) -> &Mutex<Total> {
         &self.0.total
+    }
+
+    pub(crate) fn calls(&self) -> &Mutex<SessionCalls> {
+        &self.0.calls
     }
 
     /// The client has closed its connection under a statement that has run for so long.

@@ -100,6 +100,7 @@ impl Session {
     /// EXECUTE: runs the statement and gives its own command tag.
     pub(crate) fn execute_named(&self, execute: &Execute, client: &mut dyn Client) -> PgResult<String> {
         let (prepared, planned, params) = self.bind_execute(execute)?;
+        self.report_executed_plan(&planned.plan);
         self.count_plan(&planned.plan);
         let columns =
             if prepared.returns_rows() { self.announce(&planned.columns, client)? } else { Arc::from([]) };

@@ -134,6 +134,7 @@ impl Session {
             statement.notices.iter().for_each(|notice| self.notice_in(notice, text));
             if several {
                 self.block.begin_implicit();
+                self.report_part(&text[statement.text_range.clone()]);
             }
             self.start_statement_timer()?;
             let began = self.begin_counting();

@@ -1,4 +1,4 @@
-//! Feeds `pg_stat_statements`. Unless `shared_preload_libraries` names it, no clock is read.
+//! Feeds `pg_stat_statements` and the console's history. Without either, no clock is read.
 
 use crate::session::Session;
 use redoubt_buffer::Usage;
@@ -39,7 +39,9 @@ impl Session {
             _ => None,
         };
         match utility {
-            Some(UtilityStatement::Prepare { .. } | UtilityStatement::Deallocate { .. }) => {}
+            Some(UtilityStatement::Prepare { .. } | UtilityStatement::Deallocate { .. }) => {
+                self.count_statement(None, text, tag)
+            }
             Some(UtilityStatement::Execute(execute)) => {
                 if let Ok(prepared) = self.find_prepared(execute.name.as_str())
                     && let Some(statement) = &prepared.statement
@@ -83,7 +85,7 @@ impl Session {
 
     /// Counts a statement that has ended with a command tag.
     pub(crate) fn count_statement(&self, began: Began, text: &str, tag: &str) {
-        if began.is_some() {
+        if began.is_some() || self.instance.calls.is_on() {
             let rows = tag.rsplit(' ').next().and_then(|rows| rows.parse().ok());
             self.count_fetch(began, text, rows.unwrap_or(0), true);
         }
@@ -91,6 +93,9 @@ impl Session {
 
     /// Counts one Execute of a portal.
     pub(crate) fn count_fetch(&self, began: Began, text: &str, rows: u64, is_complete: bool) {
+        if self.instance.calls.is_on() {
+            self.count_call(rows, is_complete);
+        }
         if let Some((began, before)) = began.map(|began| *began) {
             let span = self.planning.take();
             let planned_since = span.as_ref().map(|span| span.end.saturating_duration_since(began));

@@ -4,7 +4,7 @@ use super::Instance;
 use crate::Lifeline;
 use crate::activity::{Activity, Doing, SharedActivity};
 use parking_lot::MutexGuard;
-use redoubt_buffer::Usage;
+use redoubt_buffer::{Count, Usage};
 use redoubt_functions::Oid;
 use rustc_hash::FxHashMap;
 
@@ -26,6 +26,8 @@ pub(crate) struct Totals {
     pub io: [Total; BACKEND_TYPES.len()],
     /// There are no checkpoints, so only the time of its reset counts.
     pub checkpointer: Total,
+    /// Since the history last took them.
+    pub unobserved_commits: u64,
 }
 
 /// The kinds of sessions that `pg_stat_io` tells apart.
@@ -55,6 +57,9 @@ impl Totals {
             lifeline.total().lock().used += used;
             self.wal.used += used;
             self.buffers.used += used;
+            if !activity.lock().is_observer {
+                self.unobserved_commits += used[Count::Commits];
+            }
         }
     }
 }

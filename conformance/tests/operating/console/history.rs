@@ -1,0 +1,115 @@
+//! What the console remembers, and who may see it.
+
+use super::*;
+use redoubt_conformance::{members, unused_ports};
+use std::path::Path;
+
+const WEEK_S: u32 = 7 * 86_400;
+
+impl Console {
+    /// That of one instance of the cluster.
+    fn start_in(dir: &Path, arguments: &[&str], instance: u16) -> Console {
+        let port = unused_ports(20);
+        let address = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
+        let server = Server::start_with(
+            dir,
+            port,
+            &[arguments, &[&address, "-credoubt.writer_lease_ms=60s"]].concat(),
+        );
+        Console { server, url: format!("http://127.0.0.1:{}", port + 17 + instance) }
+    }
+
+    fn ask_as(&self, role: &str, question: Value) -> Value {
+        self.log_in(role, "", "postgres")
+            .and_then(|ticket| self.ask(&ticket, question))
+            .unwrap_or_else(|error| json!({ "error": error }))
+    }
+
+    fn load(&self, role: &str, by: &str) -> Value {
+        self.ask_as(role, json!({ "ask": "load", "window_s": WEEK_S, "by": by }))
+    }
+
+    /// Waits until a statement has exactly so many calls.
+    #[track_caller]
+    fn statement(&self, query: &str, calls: u64) -> Value {
+        let mut found = None;
+        wait(|| {
+            let load = self.load("postgres", "wait");
+            let mut rows = load["statements"].as_array().into_iter().flatten();
+            found = rows.find(|row| row["query"] == query && row["calls"] == calls).cloned();
+            found.is_some()
+        });
+        found.unwrap()
+    }
+
+    fn plan(&self, role: &str, statement: &Value) -> Value {
+        let plan = statement["plans"].as_object().unwrap().keys().next().expect("a plan");
+        let mut question = statement.clone();
+        (question["ask"], question["plan"]) = ("plan".into(), plan.parse::<u32>().unwrap().into());
+        self.ask_as(role, question)
+    }
+}
+
+#[test]
+fn statements_and_plans_outlive_a_restart() {
+    let dir = scratch_dir("history").join("data");
+    let console = Console::start_in(&dir, &[], 1);
+    console.server.psql("CREATE ROLE ann LOGIN; CREATE TABLE t AS SELECT generate_series(1, 9) AS private");
+    console
+        .server
+        .psql(&String::from_iter((1..=5).map(|n| format!("SELECT private FROM t WHERE private <= {n};"))));
+    let query = "SELECT private FROM t WHERE private <= $1";
+    let before = console.statement(query, 5);
+    assert_eq!(console.server.stop(), Some(0));
+
+    let console = Console::start_in(&dir, &[], 1);
+    let after = console.statement(query, 5);
+    assert_eq!((&after, &after["rows"]), (&before, &json!(15)));
+    let hidden = console.load("ann", "statement");
+    assert_eq!(
+        json!([hidden["statements"], hidden["layers"], hidden["charts"], console.plan("ann", &after)]),
+        json!([[], [], null, null])
+    );
+    console.server.psql("GRANT pg_read_all_stats TO ann; DROP TABLE t");
+    assert_has(&console.load("ann", "wait").to_string(), query);
+    assert_has(&console.plan("ann", &after).to_string(), "Seq Scan on t");
+    for (window_s, to_s) in [(0, 0), (u64::MAX, u64::MAX), (u64::MAX, 1)] {
+        let load = console.ask_as("ann", json!({ "ask": "load", "window_s": window_s, "to_s": to_s }));
+        assert!(load["bars"].as_u64().is_some_and(|bars| (1..=121).contains(&bars)), "{load}");
+    }
+}
+
+#[test]
+fn the_next_writer_saves_what_a_killed_one_had_seen() {
+    let dir = scratch_dir("history").join("data");
+    let console = Console::start_in(&dir, &["--processes", "--copies=1", "--readers=1"], 2);
+    console.server.psql("SELECT pg_sleep(2)");
+    console.statement("SELECT pg_sleep($1)", 1);
+    members::signal(&dir, "instance-1", "-KILL");
+    wait(|| console.server.try_psql("SHOW redoubt.instance").is_ok_and(|name| name == "instance-2"));
+    console.server.psql("SELECT pg_sleep(2)");
+    let before = console.statement("SELECT pg_sleep($1)", 2);
+    console.server.stop();
+
+    let console = Console::start_in(&dir, &["--processes", "--readers=1"], 2);
+    assert_eq!(console.statement("SELECT pg_sleep($1)", 2), before);
+    let layers = console.load("postgres", "instance")["layers"].to_string();
+    ["instance-1", "instance-2"].into_iter().for_each(|name| assert_has(&layers, name));
+    console.server.stop();
+}
+
+#[test]
+fn a_cluster_pauses_and_keeps_its_history() {
+    let dir = scratch_dir("history").join("data");
+    let console = Console::start_in(
+        &dir,
+        &["--processes", "--copies=1", "--readers=1", "-credoubt.pause_after_s=3"],
+        1,
+    );
+    console.server.psql("SELECT 1 AS before_pause");
+    wait(|| members::status(&dir)["instances"] == json!([]));
+    let mut awake = redoubt_conformance::OpenSession::start(&console.server);
+    awake.run("SELECT;");
+    console.statement("SELECT $1 AS before_pause", 1);
+    console.server.stop();
+}

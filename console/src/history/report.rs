@@ -1,0 +1,239 @@
+//! A period of the history as one role may see it.
+
+use super::store::{Step, TIERS, WEEK_S};
+use super::summary::{Dimension, Figures, Measure, StatementKey, Summary, increase};
+use super::{History, SETTLED_S, Second, TextKey, texts_of};
+use redoubt_error::PgResult;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The widths of bars. Each is a multiple of the steps below it.
+const BARS_S: [u64; 11] = [1, 2, 5, 10, 30, 60, 180, 600, 1200, 3600, 7200];
+const MAX_BARS: u64 = 120;
+const MAX_LAYERS: usize = 9;
+const MAX_STATEMENTS: usize = 25;
+
+/// Each chart is one measure over another, times a factor.
+const CHARTS: [(&str, Measure, Measure, f64); 9] = [
+    ("commits_per_s", Measure::Commits, Measure::ElapsedMs, 1e3),
+    ("statement_ms", Measure::CallUs, Measure::Calls, 1e-3),
+    ("commit_ms", Measure::CommitWaitUs, Measure::CommitWaits, 1e-3),
+    ("processor_percent", Measure::ProcessorPermille, Measure::Seconds, 0.1),
+    ("memory_bytes", Measure::MemoryKb, Measure::Seconds, 1024.0),
+    ("cache_hit_percent", Measure::CacheHits, Measure::CacheRequests, 100.0),
+    ("storage_reads_per_s", Measure::StorageReads, Measure::ElapsedMs, 1e3),
+    ("lag_ms", Measure::LagUs, Measure::ReaderSeconds, 1e-3),
+    ("free_disk_bytes", Measure::FreeDiskMb, Measure::Seconds, 1_048_576.0),
+];
+
+#[derive(Deserialize)]
+pub(crate) struct Period {
+    pub window_s: u64,
+    /// None for now.
+    pub to_s: Option<u64>,
+}
+
+/// Who asks.
+#[derive(Deserialize)]
+pub(crate) struct Viewer {
+    /// Has the privileges of `pg_read_all_stats`.
+    pub sees_all: bool,
+    /// The roles whose statements the viewer may see.
+    pub roles: BTreeMap<u32, String>,
+    pub databases: BTreeMap<u32, String>,
+}
+
+/// Bars begin at multiples of their width, so that they keep their heights as the period moves. The last may be short.
+struct Bars {
+    from_s: u64,
+    to_s: u64,
+    bar_s: u64,
+    summaries: Vec<Summary>,
+}
+
+/// A part of the stacked load.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Layer {
+    Named(String),
+    Statement(StatementKey),
+    Others,
+}
+
+type TextOf<'a> = &'a dyn Fn(TextKey) -> PgResult<Option<String>>;
+
+impl Viewer {
+    fn sees(&self, role: u32) -> bool {
+        self.sees_all || self.roles.contains_key(&role)
+    }
+}
+
+impl History {
+    pub(crate) fn report(
+        &self,
+        viewer: &Viewer,
+        period: &Period,
+        by: Dimension,
+        now_s: u64,
+    ) -> PgResult<Value> {
+        let recent = self.recent();
+        let mut bars = self.bars(&recent, period, now_s.saturating_sub(SETTLED_S))?;
+        for summary in &mut bars.summaries {
+            summary.statements.retain(|key, _| viewer.sees(key.0));
+            summary.load.retain(|key, _| key.0 == by && viewer.sees(key.1));
+        }
+        let texts = texts_of(&recent);
+        let text_of = |key| self.text(&texts, key);
+        Ok(json!({
+            "from_s": bars.from_s, "to_s": bars.to_s, "bar_s": bars.bar_s, "bars": bars.summaries.len(),
+            "cores": std::thread::available_parallelism().map_or(1, usize::from),
+            "layers": bars.layers(viewer, by, &text_of)?,
+            "statements": bars.statements(viewer, &text_of)?,
+            "charts": viewer.sees_all.then(|| bars.charts()),
+        }))
+    }
+
+    pub(crate) fn plan(&self, viewer: &Viewer, of: StatementKey, plan: u32) -> PgResult<Option<String>> {
+        if viewer.sees(of.0) { self.text(&texts_of(&self.recent()), (of, Some(plan))) } else { Ok(None) }
+    }
+
+    fn text(&self, recent: &BTreeMap<TextKey, &str>, key: TextKey) -> PgResult<Option<String>> {
+        recent.get(&key).map_or_else(|| self.saved_text(key), |text| Ok(Some(text.to_string())))
+    }
+
+    fn bars(&self, recent: &[Arc<Second>], period: &Period, now_s: u64) -> PgResult<Bars> {
+        let oldest_s = now_s.saturating_sub(WEEK_S);
+        let to_s = period.to_s.unwrap_or(now_s).min(now_s).max(oldest_s + 1);
+        let from_s = to_s.saturating_sub(period.window_s.max(1)).max(oldest_s);
+        let bar_s = BARS_S.into_iter().find(|bar_s| bar_s * MAX_BARS >= to_s - from_s).unwrap_or(WEEK_S);
+        let kept = TIERS.iter().filter(|tier| from_s + tier.kept_s >= now_s);
+        let tier =
+            kept.reduce(|finer, tier| if tier.step_s <= bar_s { tier } else { finer }).unwrap_or(&TIERS[0]);
+        let within = |from_s, to_s| {
+            let [from, to] = [from_s, to_s].map(|at_s: u64| recent.partition_point(|one| one.at_s < at_s));
+            &recent[from..to]
+        };
+        let mut bars = Bars::new(from_s, to_s, bar_s.max(tier.step_s), now_s);
+        let mut is_in_memory = bar_s < TIERS[0].step_s && tier.step_s == TIERS[0].step_s;
+        for at_s in (bars.from_s..bars.to_s).step_by(tier.step_s as usize) {
+            let (mut step, seconds) = (self.step(tier, at_s)?, within(at_s, at_s + tier.step_s));
+            is_in_memory = is_in_memory && has_only(&step, seconds);
+            for second in seconds.iter().filter(|second| second.at_s < now_s) {
+                step.add(second);
+            }
+            bars.add(at_s, &step.summary);
+        }
+        if is_in_memory {
+            bars = Bars::new(from_s, to_s, bar_s, now_s);
+            within(bars.from_s, bars.to_s).iter().for_each(|second| bars.add(second.at_s, &second.summary));
+        }
+        Ok(bars)
+    }
+}
+
+/// Whether a saved step counts nothing beyond these seconds.
+fn has_only(step: &Step, seconds: &[Arc<Second>]) -> bool {
+    step.summary.measures.keys().all(|instance| {
+        let own = seconds.iter().filter(|second| second.source.0 == *instance);
+        step.summary.measured(instance, Measure::Seconds) <= own.filter(|one| step.counts(one)).count() as u64
+    })
+}
+
+impl Bars {
+    fn new(from_s: u64, to_s: u64, bar_s: u64, now_s: u64) -> Self {
+        let (from_s, to_s) = (from_s - from_s % bar_s, to_s.next_multiple_of(bar_s).min(now_s));
+        Self {
+            from_s,
+            to_s,
+            bar_s,
+            summaries: vec![Summary::default(); (to_s - from_s).div_ceil(bar_s) as usize],
+        }
+    }
+
+    fn add(&mut self, at_s: u64, summary: &Summary) {
+        self.summaries[((at_s - self.from_s) / self.bar_s) as usize].add(summary);
+    }
+
+    /// Heaviest first, each with its samples in each bar. The others come last, without a name.
+    fn layers(&self, viewer: &Viewer, by: Dimension, text_of: TextOf<'_>) -> PgResult<Vec<Value>> {
+        let (mut layers, none) = (BTreeMap::new(), || vec![0; self.summaries.len()]);
+        for (bar, summary) in self.summaries.iter().enumerate() {
+            let statements = summary.statements.iter().filter(|_| by == Dimension::Statement);
+            let statements =
+                statements.map(|(key, figures)| (key.0, Layer::Statement(*key), figures.samples()));
+            let values = summary.load.iter().map(|((_, role, value), samples)| {
+                let name = if by == Dimension::Role { name_of(&viewer.roles, *role) } else { value.clone() };
+                (*role, Layer::Named(name), *samples)
+            });
+            for (role, layer, samples) in statements.chain(values).filter(|part| part.2 > 0) {
+                let layer = if role == 0 { Layer::Others } else { layer };
+                increase(&mut layers.entry(layer).or_insert_with(none)[bar], samples);
+            }
+        }
+        let mut others = layers.remove(&Layer::Others);
+        let mut layers = Vec::from_iter(layers);
+        layers.sort_by_cached_key(|(_, bars)| Reverse(bars.iter().copied().fold(0, u64::saturating_add)));
+        for (_, bars) in layers.split_off(MAX_LAYERS.min(layers.len())) {
+            others.get_or_insert_with(none).iter_mut().zip(bars).for_each(|(sum, more)| increase(sum, more));
+        }
+        layers.extend(others.map(|bars| (Layer::Others, bars)));
+        let describe = |(layer, samples)| {
+            let name = match layer {
+                Layer::Named(name) => Some(name),
+                Layer::Statement(key) => Some(query(key, text_of)?),
+                Layer::Others => None,
+            };
+            Ok(json!({ "name": name, "samples": samples }))
+        };
+        layers.into_iter().map(describe).collect()
+    }
+
+    /// Heaviest first. Each plan comes with the last bar that had it.
+    fn statements(&self, viewer: &Viewer, text_of: TextOf<'_>) -> PgResult<Vec<Value>> {
+        let mut all = BTreeMap::<StatementKey, (Figures, BTreeMap<u32, u64>)>::new();
+        for (bar, summary) in (0..).zip(&self.summaries) {
+            for (key, figures) in summary.statements.iter().filter(|(key, _)| key.0 != 0) {
+                let (total, plans) = all.entry(*key).or_default();
+                total.add(figures);
+                plans.extend(figures.plan.map(|plan| (plan, self.from_s + bar * self.bar_s)));
+            }
+        }
+        let mut all = Vec::from_iter(&all);
+        all.sort_by_key(|(_, (figures, _))| Reverse((figures.samples(), figures.time_us)));
+        let mut rows = Vec::new();
+        for (key, (figures, plans)) in all.into_iter().take(MAX_STATEMENTS) {
+            rows.push(json!({
+                "usesysid": key.0, "datid": key.1, "query_id": key.2.to_string(), "query": query(*key, text_of)?,
+                "role": name_of(&viewer.roles, key.0), "database": name_of(&viewer.databases, key.1),
+                "samples": figures.samples(), "waits": figures.waits, "plans": plans,
+                "calls": figures.calls, "time_us": figures.time_us, "rows": figures.rows,
+            }));
+        }
+        Ok(rows)
+    }
+
+    /// By chart and instance, a value for each bar, or null where nothing was measured.
+    fn charts(&self) -> Value {
+        let instances =
+            BTreeSet::from_iter(self.summaries.iter().flat_map(|summary| summary.measures.keys()));
+        Value::from_iter(CHARTS.map(|(name, sum, per, factor)| {
+            let line = |instance: &str| {
+                Value::from_iter(self.summaries.iter().map(|summary| {
+                    let [sum, per] = [sum, per].map(|measure| summary.measured(instance, measure) as f64);
+                    (per > 0.0).then(|| sum / per * factor)
+                }))
+            };
+            (name, Value::from_iter(instances.iter().map(|instance| (*instance, line(instance)))))
+        }))
+    }
+}
+
+fn name_of(names: &BTreeMap<u32, String>, oid: u32) -> String {
+    names.get(&oid).cloned().unwrap_or_else(|| format!("dropped (OID {oid})"))
+}
+
+fn query(key: StatementKey, text_of: TextOf<'_>) -> PgResult<String> {
+    Ok(text_of((key, None))?.unwrap_or_else(|| format!("<the text of query {} is no longer kept>", key.2)))
+}

@@ -1,0 +1,156 @@
+//! The history's pages. A summary's time, or a text's key, says which slot has it, so there is no index and nothing to
+//! clean up. Each page stands alone: a save may end anywhere, and the next one completes it.
+
+use super::summary::{MAX_ROWS, StatementKey, Summary};
+use super::{History, Second, TextKey, texts_of, to_json};
+use redoubt_error::PgResult;
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// The most that a slot holds.
+pub const PAGE_BYTES: usize = 8000;
+/// How many slots there are.
+pub const SLOTS: u64 = FIRST_TEXT_SLOT + 2 * TEXT_SLOTS;
+
+pub(super) const WEEK_S: u64 = 7 * 86_400;
+/// Finest first. Each has two slots more than it keeps, for the steps at both ends.
+pub(super) const TIERS: [Tier; 4] = [
+    Tier { step_s: 10, kept_s: 3600, first_slot: 0 },
+    Tier { step_s: 60, kept_s: 86_400, first_slot: 362 },
+    Tier { step_s: 600, kept_s: WEEK_S, first_slot: 1804 },
+    Tier { step_s: 3600, kept_s: WEEK_S, first_slot: 2814 },
+];
+const FIRST_TEXT_SLOT: u64 = 2984;
+/// For statements, and as many for plans.
+const TEXT_SLOTS: u64 = 500;
+
+/// Where the history is durable.
+pub trait Pages: Send + Sync {
+    /// Empty if the slot was never written.
+    fn read(&self, slot: u64) -> PgResult<Vec<u8>>;
+    /// Replaces a slot's content as a whole.
+    fn write(&self, slot: u64, content: &[u8]) -> PgResult<()>;
+}
+
+/// A ring of summaries of one length.
+pub(super) struct Tier {
+    pub step_s: u64,
+    pub kept_s: u64,
+    first_slot: u64,
+}
+
+/// One step of a tier.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Step {
+    pub from_s: u64,
+    /// The last second of each instance that is counted.
+    through_s: BTreeMap<String, u64>,
+    pub summary: Summary,
+}
+
+/// A text's key, until when a summary needs it, and the text.
+type SavedText = (TextKey, u64, String);
+
+impl Tier {
+    fn slot(&self, at_s: u64) -> u64 {
+        self.first_slot + at_s / self.step_s % (self.kept_s / self.step_s + 2)
+    }
+}
+
+impl Step {
+    pub(super) fn counts(&self, second: &Second) -> bool {
+        self.through_s.get(&second.source.0) >= Some(&second.at_s)
+    }
+
+    /// Counts a second unless it is counted already, and says whether it has.
+    pub(super) fn add(&mut self, second: &Second) -> bool {
+        let is_new = !self.counts(second);
+        if is_new {
+            self.through_s.insert(second.source.0.clone(), second.at_s);
+            self.summary.add(&second.summary);
+        }
+        is_new
+    }
+
+    /// Cuts it until it fits a page.
+    fn encode(&mut self) -> Option<String> {
+        (0..=MAX_ROWS).rev().step_by(5).find_map(|rows| {
+            self.summary.cut_to(rows);
+            Some(to_json(self)).filter(|json| json.len() <= PAGE_BYTES)
+        })
+    }
+}
+
+impl History {
+    /// Saves the seconds before a time that are not saved yet. For one thread of the writer.
+    ///
+    /// # Errors
+    /// Those of the pages.
+    pub fn save(&self, before_s: u64) -> PgResult<()> {
+        let recent = self.recent();
+        let due = &recent[..recent.partition_point(|second| second.at_s < before_s)];
+        let (mut changed, mut needed) = (Vec::new(), BTreeMap::new());
+        for tier in &TIERS {
+            for seconds in due.chunk_by(|one, next| one.at_s / tier.step_s == next.at_s / tier.step_s) {
+                let mut step = self.step(tier, seconds[0].at_s)?;
+                if seconds.iter().filter(|second| step.add(second)).count() == 0 {
+                    continue;
+                }
+                changed.extend(step.encode().map(|json| (tier.slot(step.from_s), json)));
+                // Rounded, so that a text in steady use is seldom written again.
+                let until_s = (step.from_s + tier.kept_s).next_multiple_of(tier.kept_s / 4);
+                for (key, figures) in &step.summary.statements {
+                    needed.extend([None, figures.plan].map(|plan| ((*key, plan), until_s)));
+                }
+            }
+        }
+        for (key, text) in texts_of(&recent) {
+            if let Some(until_s) = needed.get(&key) {
+                self.save_text(key, *until_s, text, before_s)?;
+            }
+        }
+        changed.iter().try_for_each(|(slot, json)| self.pages.write(*slot, json.as_bytes()))
+    }
+
+    /// The saved step that a time lies in. It is empty if its slot has an earlier one, or cannot be understood.
+    pub(super) fn step(&self, tier: &Tier, at_s: u64) -> PgResult<Step> {
+        let from_s = at_s - at_s % tier.step_s;
+        let saved = serde_json::from_slice::<Step>(&self.pages.read(tier.slot(at_s))?).ok();
+        Ok(saved.filter(|step| step.from_s == from_s).unwrap_or(Step { from_s, ..Step::default() }))
+    }
+
+    pub(super) fn saved_text(&self, key: TextKey) -> PgResult<Option<String>> {
+        Ok(self.texts_beside(key)?.into_iter().find(|saved| saved.0 == key).map(|saved| saved.2))
+    }
+
+    fn texts_beside(&self, key: TextKey) -> PgResult<Vec<SavedText>> {
+        Ok(serde_json::from_slice(&self.pages.read(text_slot(key))?).unwrap_or_default())
+    }
+
+    /// In a full page, the texts that are needed for the shortest time give way. One that is too long alone is cut.
+    fn save_text(&self, key: TextKey, until_s: u64, text: &str, now_s: u64) -> PgResult<()> {
+        let mut texts = self.texts_beside(key)?;
+        if texts.iter().any(|saved| saved.0 == key && saved.1 >= until_s) {
+            return Ok(());
+        }
+        texts.retain(|saved| saved.0 != key && saved.1 >= now_s);
+        texts.insert(0, (key, until_s, text.into()));
+        texts.sort_by_key(|saved| Reverse(saved.1));
+        loop {
+            let json = to_json(&texts);
+            if json.len() <= PAGE_BYTES {
+                return self.pages.write(text_slot(key), json.as_bytes());
+            } else if let [(_, _, text)] = &mut texts[..] {
+                text.replace_range(text.floor_char_boundary(text.len() * 9 / 10).., "…");
+            } else if texts.pop().is_some_and(|dropped| dropped.0 == key) {
+                return Ok(());
+            }
+        }
+    }
+}
+
+fn text_slot((StatementKey(role, database, id), plan): TextKey) -> u64 {
+    let hash = id.cast_unsigned() ^ (u64::from(role) << 32) ^ u64::from(database ^ plan.unwrap_or(0));
+    FIRST_TEXT_SLOT + u64::from(plan.is_some()) * TEXT_SLOTS + hash % TEXT_SLOTS
+}

@@ -1,0 +1,104 @@
+// The page Load: the history of a period.
+import { lineChart, painted, releaseRemovedCharts, stackedChart, swatch } from './charts.js';
+import { ask, askSeldom, button, choices, code, counted, dialog, element, empty, formatted, numeric, section, table } from './elements.js';
+import { bytes, clock, count, day, milliseconds, moment, percent } from './units.js';
+
+const WINDOWS_S = { '1 min': 60, '5 min': 300, '1 hour': 3600, '6 hours': 21600, '1 day': 86400, '7 days': 604800 };
+const DIMENSIONS = { Wait: 'wait', Statement: 'statement', Role: 'role', Application: 'application', Client: 'client', Instance: 'instance' };
+const CHARTS = {
+  commits_per_s: ['Commits per second', count],
+  statement_ms: ['Statement latency', milliseconds],
+  commit_ms: ['Commit latency', milliseconds],
+  processor_percent: ['Processor', percent],
+  memory_bytes: ['Memory', bytes],
+  cache_hit_percent: ['Cache hits', percent],
+  storage_reads_per_s: ['Storage reads per second', count],
+  lag_ms: ['Reader lag', milliseconds],
+  free_disk_bytes: ['Free disk', bytes],
+};
+const CHART_WIDTH = 220;
+const PALETTE = ['#3b7dd8', '#e8833a', '#3fa66b', '#8d79d6', '#e9b949', '#39b8cf', '#d64545', '#c265b5', '#27508c'];
+const GREY = '#a9b3bd';
+// By event, or else by its type.
+const WAIT_COLOURS = {
+  CPU: '#3fa66b', 'IO:QuorumCommit': '#3b7dd8', 'IO:PageFetch': '#39b8cf', IO: '#27508c', 'Lock:transactionid': '#e8833a',
+  'Lock:tuple': '#e9b949', Lock: '#d64545', IPC: '#c265b5', Timeout: '#8d79d6', Client: '#8b97a3',
+};
+const waitColour = wait => WAIT_COLOURS[wait] ?? WAIT_COLOURS[wait.split(':')[0]] ?? GREY;
+const instanceColour = name => PALETTE[(Number(name.match(/\d+$/) ?? 1) - 1) % PALETTE.length] ?? GREY;
+
+// The first period ends now; each further one was dragged over in the one before.
+let periods = [{ window_s: 300 }];
+let by = 'wait';
+let lastColours = new Map();
+
+// A layer keeps its colour for as long as it is shown.
+function coloured(layers) {
+  const free = PALETTE.filter(colour => !layers.some(({ name }) => lastColours.get(name) === colour));
+  const choose = { wait: waitColour, instance: instanceColour }[by] ?? (name => lastColours.get(name) ?? free.shift());
+  lastColours = new Map(layers.map(({ name }) => [name, name == null ? GREY : choose(name)]));
+  return layers.map(({ name, samples }) => ({ samples, colour: lastColours.get(name), label: (name ?? 'Others') || '(no name)' }));
+}
+
+function metricsSection(period, charts, width) {
+  if (!charts) return section('Instances', empty('These charts are for members of pg_read_all_stats.'));
+  const linesOf = key => Object.entries(charts[key]).filter(([, values]) => values.some(value => value != null))
+    .map(([name, values]) => ({ name, values, colour: instanceColour(name) }));
+  const shown = Object.keys(CHARTS).filter(key => key !== 'lag_ms' || linesOf(key).length);
+  const rows = Math.ceil(shown.length / Math.max(1, Math.floor(width / CHART_WIDTH)));
+  const each = Math.floor(width / Math.ceil(shown.length / rows));
+  return section('Instances', element('div.charts', {}, shown.map(key => lineChart(period, ...CHARTS[key], linesOf(key), each))),
+    ...linesOf('memory_bytes').map(({ name, colour }) => element('small.key', {}, swatch(colour), name)));
+}
+
+function waitBar(waits, most) {
+  return element('div.bar', {}, Object.entries(waits).sort().map(([wait, samples]) =>
+    painted(element('span', { title: `${wait}: ${counted(samples, 'sample')}` }), { width: `${100 * samples / most}%`, background: waitColour(wait) })));
+}
+
+async function showPlans({ query, usesysid, datid, query_id, plans }, bar_s) {
+  const all = Object.entries(plans).sort(([, one_s], [, other_s]) => other_s - one_s);
+  const shown = await Promise.all(all.slice(0, 5).map(async ([plan, at_s]) => {
+    const text = await ask('plan', { usesysid, datid, query_id, plan: Number(plan) }).catch(error => error.message);
+    return [element('small', {}, `Last seen ${moment(at_s, bar_s)}`), element('pre', {}, text ?? 'This plan is no longer kept.')];
+  }));
+  dialog(`${counted(all.length, 'plan')} in this period`, [await formatted(query), ...shown.flat()]);
+}
+
+function statementsSection({ statements, from_s, to_s, bar_s }) {
+  return section('Top SQL', table(statements, 'No statement ran in this period.', {
+    'Load by wait': row => waitBar(row.waits, statements[0].samples),
+    'Sessions': numeric(row => (row.samples / (to_s - from_s)).toFixed(2)),
+    'Statement': row => code(row.query),
+    'Calls': numeric(row => row.calls.toLocaleString('en')),
+    'Mean time': numeric(row => row.calls ? milliseconds(row.time_us / row.calls / 1000) : '–'),
+    'Rows/call': numeric(row => row.calls ? count(row.rows / row.calls) : '–'),
+    'Role': row => row.role,
+    'Database': row => row.database,
+    '': row => Object.keys(row.plans).length > 0 && button('Plan', () => showPlans(row, bar_s)),
+  }));
+}
+
+export async function loadPage({ refresh }) {
+  const show = (newPeriods, newBy = by) => {
+    [periods, by] = [newPeriods, newBy];
+    refresh();
+  };
+  const { window_s } = periods.at(-1);
+  const load = await askSeldom(window_s < 3600 ? 0 : Math.min(60, window_s / 360), 'load', { ...periods.at(-1), by });
+  const { from_s, to_s, bar_s } = load;
+  const period = { ...load, narrow: (left_s, right_s) => show([...periods, { window_s: right_s - left_s, to_s: right_s }]) };
+  const width = document.getElementById('page').clientWidth - 40;
+  const isNarrowed = periods.length > 1;
+  releaseRemovedCharts();
+  return [
+    element('div.toolbar', {},
+      element('h2', {}, `${moment(from_s, bar_s)} to ${(day(from_s) === day(to_s) ? clock : moment)(to_s, bar_s)}`),
+      isNarrowed ? button('Zoom out', () => show(periods.slice(0, -1))) : element('small', {}, 'Drag over a chart to narrow the period.'),
+      choices('Period', WINDOWS_S, !isNarrowed && window_s, chosen_s => show([{ window_s: chosen_s }]))),
+    section('Active sessions', stackedChart(period, coloured(load.layers), load.cores, width),
+      choices('Divide by', DIMENSIONS, by, chosen => show(periods, chosen))),
+    metricsSection(period, load.charts, width),
+    statementsSection(load),
+  ];
+}

@@ -1,0 +1,105 @@
+//! Statements and plans without their constants.
+//!
+//! `pg_stat_statements` keeps comments and the constants of utility statements, as PostgreSQL does. The history keeps
+//! neither. What the lexer cannot read, such as a string that was cut, is dropped.
+
+use redoubt_extensions::normalized_statement;
+use redoubt_sql::lexer::{byte_range, lex};
+
+/// What follows a node's title in a plan.
+const ESTIMATES: &str = "  (cost=";
+
+/// A message's query id, and its text with parameters in place of constants.
+pub(super) fn statement(text: &str) -> (i64, String) {
+    let mut tokens = tokens(text);
+    while tokens.pop_if(|(_, token)| *token == ";").is_some() {}
+    let parameters = tokens.iter().filter_map(|(_, token)| token.strip_prefix('$')?.parse::<u32>().ok());
+    let (mut number, mut redacted) = (u64::from(parameters.max().unwrap_or(0)), String::new());
+    for statement in tokens.split_inclusive(|(_, token)| *token == ";") {
+        let (mut values, mut before) = (BareValues::of(statement), "");
+        for &(gap, token) in statement {
+            redacted += if redacted.is_empty() { "" } else { gap };
+            if values.is_value(before, token) || is_constant(before, token) {
+                number += 1;
+                redacted += &format!("${number}");
+            } else {
+                redacted += token;
+            }
+            before = token;
+        }
+    }
+    // Otherwise the id would be a hash of the constants, which can be guessed.
+    let is_planned = |(_, first): &(_, &str)| {
+        is_any(first, &["select", "insert", "update", "delete", "merge", "with", "values", "table", "("])
+    };
+    let is_plain = tokens.first().is_some_and(is_planned) && tokens.iter().all(|(_, token)| *token != ";");
+    (normalized_statement(if is_plain { text } else { &redacted }).map_or(0, |(id, _)| id), redacted)
+}
+
+/// A line of EXPLAIN with `?` in place of constants.
+pub(super) fn plan_line(line: &str) -> String {
+    let (body, estimates) = split_estimates(line);
+    let (mut redacted, mut before) = (String::new(), "");
+    for (gap, token) in tokens(body) {
+        redacted += gap;
+        let is_label = matches!(before, "SubPlan" | "InitPlan") && token.parse::<u32>().is_ok();
+        redacted += if is_constant(before, token) && !is_label { "?" } else { token };
+        before = token;
+    }
+    redacted + estimates
+}
+
+/// A line of EXPLAIN, and the planner's estimates at its end.
+pub(super) fn split_estimates(line: &str) -> (&str, &str) {
+    line.split_at(line.rfind(ESTIMATES).filter(|at| !line[*at..].contains(['\'', '"'])).unwrap_or(line.len()))
+}
+
+/// Each token after the white space before it. A comment becomes a blank.
+fn tokens(text: &str) -> Vec<(&str, &str)> {
+    let mut end = 0;
+    let ranges = lex(text).tokens.into_iter().map(|token| byte_range(token.span));
+    Vec::from_iter(ranges.filter(|range| !range.is_empty()).map(|range| {
+        let gap = text.get(std::mem::replace(&mut end, range.end)..range.start);
+        (gap.filter(|gap| gap.trim().is_empty()).unwrap_or(" "), &text[range])
+    }))
+}
+
+fn is_any(token: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| word.eq_ignore_ascii_case(token))
+}
+
+fn is_constant(before: &str, token: &str) -> bool {
+    token.ends_with('\'')
+        || (token.starts_with('$') && token.ends_with('$'))
+        || token.trim_start_matches('.').starts_with(|first: char| first.is_ascii_digit())
+        || (is_any(token, &["true", "false", "null"]) && !is_any(before, &["is", "not", ".", "as", "set"]))
+}
+
+/// Finds the values that are written as names: that of a setting, and a password in the wrong quotes.
+struct BareValues {
+    may_set: bool,
+    is_about_role: bool,
+    in_setting: bool,
+    in_value: bool,
+}
+
+impl BareValues {
+    fn of(statement: &[(&str, &str)]) -> Self {
+        let has = |at: usize, words| statement.get(at).is_some_and(|(_, token)| is_any(token, words));
+        Self {
+            may_set: has(0, &["set", "alter"]) || (has(0, &["create"]) && !has(1, &["rule"])),
+            is_about_role: has(0, &["create", "alter"]) && has(1, &["role", "user", "group"]),
+            in_setting: false,
+            in_value: false,
+        }
+    }
+
+    /// Takes each token in turn.
+    fn is_value(&mut self, before: &str, token: &str) -> bool {
+        self.in_setting = self.may_set && (self.in_setting || is_any(before, &["set"])) && token != "(";
+        let begins = self.in_setting && is_any(before, &["=", "to"]);
+        self.in_value = begins || (self.in_value && (before == "," || token == ","));
+        (self.in_value || (self.is_about_role && is_any(before, &["password"])))
+            && !is_any(token, &[",", ";"])
+    }
+}

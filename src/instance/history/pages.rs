@@ -1,0 +1,69 @@
+//! The history's slots in the volume: a relation that no catalog names, written outside transactions.
+//!
+//! Block 0 has the block of each slot, or 0, as a little-endian `u16`. A slot's content is its block's special area.
+
+use redoubt_access::Engine;
+use redoubt_buffer::fields::u16_at;
+use redoubt_buffer::{Access, BlockNo, HISTORY_NODE, RelKey, Relation, kinds};
+use redoubt_console::history::{Pages, SLOTS};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{Op, PatchTarget};
+use std::sync::Arc;
+
+const KEY: RelKey = RelKey::main(HISTORY_NODE);
+const MAP_BYTES: usize = 2 * SLOTS as usize;
+
+pub(super) struct VolumePages(pub(super) Arc<Engine>);
+
+impl VolumePages {
+    /// A reader's pages may be ahead of the length that it knows.
+    fn block_of(&self, relation: &Relation, slot: u64) -> PgResult<Option<BlockNo>> {
+        if relation.nblocks() == 0 {
+            return Ok(None);
+        }
+        let pin = self.0.space().pin(relation, 0)?;
+        let map = pin.read();
+        if map.kind() != kinds::HISTORY || map.special().len() != MAP_BYTES {
+            return Err(PgError::new(code::DATA_CORRUPTED, "the console's history is damaged"));
+        }
+        let block = u16_at(map.special(), 2 * slot as usize).into();
+        Ok((1..relation.nblocks()).contains(&block).then_some(block))
+    }
+
+    fn change(&self, relation: &Relation, block: BlockNo, op: &Op<'_>, bytes: usize) -> PgResult<()> {
+        let pin = self.0.space().pin_for(relation, block, Access::Once)?;
+        let mut mtr = self.0.pool().begin_mtr(1, 64 + bytes)?;
+        let page = mtr.latch(&pin);
+        mtr.change(page, op);
+        mtr.commit();
+        Ok(())
+    }
+}
+
+impl Pages for VolumePages {
+    fn read(&self, slot: u64) -> PgResult<Vec<u8>> {
+        let Some(relation) = self.0.space().relation(KEY)? else { return Ok(Vec::new()) };
+        let Some(block) = self.block_of(&relation, slot)? else { return Ok(Vec::new()) };
+        Ok(self.0.space().pin_for(&relation, block, Access::Once)?.read().special().to_vec())
+    }
+
+    fn write(&self, slot: u64, content: &[u8]) -> PgResult<()> {
+        let space = self.0.space();
+        let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
+        if relation.nblocks() == 0 {
+            space.extend(&relation, kinds::HISTORY, &[0; MAP_BYTES])?;
+        }
+        if let Some(block) = self.block_of(&relation, slot)? {
+            return self.change(
+                &relation,
+                block,
+                &Op::Initialise { kind: kinds::HISTORY, special: content },
+                content.len(),
+            );
+        }
+        // A crash between these two steps leaves one block unused.
+        let bytes = &(space.extend(&relation, kinds::HISTORY, content)?.0 as u16).to_le_bytes();
+        let entry = Op::PatchBytes { target: PatchTarget::Special, offset: 2 * slot as u16, bytes };
+        self.change(&relation, 0, &entry, bytes.len())
+    }
+}

@@ -1,0 +1,188 @@
+//! Makes a second of the history from each of the sampler's observations.
+
+use crate::datadir::topology::Topology;
+use redoubt_buffer::{BufferPool, PoolStats};
+use redoubt_console::history::{
+    Figures, History, Measure, PAGE_BYTES, Second, Source, StatementKey, Summary, TextKey, now_s,
+};
+use redoubt_session::Instance;
+use redoubt_session::cluster::{Role, cpu_percent};
+use redoubt_session::history::{Observation, ObservedPlan, Observer, Statement};
+use redoubt_session::settings::Parameter;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+use std::time::Instant;
+
+/// Observations that wait while the recorder does. Further ones are lost.
+const MAX_QUEUED: usize = 120;
+/// A text in use is carried again after so long.
+const TEXT_S: u64 = 60;
+/// A statement's plan is printed again after so long.
+const PLAN_S: u64 = 10;
+const MAX_PLANS_PER_S: usize = 8;
+
+type Measures = Vec<(Measure, u64)>;
+
+/// Starts the recorder's thread, which ends when the result is dropped.
+pub(super) fn start(
+    instance: &Arc<Instance>,
+    pool: &BufferPool,
+    directory: &Path,
+    history: Arc<History>,
+) -> io::Result<Observer> {
+    let settings = instance.settings();
+    let name = match settings.text(Parameter::InstanceName) {
+        // Its volume has the history of the primary's instances.
+        _ if matches!(Topology::of(directory), Ok(Topology::Standby(_))) => "standby",
+        "" => "writer",
+        name => name,
+    };
+    let (instance, (queue, queued)) = (Arc::downgrade(instance), mpsc::sync_channel(MAX_QUEUED));
+    let mut recorder =
+        Recorder { source: (name.into(), now_s()), carried: BTreeMap::new(), plans: BTreeMap::new() };
+    let run = move || {
+        // The first is taken before the instance has a role.
+        for (at_s, observation, measures) in queued.into_iter().skip(1) {
+            let Some(instance) = instance.upgrade() else { return };
+            history.record(recorder.second(&instance, at_s, &observation, measures));
+        }
+    };
+    std::thread::Builder::new()
+        .name("redoubt-history".into())
+        .stack_size(redoubt_wire::STACK_BYTES)
+        .spawn(run)?;
+    let mut meter =
+        Meter { pool: pool.clone(), directory: directory.into(), last: (Instant::now(), pool.stats()) };
+    Ok(Box::new(move |instance, observation| {
+        let measures = meter.read(instance, &observation);
+        let _lost = queue.try_send((now_s(), observation, measures));
+    }))
+}
+
+struct Meter {
+    pool: BufferPool,
+    directory: PathBuf,
+    last: (Instant, PoolStats),
+}
+
+impl Meter {
+    fn read(&mut self, instance: &Instance, seen: &Observation) -> Measures {
+        let (then, before) = std::mem::replace(&mut self.last, (Instant::now(), self.pool.stats()));
+        let (now, pool) = &self.last;
+        let (hits, fetched) =
+            (pool.hits.saturating_sub(before.hits), pool.pages_fetched - before.pages_fetched);
+        let reader =
+            instance.cluster().map(|cluster| cluster.status().own).filter(|own| own.role == Role::Reader);
+        let disk = rustix::fs::statvfs(&self.directory);
+        vec![
+            (Measure::Seconds, 1),
+            (Measure::ElapsedMs, (*now - then).as_millis() as u64),
+            (Measure::Commits, seen.commits),
+            (Measure::Calls, seen.statements.values().map(|one| one.calls).sum()),
+            (Measure::CallUs, seen.statements.values().map(|one| one.time_us).sum()),
+            (Measure::CommitWaits, seen.commit_waits),
+            (Measure::CommitWaitUs, seen.commit_wait_us),
+            (Measure::ProcessorPermille, (cpu_percent() * 10.0).round() as u64),
+            (Measure::MemoryKb, resident_kb().unwrap_or(0)),
+            (Measure::CacheHits, hits),
+            (Measure::CacheRequests, hits + fetched + pool.file_hits.saturating_sub(before.file_hits)),
+            (Measure::StorageReads, fetched),
+            (Measure::ReaderSeconds, reader.is_some().into()),
+            (Measure::LagUs, reader.map_or(0, |own| own.lag_us)),
+            (Measure::FreeDiskMb, disk.map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize) >> 20)),
+        ]
+    }
+}
+
+fn resident_kb() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse().ok()
+}
+
+struct Recorder {
+    source: Source,
+    /// When a second last carried each text.
+    carried: BTreeMap<TextKey, u64>,
+    /// When each statement's plan was last printed, and its hash unless that failed.
+    plans: BTreeMap<StatementKey, (u64, Option<u32>)>,
+}
+
+impl Recorder {
+    fn second(
+        &mut self,
+        instance: &Arc<Instance>,
+        at_s: u64,
+        seen: &Observation,
+        measures: Measures,
+    ) -> Second {
+        let name = self.source.0.clone();
+        let mut summary = summarize(seen, &name);
+        measures.into_iter().for_each(|(measure, amount)| summary.measure(&name, measure, amount));
+        let mut texts = self.describe(instance, at_s, seen, &mut summary);
+        self.carried.retain(|_, then_s| then_s.abs_diff(at_s) < TEXT_S);
+        texts.retain(|(key, _)| *self.carried.entry(*key).or_insert(at_s) == at_s);
+        Second { at_s, source: self.source.clone(), summary, texts }
+    }
+
+    /// Gives the statements their plans, heaviest first. Returns their texts and those of the plans just printed.
+    fn describe(
+        &mut self,
+        instance: &Arc<Instance>,
+        at_s: u64,
+        seen: &Observation,
+        summary: &mut Summary,
+    ) -> Vec<(TextKey, String)> {
+        self.plans.retain(|_, (then_s, _)| then_s.abs_diff(at_s) < 2 * PLAN_S);
+        let (mut rows, mut texts, mut printed) = (Vec::from_iter(&mut summary.statements), Vec::new(), 0);
+        rows.sort_by_key(|(_, figures)| Reverse(figures.weight_us()));
+        for (&key, figures) in rows {
+            let statement = Statement { user: key.0, database: key.1, id: key.2 };
+            let Some(observed) = seen.statements.get(&statement) else { continue };
+            texts.push(((key, None), observed.text.to_string()));
+            let is_due = self.plans.get(&key).is_none_or(|(then_s, _)| then_s.abs_diff(at_s) >= PLAN_S);
+            if let Some(plan) = observed.plan.as_ref().filter(|_| is_due && printed < MAX_PLANS_PER_S) {
+                printed += 1;
+                let (hash, text) = print(instance, &statement, plan).unzip();
+                self.plans.insert(key, (at_s, hash));
+                texts.extend(text.map(|text| ((key, hash), text)));
+            }
+            // The next call of a rare statement may come when its plan is forgotten.
+            if is_due || figures.calls <= 1 {
+                instance.ask_for_plan(&statement);
+            }
+            figures.plan = self.plans.get(&key).and_then(|(_, hash)| *hash);
+        }
+        texts
+    }
+}
+
+fn summarize(seen: &Observation, instance: &str) -> Summary {
+    let key = |statement: &Statement| StatementKey(statement.user, statement.database, statement.id);
+    let mut summary = Summary::default();
+    for (statement, one) in &seen.statements {
+        let figures =
+            Figures { calls: one.calls, time_us: one.time_us, rows: one.rows, ..Figures::default() };
+        summary.statements.insert(key(statement), figures);
+    }
+    for session in &seen.sessions {
+        let wait = session.wait.map_or("CPU".into(), |(kind, event)| format!("{kind}:{event}"));
+        let client = session.client.map_or("local".into(), |address| address.to_string());
+        summary.add_sample(key(&session.statement), &wait, &session.application, &client, instance);
+    }
+    summary.cut();
+    summary
+}
+
+/// Nothing if the plan names an object that is dropped or not committed. A panic is in the log already.
+fn print(instance: &Arc<Instance>, statement: &Statement, plan: &ObservedPlan) -> Option<(u32, String)> {
+    let (hash, mut text) =
+        catch_unwind(AssertUnwindSafe(|| instance.print_plan(statement, plan))).ok()?.ok()??;
+    if text.len() > PAGE_BYTES {
+        text = format!("{}…", &text[..text.floor_char_boundary(PAGE_BYTES)]);
+    }
+    Some((hash as u32, text))
+}
