@@ -98,7 +98,7 @@ await drag(1, 0.05, 0.2);
 await see('No statement ran');
 await press('Zoom out');
 await see('Drag over');
-await drag(0, 0.7, 0.999);
+await drag(0, 0.3, 0.999);
 await see('on_reader', 'td');
 await picture('narrowed');
 await press('5 min');

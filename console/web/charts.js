@@ -28,9 +28,9 @@ function chart({ from_s, bar_s, bars, narrow }, { width, height, top, yAxis, ser
     if (select.width > 0) narrow(Math.floor(left_s), Math.ceil(right_s));
   }
   const plot = new uPlot({
-    width, height, padding: [8, 18, 0, 0], legend: { show: false },
+    width, height, padding: [8, 26, 0, 0], legend: { show: false },
     axes: [
-      { ...AXIS, space: 64, size: 22, values: (_plot, ticks, _axis, _space, step_s) => ticks.map(at_s => at_s % 1 ? '' : tick(at_s, step_s)) },
+      { ...AXIS, space: 60, size: 24, gap: 7, values: (_plot, ticks, _axis, _space, step_s) => ticks.map(at_s => at_s % 1 ? '' : tick(at_s, step_s)) },
       { ...AXIS, ...yAxis },
     ],
     scales: { x: { range: [from_s, from_s + bars * bar_s] }, y: { range: [0, top] } },
@@ -60,14 +60,14 @@ export function stackedChart(period, layers, cores, width) {
     entry(element('span.swatch.dashed'), 'Cores of this instance', cores));
   const bar = { width: 0, points: { show: false }, paths: uPlot.paths.bars({ size: [0.86] }) };
   return element('div.load', {}, chart(period, {
-    width: width > 2.5 * LEGEND_WIDTH ? width - LEGEND_WIDTH : width, height: 220, top: Math.max(cores, ...sums) * 1.1, onCursor,
+    width: width > 2.5 * LEGEND_WIDTH ? width - LEGEND_WIDTH : width, height: 200, top: Math.max(cores, ...sums) * 1.1, onCursor,
     yAxis: { size: 34, values: (_, ticks) => ticks.map(count) },
     series: [...layers.map(layer => ({ ...bar, fill: layer.colour })).reverse(), { stroke: AXIS.stroke, dash: [6, 4], points: { show: false } }],
     values: [...stacked.reverse(), sums.map(() => cores)],
   }), legend);
 }
 
-// Under the title are the values at the cursor, or else each line's last.
+// Beside the title are the values at the cursor, or else each line's last.
 export function lineChart(period, title, unit, lines, width) {
   const readings = element('div.readings');
   const onCursor = bar => readings.replaceChildren(...lines.map(({ name, colour, values }) => {
@@ -77,9 +77,9 @@ export function lineChart(period, title, unit, lines, width) {
   // A value between two gaps has no line.
   const lonely = values => [...values.keys()].filter(bar => values[bar] != null && values[bar - 1] == null && values[bar + 1] == null);
   const most = Math.max(0, ...lines.flatMap(line => line.values));
-  return element('figure', {}, element('figcaption', {}, title), readings, chart(period, {
-    width, height: 92, top: Math.min(most * 1.15 || 1, unit === percent ? 100 : Infinity), onCursor,
-    yAxis: { size: 50, space: 20, values: (_, ticks) => ticks.map(value => value && unit(value)), ...unit === bytes && { incrs: POWERS_OF_TWO } },
+  return element('figure', {}, element('figcaption', {}, title, readings), chart(period, {
+    width, height: 86, top: Math.min(most * 1.15 || 1, unit === percent ? 100 : Infinity), onCursor,
+    yAxis: { size: 54, space: 20, values: (_, ticks) => ticks.map(value => value && unit(value)), ...unit === bytes && { incrs: POWERS_OF_TWO } },
     series: lines.map(({ colour, values }) => ({
       stroke: colour, fill: `${colour}14`, width: 1.5, points: { show: false, size: 4, fill: colour, filter: () => lonely(values) },
     })),

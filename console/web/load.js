@@ -16,7 +16,7 @@ const CHARTS = {
   lag_ms: ['Reader lag', milliseconds],
   free_disk_bytes: ['Free disk', bytes],
 };
-const CHART_WIDTH = 220;
+const CHART_WIDTH = 340;
 const PALETTE = ['#3b7dd8', '#e8833a', '#3fa66b', '#8d79d6', '#e9b949', '#39b8cf', '#d64545', '#c265b5', '#27508c'];
 const GREY = '#a9b3bd';
 // By event, or else by its type.
