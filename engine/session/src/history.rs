@@ -3,6 +3,7 @@
 pub(crate) mod calls;
 mod observing;
 mod redact;
+mod shape;
 
 pub use observing::{Observation, ObservedPlan, ObservedSession, ObservedStatement, Observer};
 
@@ -125,8 +126,9 @@ impl Instance {
         drop(history);
         let Some(observe) = observer else { return };
         self.calls.is_on.store(most > 0, Ordering::Relaxed);
-        self.calls.drain(&mut observation);
+        // Taking the totals publishes each session's calls.
         observation.commits = std::mem::take(&mut self.totals().unobserved_commits);
+        self.calls.drain(&mut observation);
         if most > 0 {
             observe(self, observation);
         }

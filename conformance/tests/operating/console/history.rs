@@ -1,7 +1,7 @@
 //! What the console remembers, and who may see it.
 
 use super::*;
-use redoubt_conformance::{members, unused_ports};
+use redoubt_conformance::{OpenSession, members, unused_ports};
 use std::path::Path;
 
 const WEEK_S: u32 = 7 * 86_400;
@@ -80,6 +80,21 @@ fn statements_and_plans_outlive_a_restart() {
 }
 
 #[test]
+fn calls_of_open_and_ended_sessions_add_up() {
+    let console = Console::start_in(&scratch_dir("history").join("data"), &[], 1);
+    let calls =
+        |name| String::from_iter((8..11).map(|n| format!("WITH {name} AS (SELECT {n}, '{n}') SELECT;")));
+    let mut open = OpenSession::start(&console.server);
+    open.run(&(calls("w1") + &calls("w2")));
+    // So many shapes make the session forget the first.
+    let others = String::from_iter((1..=300).map(|blanks| format!("SELECT{}1;", " ".repeat(blanks))));
+    console.server.psql(&(calls("w1") + &others));
+    console.statement("WITH w1 AS (SELECT $1, $2) SELECT", 6);
+    console.statement("WITH w2 AS (SELECT $1, $2) SELECT", 3);
+    console.statement("SELECT $1", 300);
+}
+
+#[test]
 fn the_next_writer_saves_what_a_killed_one_had_seen() {
     let dir = scratch_dir("history").join("data");
     let console = Console::start_in(&dir, &["--processes", "--copies=1", "--readers=1"], 2);
@@ -108,7 +123,7 @@ fn a_cluster_pauses_and_keeps_its_history() {
     );
     console.server.psql("SELECT 1 AS before_pause");
     wait(|| members::status(&dir)["instances"] == json!([]));
-    let mut awake = redoubt_conformance::OpenSession::start(&console.server);
+    let mut awake = OpenSession::start(&console.server);
     awake.run("SELECT;");
     console.statement("SELECT $1 AS before_pause", 1);
     console.server.stop();

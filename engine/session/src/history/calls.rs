@@ -1,16 +1,16 @@
 //! Calls, time and rows of statements, counted while the history is observed.
 //!
-//! A session remembers a statement's counters by its plan and by its text, so only a statement that had to be parsed is
-//! lexed for this. The text is the one that samples see, so both agree on what a statement is.
+//! Each session counts for itself, and the sampler adds it up. A session recognizes a statement by its plan or by its
+//! shape, so it lexes each only once for this. The text is the one that samples see, so both agree on what a statement is.
 
 use super::observing::{Observation, ObservedPlan};
-use super::{Statement, redact};
+use super::{Statement, redact, shape};
 use crate::Session;
 use crate::activity::Activity;
 use parking_lot::Mutex;
 use redoubt_functions::{memory, timestamp};
 use redoubt_plan::Plan;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHasher};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -35,28 +35,35 @@ struct Table {
     new: usize,
 }
 
-/// Since the last sample.
+/// Calls, their time in microseconds, rows, waits for a write quorum, and their time.
+type Counts<T> = [T; 5];
+
+/// What sessions have published since the last sample.
 #[derive(Default)]
 struct Counters {
     text: Arc<str>,
-    calls: AtomicU64,
-    time_us: AtomicU64,
-    rows: AtomicU64,
-    commit_waits: AtomicU64,
-    commit_wait_us: AtomicU64,
+    counts: Counts<AtomicU64>,
     /// The next call is to leave its plan.
     wants_plan: AtomicBool,
     plan: Mutex<Option<Arc<Plan>>>,
 }
 
-/// The counters that one session has used.
+/// The statements that one session has run.
 #[derive(Default)]
 pub(crate) struct SessionCalls {
-    counters: Vec<Arc<Counters>>,
-    /// By address, which the weak reference keeps from being used again.
-    by_plan: FxHashMap<usize, (usize, Weak<Plan>)>,
-    by_text: FxHashMap<String, usize>,
+    known: Vec<Known>,
+    /// By address.
+    by_plan: FxHashMap<usize, usize>,
+    by_shape: FxHashMap<u64, usize>,
     last: usize,
+    has_unpublished: bool,
+}
+
+struct Known {
+    shared: Arc<Counters>,
+    unpublished: Counts<u64>,
+    /// Its last one. The reference keeps the address from being used again.
+    plan: Weak<Plan>,
 }
 
 impl Calls {
@@ -77,9 +84,7 @@ impl Calls {
         table.new = 0;
         table.counters.retain(|statement, counters| {
             let is_remembered = Arc::strong_count(counters) > 1;
-            let Counters { calls, time_us, rows, commit_waits, commit_wait_us, .. } = &**counters;
-            let counts =
-                [calls, time_us, rows, commit_waits, commit_wait_us].map(|count| count.swap(0, Relaxed));
+            let counts = counters.counts.each_ref().map(|count| count.swap(0, Relaxed));
             if counts != [0; 5] {
                 let [calls, time_us, rows, commit_waits, commit_wait_us] = counts;
                 into.commit_waits += commit_waits;
@@ -111,31 +116,56 @@ impl Calls {
 
 impl SessionCalls {
     /// The last statement's answer was held for so long, until a write quorum had the commit.
-    pub(crate) fn count_commit_wait(&self, wait: Duration) {
-        if let Some(counters) = self.counters.get(self.last) {
-            counters.commit_waits.fetch_add(1, Relaxed);
-            counters.commit_wait_us.fetch_add(wait.as_micros() as u64, Relaxed);
+    pub(crate) fn count_commit_wait(&mut self, wait: Duration) {
+        self.count_for_last([0, 0, 0, 1, wait.as_micros() as u64]);
+    }
+
+    /// Adds the session's counts to the instance's.
+    pub(crate) fn publish(&mut self) {
+        if !std::mem::take(&mut self.has_unpublished) {
+            return;
+        }
+        for known in self.known.iter_mut().filter(|known| known.unpublished != [0; 5]) {
+            for (sum, more) in known.shared.counts.iter().zip(std::mem::take(&mut known.unpublished)) {
+                sum.fetch_add(more, Relaxed);
+            }
+        }
+    }
+
+    fn count_for_last(&mut self, counts: Counts<u64>) {
+        if let Some(known) = self.known.get_mut(self.last) {
+            known.unpublished.iter_mut().zip(counts).for_each(|(sum, more)| *sum += more);
+            self.has_unpublished = true;
         }
     }
 
     fn find(&mut self, running: &Activity, all: &Calls) -> &Counters {
         let by_plan = running.plan.as_ref().and_then(|plan| self.by_plan.get(&Arc::as_ptr(plan).addr()));
-        let known = by_plan.map(|(at, _)| at).or_else(|| self.by_text.get(running.statement())).copied();
-        self.last = known.unwrap_or_else(|| self.add(running, all));
-        &self.counters[self.last]
+        self.last = by_plan.copied().unwrap_or_else(|| self.find_by_shape(running, all));
+        &self.known[self.last].shared
+    }
+
+    fn find_by_shape(&mut self, running: &Activity, all: &Calls) -> usize {
+        let shape = shape::hash(running.statement(), FxHasher::default());
+        let Some(&at) = self.by_shape.get(&shape) else { return self.add(shape, running, all) };
+        if let Some(plan) = &running.plan {
+            let earlier = std::mem::replace(&mut self.known[at].plan, Arc::downgrade(plan));
+            self.by_plan.remove(&earlier.as_ptr().addr());
+            self.by_plan.insert(Arc::as_ptr(plan).addr(), at);
+        }
+        at
     }
 
     #[cold]
-    fn add(&mut self, running: &Activity, all: &Calls) -> usize {
-        if self.counters.len() >= MAX_PER_SESSION {
+    fn add(&mut self, shape: u64, running: &Activity, all: &Calls) -> usize {
+        if self.known.len() >= MAX_PER_SESSION {
+            self.publish();
             *self = Self::default();
         }
-        let (at, (counters, is_own)) = (self.counters.len(), memory::uncharged(|| all.counters_of(running)));
-        self.counters.push(counters);
+        let (at, (shared, is_own)) = (self.known.len(), memory::uncharged(|| all.counters_of(running)));
+        self.known.push(Known { shared, unpublished: [0; 5], plan: Weak::new() });
         if is_own {
-            self.by_text.insert(running.statement().into(), at);
-            let plan = running.plan.iter();
-            self.by_plan.extend(plan.map(|plan| (Arc::as_ptr(plan).addr(), (at, Arc::downgrade(plan)))));
+            self.by_shape.insert(shape, at);
         }
         at
     }
@@ -150,13 +180,11 @@ impl Session {
         }
         let mut known = self.registration.lifeline.calls().lock();
         let counters = known.find(&running, &self.instance.calls);
-        let time_us = timestamp::now_us() - running.statement_start_us();
-        counters.calls.fetch_add(is_complete.into(), Relaxed);
-        counters.time_us.fetch_add(time_us.max(0).cast_unsigned(), Relaxed);
-        counters.rows.fetch_add(rows, Relaxed);
         if counters.wants_plan.load(Relaxed) {
             counters.wants_plan.store(false, Relaxed);
             counters.plan.lock().clone_from(&running.plan);
         }
+        let time_us = timestamp::now_us() - running.statement_start_us();
+        known.count_for_last([is_complete.into(), time_us.max(0).cast_unsigned(), rows, 0, 0]);
     }
 }

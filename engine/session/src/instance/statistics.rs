@@ -50,6 +50,7 @@ impl Total {
 
 impl Totals {
     pub(super) fn collect(&mut self, activity: &SharedActivity, lifeline: &Lifeline) {
+        lifeline.calls().lock().publish();
         let used = lifeline.take_usage();
         if used != Usage::default() {
             self.databases.entry(activity.lock().database).or_default().used += used;
