@@ -117,6 +117,7 @@ impl Visitor {
             encryption: self.encryption.clone(),
             is_admitted: false,
             keeps_user: false,
+            is_automatic: false,
         }
     }
 }

@@ -33,6 +33,22 @@ fn waits_are_sampled_and_shown_to_their_own_role() {
     wait_for(&server, "pg_stat_database WHERE sessions_killed = 2 AND sessions > 5");
 }
 
+/// Autovacuum stands for the worker that prints the history's plans, which is too brief to meet.
+#[test]
+fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
+    let server = start(&["autovacuum_naptime=1"]);
+    OpenSession::start(&server).run(
+        "CREATE ROLE ann; CREATE DATABASE hers OWNER ann; \\c hers
+         CREATE TABLE t WITH (autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1, fillfactor = 10)
+         AS SELECT generate_series(1, 20000); DELETE FROM t;",
+    );
+    wait_for(
+        &server,
+        "pg_stat_activity WHERE datname = 'hers' HAVING bool_and(query LIKE 'autovacuum: VACUUM%')",
+    );
+    assert_eq!(OpenSession::start(&server).run("SET ROLE ann; DROP DATABASE hers (FORCE);"), "00000");
+}
+
 /// Each message waits for a lock until it is sampled.
 #[test]
 fn the_history_holds_no_constants() {

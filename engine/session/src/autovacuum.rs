@@ -272,9 +272,9 @@ impl Session {
     ) -> PgResult<Option<Session>> {
         let Some(name) = crate::login::database_name(instance, database)? else { return Ok(None) };
         let parameters = vec![("user".into(), user.into()), ("database".into(), name.to_string())];
-        let start = SessionStart { parameters, keeps_user: true, ..SessionStart::default() };
+        let start =
+            SessionStart { parameters, keeps_user: true, is_automatic: true, ..SessionStart::default() };
         let session = Session::start_as(instance, start, true, None)?;
-        session.registration.activity.lock().automatic = true;
         session.state.ledger.borrow_mut().is_automatic = true;
         Ok(Some(session))
     }

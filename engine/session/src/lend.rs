@@ -228,7 +228,8 @@ impl OtherSessions for Session {
         let scope = StatementScope::current(self.tx())?;
         let mut others = self.instance.activities();
         others.retain(|(pid, activity)| activity.database == database && *pid != self.process_id());
-        for (_, activity) in &others {
+        // Automatic work is ended without FORCE, too.
+        for (_, activity) in others.iter().filter(|(_, activity)| !activity.automatic) {
             check_may_signal(&scope.env(), activity.user, Interrupt::Terminate)?;
         }
         for (pid, _) in others {

@@ -42,6 +42,8 @@ pub struct SessionStart {
     pub is_admitted: bool,
     /// The server's own work, which does not take the `role` that its user or database has set.
     pub keeps_user: bool,
+    /// The server's own work, which counts towards no CONNECTION LIMIT and gives way to DROP DATABASE.
+    pub is_automatic: bool,
 }
 
 /// One connection's session. It is driven by its connection alone and never waits for its own commits:
@@ -122,6 +124,7 @@ impl Session {
             interrupts
         })?;
         let backend = backend.expect("a registered session has a backend");
+        registration.activity.lock().automatic = start.is_automatic;
         let (mut roles, encryption, keeps_user) =
             (LoginRoles::default(), start.encryption.clone(), start.keeps_user);
         let mut session = Session::open(instance, start, registration, backend.clone(), &mut roles)

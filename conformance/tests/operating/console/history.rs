@@ -95,6 +95,19 @@ fn calls_of_open_and_ended_sessions_add_up() {
 }
 
 #[test]
+fn printing_a_plan_waits_for_no_transaction() {
+    let console = Console::start_in(&scratch_dir("history").join("data"), &[], 1);
+    let mut open = OpenSession::start(&console.server);
+    for setting in ["isolation = serializable", "read_only = on", "deferrable = on"] {
+        assert_eq!(open.run(&format!("ALTER DATABASE postgres SET default_transaction_{setting};")), "00000");
+    }
+    open.run("BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT FROM pg_am;");
+    let ticket = console.log_in("postgres", "", "template1").unwrap();
+    let load = || console.ask(&ticket, json!({ "ask": "load", "window_s": WEEK_S })).unwrap();
+    wait(|| load().to_string().contains("SELECT FROM pg_am"));
+}
+
+#[test]
 fn the_next_writer_saves_what_a_killed_one_had_seen() {
     let dir = scratch_dir("history").join("data");
     let console = Console::start_in(&dir, &["--processes", "--copies=1", "--readers=1"], 2);

@@ -96,7 +96,8 @@ impl Instance {
     ) -> PgResult<Option<(u64, String)>> {
         let Some(mut session) = Session::start_worker(self, USER, of.database)? else { return Ok(None) };
         session.begin_work();
-        session.tx().ensure_transaction()?;
+        // The database's default may wait for other transactions, or be refused on a reader.
+        session.tx().start_transaction("read committed")?;
         let lines = StatementScope::current(session.tx()).and_then(|scope| plan_lines(&scope.env(), &plan.0));
         session.commit()?;
         let lines = lines?;
