@@ -87,11 +87,11 @@ fn calls_of_open_and_ended_sessions_add_up() {
     let mut open = OpenSession::start(&console.server);
     open.run(&(calls("w1") + &calls("w2")));
     // So many shapes make the session forget the first.
-    let others = String::from_iter((1..=300).map(|blanks| format!("SELECT{}1;", " ".repeat(blanks))));
+    let others = String::from_iter((1..=300).map(|blanks| format!("SELECT{}1 x;", " ".repeat(blanks))));
     console.server.psql(&(calls("w1") + &others));
     console.statement("WITH w1 AS (SELECT $1, $2) SELECT", 6);
     console.statement("WITH w2 AS (SELECT $1, $2) SELECT", 3);
-    console.statement("SELECT $1", 300);
+    console.statement("SELECT $1 x", 300);
 }
 
 #[test]
@@ -101,7 +101,9 @@ fn printing_a_plan_waits_for_no_transaction() {
     for setting in ["isolation = serializable", "read_only = on", "deferrable = on"] {
         assert_eq!(open.run(&format!("ALTER DATABASE postgres SET default_transaction_{setting};")), "00000");
     }
-    open.run("BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT FROM pg_am;");
+    open.run("BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT;");
+    console.server.psql("BEGIN READ WRITE; CREATE TABLE t AS SELECT 1; COMMIT");
+    open.run("SELECT FROM pg_am;");
     let ticket = console.log_in("postgres", "", "template1").unwrap();
     let load = || console.ask(&ticket, json!({ "ask": "load", "window_s": WEEK_S })).unwrap();
     wait(|| load().to_string().contains("SELECT FROM pg_am"));
