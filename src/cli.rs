@@ -20,6 +20,7 @@ mod salvage;
 mod signalling;
 mod start;
 mod status;
+mod switchover;
 
 use crate::admin::upgrade;
 use crate::datadir::directory::Mode;

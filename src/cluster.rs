@@ -5,6 +5,7 @@ pub(crate) mod archive_view;
 mod feed;
 mod instance;
 mod link;
+pub(crate) mod manifests;
 mod orders;
 mod replay;
 pub(crate) mod restart;
@@ -44,6 +45,9 @@ pub(crate) const MAX_INSTANCES: u16 = 16;
 
 /// Of all that routers and instances say to each other. Raise it when the program before would misunderstand any of it.
 pub(crate) const PROTOCOL_VERSION: u32 = 3;
+
+/// A router's answer when a switchover has begun and is not done in time. Routers of all releases word it so.
+pub(crate) const SWITCHOVER_IS_SLOW: &str = "no writer within redoubt.failover_wait_s";
 
 /// How long a writer may take to describe itself.
 const PATIENCE: Duration = Duration::from_secs(5);

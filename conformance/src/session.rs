@@ -2,7 +2,7 @@
 
 use crate::Server;
 use std::io::{BufRead, BufReader, Lines, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 /// An open session. It ends when dropped.
 pub struct OpenSession {
@@ -19,8 +19,12 @@ const MARK: &str = "-- answered";
 impl OpenSession {
     /// Connects.
     pub fn start(server: &Server) -> OpenSession {
-        let mut child = server
-            .psql_command()
+        Self::start_by(&mut server.psql_command())
+    }
+
+    /// Connects by a command line of psql.
+    pub fn start_by(psql: &mut Command) -> OpenSession {
+        let mut child = psql
             .arg("-Atq")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -1,8 +1,9 @@
 //! `redoubt ctl upgrade`: the members of a running cluster start again from the binary that is installed now, one at a time.
 
 pub(crate) mod nodes;
+mod waiting;
 
-use crate::cluster::{Awake, Overview, Recipient, standby};
+use crate::cluster::{Awake, Overview, Recipient, manifests, restart, standby};
 use crate::datadir::members::Cluster;
 use crate::datadir::owner::{Description, Request};
 use crate::datadir::registry::Registry;
@@ -16,15 +17,17 @@ use crate::{cluster, program};
 use nodes::NodeUpgrade;
 use redoubt_quic::MemberName;
 use redoubt_session::cluster::{Member, Role};
+use redoubt_wire::MoveReport;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
+use waiting::{Sign, answered, processor_time};
 
 /// In the directory of a server without a router: a request here has it start again.
 pub(crate) const RESTART_SOCKET: &str = "restart";
 /// How long a running member may take to answer what needs no work.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How long one member may take to be back.
+/// How long one member that is waited for may show no sign of work.
 const LIMIT: Duration = Duration::from_secs(120);
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -33,6 +36,19 @@ pub(crate) struct Upgraded {
     pub(crate) version: String,
     /// The instances that are members and were not heard. One that is cut off still runs the old binary.
     pub(crate) silent: Vec<u16>,
+}
+
+/// What an upgrade tells as it goes, each with the name of a member.
+pub(crate) enum Event<'a> {
+    Upgraded(&'a str),
+    /// Members of release 0.4.0 do not count theirs.
+    Sessions(&'a str, Option<MoveReport>),
+    Waiting(&'a str),
+}
+
+struct Upgrade<'a> {
+    dir: &'a Path,
+    tell: &'a dyn Fn(Event<'_>) -> Result<()>,
 }
 
 /// The formats of release 0.3.0, whose members this binary can replace one by one.
@@ -59,15 +75,10 @@ pub(crate) fn check_server() -> Result<String> {
 }
 
 /// Nodes, then readers, then the writer, each before its supervisor. It stops at the first member that does not come back.
-/// `upgraded` gets the name of each that has.
-pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<Upgraded> {
-    let topology = Topology::of(dir)?;
+pub(crate) fn run(dir: &Path, tell: &dyn Fn(Event<'_>) -> Result<()>) -> Result<Upgraded> {
+    let (topology, upgrade) = (Topology::of(dir)?, Upgrade { dir, tell });
     if matches!(topology, Topology::Standby(_)) {
-        let (old, version) = (standby::current_run(dir)?, standby::upgrade(dir)?);
-        wait("the standby", || standby::current_run(dir).ok().filter(|new| *new != old))?;
-        // It answers that before it has an engine.
-        wait("the standby", || Call::to(dir, crate::instance::checks::SOCKET).ok())?;
-        return Ok(Upgraded { version, silent: Vec::new() });
+        return upgrade.standby().map(|version| Upgraded { version, silent: Vec::new() });
     }
     let owner = describe(dir, None)?;
     // An owner of release 0.2.0 cannot check its binary. Another machine's file may have another path.
@@ -75,28 +86,28 @@ pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<U
     check(&if is_machine { program::binary()? } else { owner.binary }, &owner.formats)?;
     let version = installed_version(dir, None)?;
     if matches!(topology, Topology::Embedded) {
-        return upgrade_server(dir).map(|()| Upgraded { version, silent: Vec::new() });
+        return upgrade.server(dir).map(|()| Upgraded { version, silent: Vec::new() });
     }
     for member in Overview::of(dir)?.instances.unwrap_or_default() {
         expect_version(&member.name(), installed_version(dir, Some(member.id)), &version)?;
     }
-    upgrade_nodes(dir, &version, &upgraded)?;
+    upgrade.nodes(&version)?;
     let (instances, mut silent) = (Overview::of(dir)?.instances, Vec::new());
     if let Topology::Machine(machine) = &topology {
         silent.extend(Registry::read(&machine.store()?)?.instances());
         silent.retain(|id| instances.iter().flatten().all(|member| member.id != *id));
     }
     match instances {
-        Some(instances) => upgrade_instances(dir, instances, is_machine, &upgraded)?,
-        None => {
-            upgrade_server(&dir.join(MemberName::Writer.to_string())).and_then(|()| upgraded("writer"))?
-        }
+        Some(instances) => upgrade.instances(instances, is_machine)?,
+        None => upgrade
+            .server(&dir.join(MemberName::Writer.to_string()))
+            .and_then(|()| tell(Event::Upgraded("writer")))?,
     }
     if !is_machine {
-        upgrade_supervisor(dir, None)?;
+        upgrade.supervisor(None)?;
     }
     // A paused cluster has not shown yet that the new binary opens it.
-    Awake::keep(dir, Some(LIMIT))?;
+    upgrade.wait("the writer", || upgrade.next_writer_sign(), || Awake::keep(dir, Some(PATIENCE)).ok())?;
     Ok(Upgraded { version, silent })
 }
 
@@ -108,16 +119,6 @@ fn describe(dir: &Path, instance: Option<u16>) -> Result<Description> {
 fn installed_version(dir: &Path, instance: Option<u16>) -> Result<String> {
     describe(dir, instance)?;
     Recipient::Owner(instance).ask(dir, &Request::CheckBinary, None)
-}
-
-/// A `redoubt start` that owns other processes, with its router.
-fn upgrade_supervisor(dir: &Path, instance: Option<u16>) -> Result<()> {
-    let run = wait("redoubt start", || describe(dir, instance).ok())?.run;
-    match Recipient::Owner(instance).ask::<()>(dir, &Request::Upgrade { run }, Some(PATIENCE)) {
-        // The answer may be lost when the router that passes it on starts again.
-        Err(error) if error.class() != Class::Unavailable => Err(error),
-        _ => wait("redoubt start", || describe(dir, instance).ok().filter(|new| new.run != run)).map(drop),
-    }
 }
 
 fn check(binary: &Path, running: &str) -> Result<String> {
@@ -136,113 +137,156 @@ fn expect_version(member: &str, installed: Result<String>, version: &str) -> Res
     }
 }
 
-fn upgrade_nodes(dir: &Path, version: &str, upgraded: &impl Fn(&str) -> Result<()>) -> Result<()> {
-    let cluster = Cluster::read(dir)?;
-    let mut upgrade = NodeUpgrade::begin(cluster.metadata()?)?;
-    let members = || cluster.nodes.iter().map(|entry| (entry.id, MemberName::Node(entry.node()).to_string()));
-    for (id, name) in members() {
-        let may_run = cluster.machine.is_some() || Call::to(dir, &format!("{name}/control")).is_ok();
-        let reply = may_run.then(|| poll(PATIENCE, || upgrade.reply(id))).flatten();
-        let reply =
-            reply.ok_or_else(|| Error::Unavailable(format!("{name} is not running; start it first")))?;
-        expect_version(&name, reply.version.map_err(Error::from), version)?;
+impl Upgrade<'_> {
+    /// Returns the version that it runs now.
+    fn standby(&self) -> Result<String> {
+        let (dir, name) = (self.dir, "the standby");
+        let (pid, old, version) =
+            (standby::status(dir)?.pid, standby::current_run(dir)?, standby::upgrade(dir)?);
+        self.wait(name, || processor_time(pid), || standby::current_run(dir).ok().filter(|new| *new != old))?;
+        // It answers that before it has an engine.
+        self.wait(name, || processor_time(pid), || Call::to(dir, crate::instance::checks::SOCKET).ok())?;
+        (self.tell)(Event::Sessions(name, restart::report(dir))).map(|()| version)
     }
-    wait_for_segments(dir)?;
-    for (id, name) in members() {
-        let old = wait(&name, || upgrade.reply(id))?.run;
-        upgrade.restart(old)?;
-        wait(&name, || upgrade.reply(id).filter(|new| new.run != old))?;
-        wait_for_segments(dir)?;
-        upgraded(&name)?;
-    }
-    Ok(())
-}
 
-fn upgrade_instances(
-    dir: &Path,
-    mut instances: Vec<Member>,
-    have_own_supervisors: bool,
-    upgraded: &impl Fn(&str) -> Result<()>,
-) -> Result<()> {
-    instances.sort_by_key(|member| member.role == Role::Writer);
-    for old in instances {
-        // The members, once this one has a role in a run other than `not`. A pause has upgraded them all.
-        let settled = |not: Option<u64>| {
-            let is_back =
-                |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
-            let is_paused = |members: &[Member]| members.is_empty() && not.is_none();
-            wait(&old.name(), || {
-                Overview::of(dir)
-                    .ok()?
-                    .instances
-                    .filter(|members| is_paused(members) || members.iter().any(is_back))
-            })
+    /// An embedded server, or a writer without a router.
+    fn server(&self, home: &Path) -> Result<()> {
+        let (name, status) = ("the writer", || control::ask::<WriterStatus>(home));
+        // As in `installed_version`.
+        let old = self.poll(PATIENCE, name, || None, status)?;
+        let pid = old.ok_or_else(|| Error::Unavailable("the writer does not answer".into()))?.pid;
+        let call = Call::to(home, RESTART_SOCKET).context("the writer does not answer")?;
+        let epoch: u64 = call.ask(&(), None)?;
+        self.wait(name, || processor_time(pid), || status().filter(|now| now.volume_epoch > epoch))?;
+        (self.tell)(Event::Sessions(name, restart::report(home)))
+    }
+
+    /// A `redoubt start` that owns other processes, with its router.
+    fn supervisor(&self, instance: Option<u16>) -> Result<()> {
+        let (name, current) = ("redoubt start", || Some(describe(self.dir, instance).ok()?.run));
+        let run = self.wait(name, || None, current)?;
+        match Recipient::Owner(instance).ask::<()>(self.dir, &Request::Upgrade { run }, None) {
+            Ok(()) => self.wait(name, || current().map(answered), || current().filter(|new| *new != run)),
+            // The answer may be lost when the router that passes it on starts again. So may the request have been.
+            Err(error) if error.class() == Class::Unavailable => {
+                self.wait(name, || None, || current().filter(|new| *new != run))
+            }
+            Err(error) => Err(error),
+        }
+        .map(drop)
+    }
+
+    fn nodes(&self, version: &str) -> Result<()> {
+        let cluster = Cluster::read(self.dir)?;
+        let mut nodes = NodeUpgrade::begin(cluster.metadata()?)?;
+        let members =
+            || cluster.nodes.iter().map(|entry| (entry.id, MemberName::Node(entry.node()).to_string()));
+        for (id, name) in members() {
+            let may_run = cluster.machine.is_some() || Call::to(self.dir, &format!("{name}/control")).is_ok();
+            let reply = if may_run {
+                self.poll(PATIENCE, &name, || nodes.heartbeat(id), || nodes.reply(id))?
+            } else {
+                None
+            };
+            let reply =
+                reply.ok_or_else(|| Error::Unavailable(format!("{name} is not running; start it first")))?;
+            expect_version(&name, reply.version.map_err(Error::from), version)?;
+        }
+        self.wait_for_segments()?;
+        for (id, name) in members() {
+            let old = self.wait(&name, || nodes.heartbeat(id), || nodes.reply(id))?.run;
+            nodes.restart(old)?;
+            self.wait(&name, || nodes.heartbeat(id), || nodes.reply(id).filter(|new| new.run != old))?;
+            self.wait_for_segments()?;
+            (self.tell)(Event::Upgraded(&name))?;
+        }
+        Ok(())
+    }
+
+    /// Until every segment takes the writer's records, and has all that were durable at the call.
+    fn wait_for_segments(&self) -> Result<()> {
+        let before = self.wait("the writer", || self.next_writer_sign(), || groups(self.dir))?;
+        // The positions of those that do not.
+        let behind = || {
+            let segments = groups(self.dir)?.into_iter().zip(&before).flat_map(|(now, before)| {
+                now.segments.into_iter().filter(|segment| !segment.ready || segment.scl < before.tail)
+            });
+            Some(segments.map(|segment| segment.scl).collect::<Vec<_>>())
         };
-        let begun = Instant::now();
-        loop {
-            let members = settled(None)?;
-            let Some(current) = members.iter().find(|member| member.run == old.run) else { break };
+        let sign = || {
+            Some((0, behind()?.into_iter().fold(0, |sum: u64, scl| sum.wrapping_add(scl).wrapping_add(1))))
+        };
+        self.wait("a storage node", sign, || behind().filter(Vec::is_empty)).map(drop)
+    }
+
+    fn instances(&self, mut instances: Vec<Member>, have_own_supervisors: bool) -> Result<()> {
+        instances.sort_by_key(|member| member.role == Role::Writer);
+        for old in instances {
+            self.instance(&old)?;
+            // By now its instance is a reader if it can be, so a slow start of the router causes no failover.
+            if have_own_supervisors {
+                self.supervisor(Some(old.id))?;
+            }
+            (self.tell)(Event::Upgraded(&old.name()))?;
+        }
+        Ok(())
+    }
+
+    fn instance(&self, old: &Member) -> Result<()> {
+        let mut refused_at = None;
+        let role = loop {
+            let members = self.settled(old, None)?;
+            let Some(current) = members.iter().find(|member| member.run == old.run) else { return Ok(()) };
             let asked = match current.role == Role::Writer
                 && members.iter().any(|member| member.role == Role::Reader)
             {
-                true => cluster::failover(dir, None).map(drop),
-                false => cluster::restart_instance(dir, old.id),
+                true => cluster::failover(self.dir, None).map(drop),
+                false => cluster::restart_instance(self.dir, old.id),
             };
             match asked {
+                // The router has stopped waiting, but the switchover goes on.
+                Err(error) if error.to_string() == cluster::SWITCHOVER_IS_SLOW => break current.role,
                 // A router that has just started again may not have been heard yet.
-                Err(error) if error.class() == Class::Unavailable && begun.elapsed() < PATIENCE => {
+                Err(error)
+                    if error.class() == Class::Unavailable
+                        && refused_at.get_or_insert_with(Instant::now).elapsed() < PATIENCE =>
+                {
                     std::thread::park_timeout(LOOK)
                 }
-                asked => drop(asked.and_then(|()| settled(Some(old.run)))?),
+                asked => break asked.map(|()| current.role)?,
             }
-        }
-        // By now its instance is a reader if it can be, so a slow start of the router causes no failover.
-        if have_own_supervisors {
-            upgrade_supervisor(dir, Some(old.id))?;
-        }
-        upgraded(&old.name())?;
+        };
+        let is_next = |new: &Member| if role == Role::Writer { new.role == role } else { new.id == old.id };
+        let next = self.settled(old, Some(old.run))?.into_iter().find(is_next);
+        (self.tell)(Event::Sessions(&old.name(), next.and_then(|next| manifests::report(self.dir, &next))))
     }
-    Ok(())
+
+    /// The members, once this one has a role in a run other than `not`. A pause has upgraded them all.
+    fn settled(&self, old: &Member, not: Option<u64>) -> Result<Vec<Member>> {
+        let is_back = |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
+        let is_settled =
+            |members: &Vec<Member>| members.is_empty() && not.is_none() || members.iter().any(is_back);
+        let sign = || self.members()?.iter().find(|member| member.id == old.id).map(heartbeat);
+        self.wait(&old.name(), sign, || self.members().filter(is_settled))
+    }
+
+    fn next_writer_sign(&self) -> Option<Sign> {
+        self.members()?.iter().find(|member| member.role == Role::Starting).map(heartbeat)
+    }
+
+    fn members(&self) -> Option<Vec<Member>> {
+        Overview::of(self.dir).ok()?.instances
+    }
 }
 
-/// An embedded server, or a writer without a router.
-fn upgrade_server(home: &Path) -> Result<()> {
-    // As in `installed_version`.
-    poll(PATIENCE, || control::ask::<WriterStatus>(home))
-        .ok_or_else(|| Error::Unavailable("the writer does not answer".into()))?;
-    let call = Call::to(home, RESTART_SOCKET).context("the writer does not answer")?;
-    let epoch: u64 = call.ask(&(), None)?;
-    wait("the writer", || control::ask::<WriterStatus>(home).filter(|now| now.volume_epoch > epoch)).map(drop)
-}
-
-/// Until every segment takes the writer's records, and has all that were durable at the call.
-fn wait_for_segments(dir: &Path) -> Result<()> {
-    let before = wait("the writer", || groups(dir))?;
-    let is_whole = |(now, before): (&GroupStatus, &GroupStatus)| {
-        now.segments.iter().all(|segment| segment.ready && segment.scl >= before.tail)
-    };
-    wait("a storage node", || groups(dir).filter(|now| now.iter().zip(&before).all(is_whole))).map(drop)
+fn heartbeat(member: &Member) -> Sign {
+    (member.run, member.at_us.cast_unsigned())
 }
 
 /// As the writer sees them. A paused cluster has none to wait for.
 fn groups(dir: &Path) -> Option<Vec<GroupStatus>> {
     let Overview { instances, writer } = Overview::of(dir).ok()?;
     instances.filter(Vec::is_empty).map(|_| Vec::new()).or(writer.map(|writer| writer.groups))
-}
-
-fn wait<T>(whom: &str, look: impl Fn() -> Option<T>) -> Result<T> {
-    let late = || format!("{whom} is not ready after {} s; the upgrade stops here", LIMIT.as_secs());
-    poll(LIMIT, look).ok_or_else(|| Error::Unavailable(late()))
-}
-
-fn poll<T>(limit: Duration, look: impl Fn() -> Option<T>) -> Option<T> {
-    let begun = Instant::now();
-    loop {
-        match look() {
-            None if begun.elapsed() < limit => std::thread::park_timeout(LOOK),
-            found => return found,
-        }
-    }
 }
 
 fn output_of(binary: &Path, arguments: &str) -> Result<String> {

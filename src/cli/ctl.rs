@@ -84,9 +84,7 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Failover { directory, if_writer: true, .. } if !cluster::can_hand_over(&directory)? => {
             output::line("no writer with a reader runs here")
         }
-        Command::Failover { directory, to, .. } => {
-            output::line(format!("{} is the writer", cluster::failover(&directory, to)?.name()))
-        }
+        Command::Failover { directory, to, .. } => super::switchover::failover(&directory, to),
         Command::Node(arguments) => nodes::run(arguments),
         Command::Config(arguments) => config::run(arguments),
         Command::Token(arguments) => credentials::token(arguments),
@@ -104,7 +102,7 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Promote(arguments) => restore::promote(arguments),
         Command::Upgrade { directory } => {
             let upgrade::Upgraded { version, silent } =
-                upgrade::run(&directory, |member| output::line(format!("{member} is upgraded")))?;
+                upgrade::run(&directory, &super::switchover::show_upgrade)?;
             for id in &silent {
                 output::line(format!("instance-{id} does not answer, and is not upgraded"))?;
             }

@@ -7,9 +7,9 @@ use super::link::{Link, Order, Request};
 use super::orders::{self, Assignment, Lead};
 use super::replay::{self, Replay};
 use super::state::{End, State};
-use super::stream;
 use super::volume::Leased;
 use super::writing::Writing;
+use super::{manifests, restart, stream};
 use crate::backup::{archiving, cloning};
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::members::{Cluster, MemberLock};
@@ -30,6 +30,7 @@ use redoubt_session::Instance;
 use redoubt_session::cluster::{Cluster as _, Role};
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_version::PostgresVersion;
+use redoubt_wire::Departure;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -153,6 +154,7 @@ impl Run {
                 let replay = Replay::attach(&self.state, first, volume.clone(), pages)?;
                 let mut server = self.assemble(front, &replay.engine, replay.catalog.clone())?;
                 server.read_only = Some(volume);
+                manifests::take(&self.start.directory, &self.state, Role::Reader);
                 self.state.take_role(Role::Reader);
                 let (run, instance) = (self.clone(), server.instance.clone());
                 self.state
@@ -241,6 +243,7 @@ impl Run {
     fn write(&self, storage: Storage, engine: &Arc<Engine>, instance: &Arc<Instance>) -> Result<()> {
         let home = self.cluster.member_dir(MemberName::Writer);
         let lock = MemberLock::shared(&home)?;
+        manifests::take(&self.start.directory, &self.state, Role::Writer);
         let writing = Writing::begin(storage, engine, instance, &self.start, &home)?;
         *self.writing.lock() = Some((writing, lock));
         instance.end_recovery();
@@ -278,12 +281,12 @@ impl Run {
                     instance.expire_snapshots();
                 }
                 Some(End::StepDown) => {
-                    let patience =
-                        Duration::from_millis(instance.settings().int(Parameter::SwitchoverWait) as u64);
-                    let sessions = host.hand_over(patience).await.into_iter();
+                    let Departure { sessions, manifest } = restart::take_sessions(&host).await;
                     let moved = sessions
+                        .into_iter()
                         .flat_map(|(socket, session)| orders::give_client(&self.state, socket, &session));
                     let sessions_moved = moved.count();
+                    manifests::leave(&self.start.directory, &self.state.status().own, manifest);
                     tracing::info!(sessions_moved, "stepping down");
                 }
             }

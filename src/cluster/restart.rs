@@ -4,10 +4,11 @@
 //! input. New clients wait in the listeners' backlog meanwhile.
 
 use super::orders::{contents_of, file_of};
+use crate::datadir::requests::{self, Call};
 use crate::error::Result;
 use crate::{program, signals};
 use redoubt_session::settings::Parameter;
-use redoubt_wire::{Host, Listeners};
+use redoubt_wire::{Departure, Host, Listeners, Manifest, MoveReport};
 use rustix::net::{
     self, AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketFlags, SocketType,
@@ -17,13 +18,25 @@ use serde::{Deserialize, Serialize};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Linux takes at most 253.
 const FILES_PER_PACKET: usize = 250;
+/// In the directory of a server without a router that has started again: answers what became of its sessions.
+const REPORT_SOCKET: &str = "sessions";
 
-/// Clients' sockets, each with the description of its session.
-pub(crate) type Sessions = Vec<(OwnedFd, Vec<u8>)>;
+/// The sessions of the program before.
+#[derive(Default)]
+pub(crate) struct Inherited {
+    sessions: Vec<(OwnedFd, Vec<u8>)>,
+    manifest: Option<Manifest>,
+    report: Arc<OnceLock<Option<MoveReport>>>,
+}
+
+/// The same while their advisory locks are kept for them.
+pub(crate) struct Expected(Inherited, Host);
 
 /// The open files that one program leaves to the next.
 #[derive(Default)]
@@ -78,33 +91,66 @@ impl Files {
 struct Clients {
     listeners: Vec<FileNumber>,
     sessions: Vec<(FileNumber, Vec<u8>)>,
+    manifest: Option<Manifest>,
 }
 
 /// For a server without a router. Returns only if that fails.
-pub(crate) fn start_again_with(listeners: Vec<OwnedFd>, sessions: Sessions) -> Result<()> {
+pub(crate) fn start_again_with(
+    listeners: Vec<OwnedFd>,
+    Departure { sessions, manifest }: Departure,
+) -> Result<()> {
     let mut files = Files::default();
     let sessions = sessions.into_iter().map(|(socket, session)| (files.put(socket), session)).collect();
     let listeners = files.put_all(listeners);
-    files.start_again(&Clients { listeners, sessions })
+    files.start_again(&Clients { listeners, sessions, manifest: Some(manifest) })
 }
 
 /// The next program's side of that. Called before any port is bound.
-pub(crate) fn inherit() -> Result<Sessions> {
-    let Some((Clients { listeners, sessions }, mut files)) = Files::inherit()? else { return Ok(Vec::new()) };
+pub(crate) fn inherit(home: &Path) -> Result<Inherited> {
+    let Some((Clients { listeners, sessions, manifest }, mut files)) = Files::inherit()? else {
+        return Ok(Inherited::default());
+    };
     Listeners::inherit(files.take_all(&listeners)?);
-    sessions.into_iter().map(|(socket, session)| Ok((files.take(&socket)?, session))).collect()
+    let sessions = sessions.into_iter().map(|(socket, session)| Ok((files.take(&socket)?, session)));
+    let inherited =
+        Inherited { sessions: sessions.collect::<Result<_>>()?, manifest, report: Arc::default() };
+    let report = inherited.report.clone();
+    if let Err(error) =
+        requests::serve(home, REPORT_SOCKET, move |(), call: Call| call.answer(Ok(report.wait())))
+    {
+        tracing::warn!(%error, "no socket for commands: ctl upgrade will not tell of the sessions");
+    }
+    Ok(inherited)
 }
 
-/// Serves inherited sessions, and closes the listeners that were not used.
-pub(crate) fn resume(host: &Host, sessions: Sessions) {
-    Listeners::inherit(Vec::new());
-    for error in sessions.into_iter().filter_map(|(socket, session)| host.resume(socket, &session).err()) {
-        tracing::warn!(%error, "a session of the program before could not be continued");
+impl Inherited {
+    /// Called before any statement runs, a scheduled job's too.
+    pub(crate) fn expect_at(self, host: &Host) -> Expected {
+        self.manifest.iter().for_each(|manifest| host.expect_sessions(manifest));
+        Expected(self, host.clone())
     }
 }
 
+impl Expected {
+    /// Serves them, and closes the listeners that were not used.
+    pub(crate) fn resume(self) {
+        let Self(Inherited { sessions, manifest, report }, host) = self;
+        Listeners::inherit(Vec::new());
+        for error in sessions.into_iter().filter_map(|(socket, session)| host.resume(socket, &session).err())
+        {
+            tracing::warn!(%error, "a session of the program before could not be continued");
+        }
+        report.get_or_init(|| host.wait_for_sessions(&manifest?, Duration::ZERO));
+    }
+}
+
+/// Asks a server that has started again. Nothing if it was of release 0.4.0.
+pub(crate) fn report(home: &Path) -> Option<MoveReport> {
+    Call::to(home, REPORT_SOCKET).ok()?.ask(&(), None).ok()?
+}
+
 /// Takes the sessions from a server, each when its transaction has ended.
-pub(crate) async fn take_sessions(host: &Host) -> Sessions {
+pub(crate) async fn take_sessions(host: &Host) -> Departure {
     host.hand_over(Duration::from_millis(host.instance.settings().int(Parameter::SwitchoverWait) as u64))
         .await
 }

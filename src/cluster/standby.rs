@@ -130,7 +130,7 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
     let mode = Machine::read(dir)?.map_or(start.mode, |_| Mode::Processes);
     // One without a name would refuse the settings that are for the router that it will have.
     let name = if mode == Mode::Processes { "instance-1" } else { "" };
-    let sessions = restart::inherit()?;
+    let sessions = restart::inherit(dir)?;
     let front = Front::bind(start, &directory::examine(dir, mode)?, name, 0, services)?;
     let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN));
     let _lock = DirectoryLock::acquire(&folder)?;
@@ -161,7 +161,7 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
     following.catch_up_until_whole()?;
     let (server, replay) = serving::assemble(front, start, &following)?;
     let (host, listeners, mut kept) = (server.host.clone(), server.listeners().duplicate()?, None);
-    restart::resume(&host, sessions);
+    sessions.expect_at(&host).resume();
     server.run_and_drain(Arc::default(), None, signals::told_to_stop(false), async {
         let (host, listeners) = (host, listeners);
         if is_upgraded.load(Ordering::SeqCst) {

@@ -62,13 +62,16 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if !options.owned {
         directory::upgrade(&options.directory)?;
     }
+    let metadata = cluster.metadata()?;
     let Running { shards, listen, is_new, executors, reader } =
-        start(&cluster, &entry, options.listen, &settings)?;
+        upgrade::nodes::with_heartbeat(metadata.clone(), id, || {
+            start(&cluster, &entry, options.listen, &settings)
+        })?;
     let (shown, chosen, id, zone) = (shards.handles().to_vec(), device.clone(), entry.id, entry.zone);
     let _control = Control::serve(&home, move || NodeStatus::of(id, zone, listen, &chosen, &shown));
     tracing::info!(node = id, %zone, %listen, is_new, shards = executors, reader, %device, "storage node is ready");
-    let is_upgraded = upgrade::nodes::attend(cluster.metadata()?, id)?;
+    let is_upgraded = upgrade::nodes::attend(metadata.clone(), id)?;
     signals::wait(options.owned);
-    shards.stop().context(format!("node {id}"))?;
+    upgrade::nodes::with_heartbeat(metadata, id, || shards.stop()).context(format!("node {id}"))?;
     if is_upgraded.load(Ordering::SeqCst) { program::start_again() } else { Ok(()) }
 }

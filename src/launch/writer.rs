@@ -98,7 +98,7 @@ fn serve(
     open: impl FnOnce(&Found, &Settings) -> Result<Storage>,
 ) -> Result<()> {
     program::binary()?;
-    let sessions = restart::inherit()?;
+    let sessions = restart::inherit(home)?;
     let front = Front::bind(start, found, "", 0, admin::SERVICES)?;
     let storage = open(found, &front.settings)?;
     if *found != Found::Cluster {
@@ -113,9 +113,10 @@ fn serve(
     let durability = Box::new(GroupCommit::new(volume.clone()));
     let written = Arc::new(volume.clone().into());
     let server = front.assemble(start, &start.directory, written, &engine, Catalog::new(), durability)?;
+    let sessions = sessions.expect_at(&server.host);
     let writing = Writing::begin(storage, &engine, &server.instance, start, home)?;
     let (host, upgrades) = (server.host.clone(), serve_upgrades(home, volume.volume_epoch().get()));
-    restart::resume(&host, sessions);
+    sessions.resume();
     let (listeners, is_upgraded, mut fenced, mut kept) =
         (server.listeners().duplicate()?, Cell::new(false), None, None);
     let ended = async {
@@ -133,11 +134,11 @@ fn serve(
             kept = Some((listeners, restart::take_sessions(&host).await));
         }
     });
-    if let Some(((listeners, _socket_files), sessions)) = kept {
-        tracing::info!(sessions_kept = sessions.len(), "starting again");
+    if let Some(((listeners, _socket_files), departure)) = kept {
+        tracing::info!(sessions_kept = departure.sessions.len(), "starting again");
         archiving::stop(redoubt_archive::Stop::Handover);
         writing.stop()?;
-        return restart::start_again_with(listeners, sessions);
+        return restart::start_again_with(listeners, departure);
     }
     writing.stop()?;
     fenced.map_or(Ok(()), |error| Err(error.into()))

@@ -5,11 +5,12 @@
 //! durable up to what the answers tell of, for the socket to take them, for a dependency of
 //! the next statement, and for the admission of a transaction.
 
+mod leaving;
+
 use crate::encode::{Drain, Output};
 use crate::frame::{Message, function_call, next_frame, read_message, violation};
-use crate::handover::{Luggage, Ticket};
+use crate::handover::{Ticket, Transport};
 use crate::incoming::Incoming;
-use crate::socket::Socket;
 use crate::startup::connection_lost;
 use crate::wakeup::Wakeup;
 use crate::workers::{admission, wait_for};
@@ -22,7 +23,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, WriteHalf};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, WriteHalf};
 
 /// Buffers that one large message or result has grown are given back above this size.
 const KEEP_BYTES: usize = 64 * 1024;
@@ -171,10 +172,7 @@ enum Next {
     Move,
 }
 
-impl<S> Connection<S>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
+impl<S: Transport> Connection<S> {
     /// A connection whose client has said `input` already.
     pub fn new(
         stream: S,
@@ -205,8 +203,8 @@ where
         }
     }
 
-    /// Serves it until it ends. `movable` is its socket, unless that is encrypted.
-    pub async fn run(mut self, movable: Option<&Socket>) {
+    /// Serves it until it ends.
+    pub async fn run(mut self) {
         let account = self.session.lifeline().memory().clone();
         loop {
             let result = {
@@ -216,7 +214,7 @@ where
             match result {
                 Ok(Next::Continue | Next::Answer) => {}
                 Ok(Next::Close) => break,
-                Ok(Next::Move) => break Box::pin(self.leave(movable)).await,
+                Ok(Next::Move) => return Box::pin(self.leave()).await,
                 Err(error) => {
                     self.session.report_fatal(&error);
                     Box::pin(self.farewell(&error)).await;
@@ -231,26 +229,10 @@ where
 
     /// Not before a Sync that has arrived: libpq blocks for its answer, and the client's other connections wait with it.
     fn has_to_move(&mut self) -> bool {
-        self.ticket.is_called()
+        self.ticket.is_called(&self.session)
             && !self.skip_to_sync
             && self.session.is_between_transactions()
             && self.output.input().bytes.first() != Some(&b'S')
-    }
-
-    /// Leaves for the next writer, or tells the client that it cannot.
-    async fn leave(&mut self, movable: Option<&Socket>) {
-        let Some((socket, session)) =
-            movable.and_then(|socket| socket.duplicate().ok()).zip(self.session.describe_for_move())
-        else {
-            return self
-                .farewell(&PgError::new(code::ADMIN_SHUTDOWN, "terminating connection due to switchover"))
-                .await;
-        };
-        self.ticket.stop().await;
-        self.session.deliver_notifications(&mut self.output);
-        let input = self.output.input().bytes.to_vec();
-        let is_told = self.flush().await.is_ok();
-        self.ticket.leave(is_told.then_some((socket, Luggage { session, input })));
     }
 
     /// Carries out every whole message that has arrived, writes what is due, and reads.

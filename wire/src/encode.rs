@@ -112,6 +112,11 @@ impl<D: Drain, R: Receive> Output<D, R> {
         pending.drain = Some(drain);
     }
 
+    /// The ways out and in, once the session has ended.
+    pub fn into_parts(self) -> (D, R) {
+        (self.pending.lock().drain.take().expect("no answers are being written"), self.receive)
+    }
+
     /// Where COPY's data, and all else that the client says, come from.
     pub fn input(&mut self) -> &mut R {
         &mut self.receive

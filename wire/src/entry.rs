@@ -4,13 +4,13 @@ use crate::connection::Connection;
 use crate::door::{Door, Rules};
 use crate::encode::{message, put_report};
 use crate::frame::violation;
-use crate::handover::Ticket;
+use crate::handover::{Ticket, Transport};
 use crate::hba::{Method, Origin, Rule};
 use crate::proof::{Proof, Visitor, invalid};
 use crate::sasl::{Answer, Exchange, SCRAM, SCRAM_PLUS, Secret};
 use crate::socket::Socket;
 use crate::startup::{Encryption, LONG_SECRET_MINOR, Opening, StartupPacket, connection_lost, open};
-use crate::tls::{HANDSHAKE_RECORD, Tls};
+use crate::tls::{HANDSHAKE_RECORD, Tls, TlsSocket};
 use bytes::{Buf, BufMut, BytesMut};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Encoding;
@@ -19,7 +19,6 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio_rustls::server::TlsStream;
 
 /// Longest message of a SASL exchange, in bytes (PG_MAX_SASL_MESSAGE_LENGTH).
 const SASL_MESSAGE_BYTES: usize = 1024;
@@ -40,9 +39,9 @@ struct Guest<S> {
 }
 
 /// By which transport it came.
-enum Entered<S> {
-    Plain(Box<Guest<S>>),
-    Encrypted(Box<Guest<TlsStream<BufReader<S>>>>),
+enum Entered {
+    Plain(Box<Guest<Socket>>),
+    Encrypted(Box<Guest<TlsSocket>>),
 }
 
 /// Serves one accepted stream until it ends. Errors are told to the client, not to the caller: nobody else can
@@ -68,27 +67,24 @@ pub(crate) async fn serve(
     };
     drop(visit);
     match entered {
-        Ok(Some(Entered::Plain(guest))) => guest.stay(&socket, instance, ticket, Some(&socket)).await,
-        Ok(Some(Entered::Encrypted(guest))) => guest.stay(&socket, instance, ticket, None).await,
+        Ok(Some(Entered::Plain(guest))) => guest.stay(&socket, instance, ticket).await,
+        Ok(Some(Entered::Encrypted(guest))) => guest.stay(&socket, instance, ticket).await,
         // PostgreSQL closes without a word when the time is over: the client has not said who it is.
         Ok(None) | Err(_) => {}
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Guest<S> {
-    async fn stay(self, socket: &Socket, instance: Arc<Instance>, ticket: Ticket, movable: Option<&Socket>) {
+impl<S: Transport> Guest<S> {
+    async fn stay(self, socket: &Socket, instance: Arc<Instance>, ticket: Ticket) {
         socket.serves(&self.session);
         let mut connection = Connection::new(self.stream, self.input, self.session, instance, ticket);
         if connection.greet().await {
-            connection.run(movable).await;
+            connection.run().await;
         }
     }
 }
 
-async fn enter<S>(stream: S, visitor: Visitor, instance: &Arc<Instance>, rules: &Rules) -> Option<Entered<S>>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send,
-{
+async fn enter(stream: Socket, visitor: Visitor, instance: &Arc<Instance>, rules: &Rules) -> Option<Entered> {
     let origin = visitor.origin;
     let mut input = BytesMut::with_capacity(8192);
     // TLS is for what crosses a network.
@@ -105,16 +101,18 @@ where
         return Some(Entered::Plain(Box::new(Guest { stream: stream.into_inner(), input, session })));
     };
     assert!(input.is_empty(), "nothing that was said in the clear counts as said under encryption");
-    let accepted = if is_direct { tls.accept_direct(stream).await } else { tls.accept(stream).await };
-    let mut stream = match accepted {
-        Ok(stream) => stream,
+    let accepted = Box::pin(tls.shake_hands(&mut stream, is_direct)).await.and_then(|handshake| {
+        Ok((Visitor::encrypted(origin, &handshake.connection), handshake.into_socket(stream.into_inner())?))
+    });
+    let (visitor, mut stream) = match accepted {
+        Ok(accepted) => accepted,
         Err(error) => {
             tracing::info!(?origin, %error, "could not accept SSL connection");
             return None;
         }
     };
     let opening = open(&mut stream, &mut input, Encryption::Done).await;
-    let door = Threshold { visitor: Visitor::encrypted(origin, &stream), instance, rules, tls: Some(tls) };
+    let door = Threshold { visitor, instance, rules, tls: Some(tls) };
     let session = door.cross(&mut stream, &mut input, opening).await?;
     Some(Entered::Encrypted(Box::new(Guest { stream, input, session })))
 }
@@ -276,7 +274,7 @@ pub(crate) fn wrong_password(user: &str, reason: Option<&str>) -> PgError {
 }
 
 /// Says why and closes. The client may be gone already, which is its own affair.
-async fn refuse<S: AsyncWrite + Unpin>(stream: &mut S, error: &PgError) {
+pub(crate) async fn refuse<S: AsyncWrite + Unpin>(stream: &mut S, error: &PgError) {
     if stream.write_all(&refusal(error)).await.is_ok() {
         let _closed = stream.shutdown().await;
     }

@@ -1,38 +1,68 @@
 //! A switchover: connections stop between two transactions, and leave for the next writer together.
 
+mod arrival;
+mod luggage;
+
+pub use arrival::{EndedSessions, Manifest, MoveReport};
+pub(crate) use luggage::Luggage;
+
+use crate::socket::Socket;
+use crate::tls::MovedTls;
+use arrival::Arrival;
 use parking_lot::Mutex;
-use redoubt_session::{Instance, MovedSession};
+use redoubt_error::{PgError, code};
+use redoubt_session::{Instance, Session};
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::mem::take;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
 
 /// How long sessions that were told to end, or to leave, are waited for.
 const LEAVING: Duration = Duration::from_secs(2);
+/// Nobody tells of changes among the locks.
+const LOOK_AROUND: Duration = Duration::from_millis(10);
 
-/// A session, and what its client has sent that was not carried out.
-pub(crate) struct Luggage {
-    pub(crate) session: MovedSession,
-    pub(crate) input: Vec<u8>,
+/// A client's stream.
+pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {
+    /// What another process needs to go on with it.
+    fn detach(self) -> io::Result<(OwnedFd, Option<MovedTls>)>;
 }
 
-impl Luggage {
-    /// A line of JSON, then the input.
-    fn encode(&self) -> Vec<u8> {
-        [&serde_json::to_vec(&self.session).expect("a session is JSON")[..], b"\n", &self.input].concat()
+impl Transport for Socket {
+    fn detach(self) -> io::Result<(OwnedFd, Option<MovedTls>)> {
+        Ok((self.duplicate()?, None))
     }
+}
 
-    pub(crate) fn decode(bytes: &[u8]) -> io::Result<Self> {
-        let end = bytes.iter().position(|byte| *byte == b'\n').ok_or(io::ErrorKind::UnexpectedEof)?;
-        Ok(Self { session: serde_json::from_slice(&bytes[..end])?, input: bytes[end + 1..].to_vec() })
-    }
+/// The sessions that have left an instance.
+pub struct Departure {
+    /// Sockets and descriptions, in the order to resume them. A description may hold keys of TLS. It must stay off disks, and
+    /// reach at most one instance.
+    pub sessions: Vec<(OwnedFd, Vec<u8>)>,
+    /// For [`crate::Host::expect_sessions`].
+    pub manifest: Manifest,
+}
+
+/// What a client is told whose session cannot move.
+pub(crate) fn switchover_error(reason: &str) -> PgError {
+    PgError::new(code::ADMIN_SHUTDOWN, "terminating connection due to switchover")
+        .detail(format!("The session could not move: {reason}."))
 }
 
 #[derive(Default)]
 pub(crate) struct Handover {
+    pub(crate) arrival: Arrival,
     has_begun: AtomicBool,
+    /// Holders of advisory locks stop later, so that those who wait for a briefly held one can finish.
+    calls_lock_holders: AtomicBool,
+    /// By process id: a session's name, and why it has ended unless it is among `left`.
+    reasons: Mutex<BTreeMap<i32, (String, &'static str)>>,
     connections: AtomicUsize,
     stopped: AtomicUsize,
     may_leave: watch::Sender<bool>,
@@ -51,28 +81,67 @@ impl Handover {
     }
 
     /// Gives running transactions `patience` to end. Returns the sessions that can move, listeners first; all others are over.
-    pub(crate) async fn run(&self, instance: &Instance, patience: Duration) -> Vec<(OwnedFd, Vec<u8>)> {
+    pub(crate) async fn run(&self, instance: &Instance, patience: Duration) -> Departure {
         let all_stopped = || self.stopped.load(Ordering::SeqCst) >= self.connections.load(Ordering::SeqCst);
         let changed = self.changed.clone();
         instance.on_session_left(move || changed.notify_one());
         self.has_begun.store(true, Ordering::SeqCst);
+        let begun = Instant::now();
+        self.note_all(instance.client_sessions(true), "replication connection");
         instance.end_replication_connections();
         instance.wake_all();
-        self.wait_until(patience, all_stopped).await;
+        let only_holders_run = || {
+            let running =
+                self.connections.load(Ordering::SeqCst).saturating_sub(self.stopped.load(Ordering::SeqCst));
+            instance.uncontended_advisory_holders().is_some_and(|holders| holders >= running)
+        };
+        self.wait_until(patience / 2, || all_stopped() || only_holders_run()).await;
+        self.calls_lock_holders.store(true, Ordering::SeqCst);
+        instance.wake_all();
+        self.wait_until(patience.saturating_sub(begun.elapsed()).max(patience / 2), all_stopped).await;
+        self.arrival.expect(instance, None);
+        self.note_all(
+            instance.client_sessions(false),
+            "still in a transaction after redoubt.switchover_wait_ms",
+        );
         instance.shut_down();
         // From here on nobody commits, so no notification is lost.
         self.wait_until(LEAVING, || instance.session_count() <= self.stopped.load(Ordering::SeqCst)).await;
         self.may_leave.send_replace(true);
         self.wait_until(LEAVING, || self.left.lock().len() >= self.stopped.load(Ordering::SeqCst)).await;
-        let mut left = std::mem::take(&mut *self.left.lock());
-        left.sort_by_key(|(_, luggage)| !luggage.session.listens());
-        left.into_iter().map(|(socket, luggage)| (socket, luggage.encode())).collect()
+        self.depart()
+    }
+
+    /// For those that have given no reason themselves.
+    fn note_all(&self, sessions: Vec<(i32, String)>, reason: &'static str) {
+        let mut reasons = self.reasons.lock();
+        for (process_id, name) in sessions {
+            reasons.entry(process_id).or_insert((name, reason));
+        }
+    }
+
+    fn depart(&self) -> Departure {
+        let (mut left, mut reasons) = (take(&mut *self.left.lock()), take(&mut *self.reasons.lock()));
+        left.sort_by_key(|(_, luggage)| (!luggage.session.listens(), !luggage.session.holds_locks()));
+        let number = RandomState::new().hash_one(());
+        let mut manifest =
+            Manifest { number, sessions: left.len(), lock_holders: 0, report: MoveReport::default() };
+        for (_, luggage) in &mut left {
+            luggage.manifest = Some(number);
+            manifest.lock_holders += usize::from(luggage.session.holds_locks());
+            reasons.remove(&luggage.session.process_id());
+        }
+        reasons.into_values().for_each(|(name, reason)| manifest.report.note_ended(name, reason));
+        Departure {
+            sessions: left.into_iter().map(|(socket, luggage)| (socket, luggage.encode())).collect(),
+            manifest,
+        }
     }
 
     async fn wait_until(&self, patience: Duration, is_done: impl Fn() -> bool) {
         let done = async {
             while !is_done() {
-                self.changed.notified().await;
+                let _no_news = tokio::time::timeout(LOOK_AROUND, self.changed.notified()).await;
             }
         };
         let _late = tokio::time::timeout(patience, done).await;
@@ -81,8 +150,15 @@ impl Handover {
 
 impl Ticket {
     /// Whether the connection is to stop before its next transaction.
-    pub(crate) fn is_called(&self) -> bool {
+    #[inline]
+    pub(crate) fn is_called(&self, session: &Session) -> bool {
         self.0.has_begun.load(Ordering::SeqCst)
+            && (self.0.calls_lock_holders.load(Ordering::SeqCst) || !session.has_session_locks())
+    }
+
+    /// What is reported if the session does not leave.
+    pub(crate) fn note_reason(&self, session: &Session, reason: &'static str) {
+        self.0.reasons.lock().insert(session.process_id(), (session.name(), reason));
     }
 
     /// Waits for all others. [`Ticket::leave`] must follow.

@@ -64,7 +64,7 @@ impl Site {
             return Ok((Visitor::plain(origin), Box::new(stream)));
         };
         let stream = tls.accept(stream).await?;
-        Ok((Visitor::encrypted(origin, &stream), Box::new(stream)))
+        Ok((Visitor::encrypted(origin, stream.get_ref().1), Box::new(stream)))
     }
 
     async fn serve(&self, socket: OwnedFd, ends: Ends) -> io::Result<()> {

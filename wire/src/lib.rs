@@ -35,6 +35,7 @@ pub use direct::{Completed, DirectSession, EachRow};
 pub use door::{Door, Rules};
 pub use encode::{Drain, Output, Receive};
 pub use entry::unavailable;
+pub use handover::{Departure, EndedSessions, Manifest, MoveReport};
 pub use hba::{DEFAULT_FILE as DEFAULT_HBA_FILE, HbaRules, Method, Origin};
 pub use ident::IdentMaps;
 pub use listener::{Ends, Host, Listeners, ends_of};

@@ -5,13 +5,14 @@ use crate::connection::Connection;
 use crate::door::Door;
 use crate::encode::{message, put_report};
 use crate::entry::serve;
-use crate::handover::{Handover, Luggage};
+use crate::handover::{Departure, Handover, Luggage, Manifest, MoveReport, Transport, switchover_error};
 use crate::hba::Origin;
 use crate::proof::Visitor;
 use crate::socket::Socket;
+use crate::tls::TlsSocket;
 use crate::workers::{Spawner, Workers};
 use redoubt_error::{PgError, Severity, code};
-use redoubt_session::{Instance, Session};
+use redoubt_session::Instance;
 use rustix::process::{Resource, getrlimit};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -123,21 +124,53 @@ impl Host {
         self.diverted.push((port, Arc::new(serve)));
     }
 
-    /// Ends all sessions. Returns the sockets and descriptions of those that can go on elsewhere, in the order to resume them.
-    pub async fn hand_over(&self, patience: Duration) -> Vec<(OwnedFd, Vec<u8>)> {
+    /// Ends all sessions, and returns those that can go on elsewhere.
+    pub async fn hand_over(&self, patience: Duration) -> Departure {
         self.handover.run(&self.instance, patience).await
+    }
+
+    /// Keeps the advisory locks of sessions that are on their way. Called before this instance runs a statement in its new
+    /// role; [`Host::wait_for_sessions`] must follow.
+    pub fn expect_sessions(&self, manifest: &Manifest) {
+        self.handover.arrival.expect(&self.instance, Some(manifest.clone()));
+    }
+
+    /// Blocks until they have all come, or none has for `patience`. Nothing if another handover has begun meanwhile.
+    pub fn wait_for_sessions(&self, manifest: &Manifest, patience: Duration) -> Option<MoveReport> {
+        self.handover.arrival.finish(&self.instance, manifest, patience)
     }
 
     /// Continues a session that another instance has handed over. Blocks until it listens to its channels.
     pub fn resume(&self, socket: OwnedFd, description: &[u8]) -> io::Result<()> {
-        let (Luggage { session, input }, ticket) = (Luggage::decode(description)?, self.handover.ticket());
-        let session = Session::resume(&self.instance, session).map_err(io::Error::other)?;
-        let (socket, _) = self.register(socket, None)?;
+        let mut luggage = Luggage::decode(description)?;
+        // A client that has gone is found out by the first read. Until then its session counts, since it is waited for.
+        let options = socket2::SockRef::from(&socket);
+        let is_tcp = options.local_addr()?.as_socket().is_some();
+        options.set_nonblocking(true)?;
+        let socket = Socket::new(self.spawner.reactor(), socket, is_tcp)?;
+        match luggage.tls.take() {
+            Some(tls) => self.resume_over(TlsSocket::resume(socket.clone(), tls)?, &socket, luggage),
+            None => self.resume_over(socket.clone(), &socket, luggage),
+        }
+    }
+
+    fn resume_over(&self, mut stream: impl Transport, socket: &Socket, luggage: Luggage) -> io::Result<()> {
+        let (ticket, instance) = (self.handover.ticket(), self.instance.clone());
+        let session = match self.handover.arrival.admit(&instance, luggage.manifest, luggage.session) {
+            Ok(session) => session,
+            Err(error) => {
+                let farewell = switchover_error(error.message());
+                self.spawner.spawn(
+                    async move { crate::entry::refuse(&mut stream, &farewell).await },
+                    socket.lookout(),
+                );
+                return Err(io::Error::other(error));
+            }
+        };
         socket.serves(&session);
-        let (lookout, instance) = (socket.lookout(), self.instance.clone());
-        let mut connection = Connection::new(socket.clone(), input[..].into(), session, instance, ticket);
+        let mut connection = Connection::new(stream, luggage.input[..].into(), session, instance, ticket);
         connection.connect_notices();
-        self.spawner.spawn(async move { connection.run(Some(&socket)).await }, lookout);
+        self.spawner.spawn(connection.run(), socket.lookout());
         Ok(())
     }
 

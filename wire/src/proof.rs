@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_session::scram;
 use redoubt_session::{EncryptionFacts, Instance, LoginSecret, SessionStart};
-use tokio_rustls::server::TlsStream;
+use rustls::ServerConnection;
 
 /// What a connection tells of its client.
 #[derive(Clone)]
@@ -49,12 +49,12 @@ impl Visitor {
     }
 
     /// One that has finished the handshake.
-    pub fn encrypted<S>(mut origin: Origin, stream: &TlsStream<S>) -> Visitor {
+    pub fn encrypted(mut origin: Origin, connection: &ServerConnection) -> Visitor {
         if let Origin::Host { tls, .. } = &mut origin {
             *tls = true;
         }
-        let (version, cipher) = version_and_cipher(stream);
-        let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+        let (version, cipher) = version_and_cipher(connection);
+        let shown = connection.peer_certificates().and_then(|chain| chain.first());
         let (names, serial) = (shown.and_then(names), shown.and_then(serial));
         let certificate = names.as_ref().map(|names| names.each_ref().map(Name::with_slashes));
         let attributes =

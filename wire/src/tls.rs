@@ -1,11 +1,19 @@
 //! TLS towards clients: the certificate and key of `ssl_cert_file` and `ssl_key_file`, and what SCRAM binds a
 //! channel to.
 
+mod keys;
+mod records;
+mod stream;
+
+pub(crate) use records::MovedTls;
+pub(crate) use stream::{Handshake, TlsSocket};
+
 use redoubt_version::Behavior;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ServerConfig, ServerConnection};
 use sha2::{Digest, Sha256, Sha384, Sha512};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -28,9 +36,9 @@ pub(crate) const HANDSHAKE_RECORD: u8 = 0x16;
 /// A certificate, its key, and the ways to use them: TLS 1.2 and 1.3.
 #[derive(Clone)]
 pub struct Tls {
-    acceptor: TlsAcceptor,
+    config: Arc<ServerConfig>,
     /// The same with [`ALPN_PROTOCOL`].
-    direct_acceptor: TlsAcceptor,
+    alpn_config: Arc<ServerConfig>,
     binding: Option<Vec<u8>>,
 }
 
@@ -57,7 +65,7 @@ impl Tls {
             .map_or(Ok(WebPkiClientVerifier::no_client_auth()), |path| client_verifier(path, revoked))?;
         let certified = certified_key(chain, private, &provider)
             .map_err(|error| format!("could not use private key file \"{}\": {error}", key.display()))?;
-        let mut config = rustls::ServerConfig::builder_with_provider(provider)
+        let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .with_client_cert_verifier(clients)
@@ -65,9 +73,9 @@ impl Tls {
         // A resumed session would log in without a look at the client's certificate, which may have expired.
         (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
         config.max_fragment_size = Some(MAX_RECORD_BYTES);
-        let acceptor = TlsAcceptor::from(Arc::new(config.clone()));
-        config.alpn_protocols = vec![ALPN_PROTOCOL.into()];
-        Ok(Tls { acceptor, direct_acceptor: TlsAcceptor::from(Arc::new(config)), binding })
+        let mut alpn_config = config.clone();
+        alpn_config.alpn_protocols = vec![ALPN_PROTOCOL.into()];
+        Ok(Tls { config: config.into(), alpn_config: alpn_config.into(), binding })
     }
 
     /// The certificate's hash by RFC 5929, section 4.1; nothing for a signature that the section does not cover.
@@ -75,7 +83,7 @@ impl Tls {
         self.binding.as_deref()
     }
 
-    /// The handshake. Nothing that came before it may be left in a buffer.
+    /// The handshake of an HTTP client, whose connection never moves.
     ///
     /// # Errors
     /// Those of the handshake and of the socket.
@@ -83,21 +91,24 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let acceptor =
-            if Behavior::ExtendedHandshake.is_on() { &self.direct_acceptor } else { &self.acceptor };
-        acceptor.accept(stream).await
+        TlsAcceptor::from(self.config().clone()).accept(stream).await
     }
 
-    /// The handshake without an SSLRequest. Only ALPN tells then that the client means to reach a database.
-    pub(crate) async fn accept_direct<S>(&self, stream: S) -> std::io::Result<TlsStream<S>>
+    /// The handshake of a session. `is_direct`: without an SSLRequest, so that only ALPN tells that the client means to reach
+    /// a database.
+    pub(crate) async fn shake_hands<S>(&self, stream: &mut S, is_direct: bool) -> std::io::Result<Handshake>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let stream = self.direct_acceptor.accept(stream).await?;
-        match stream.get_ref().1.alpn_protocol() {
-            Some(_) => Ok(stream),
-            None => Err(std::io::Error::other("a direct SSL connection needs ALPN")),
+        let handshake = Handshake::run(ServerConfig::clone(self.config()), stream).await?;
+        if is_direct && handshake.connection.alpn_protocol().is_none() {
+            return Err(std::io::Error::other("a direct SSL connection needs ALPN"));
         }
+        Ok(handshake)
+    }
+
+    fn config(&self) -> &Arc<ServerConfig> {
+        if Behavior::ExtendedHandshake.is_on() { &self.alpn_config } else { &self.config }
     }
 }
 
@@ -148,8 +159,7 @@ fn read_pem<T: PemObject>(path: &Path, what: &str) -> Result<Vec<T>, String> {
 }
 
 /// What is told of an encrypted connection.
-pub fn version_and_cipher<S>(stream: &TlsStream<S>) -> (String, String) {
-    let (_, connection) = stream.get_ref();
+pub fn version_and_cipher(connection: &ServerConnection) -> (String, String) {
     let version = match connection.protocol_version() {
         Some(rustls::ProtocolVersion::TLSv1_2) => "TLSv1.2".to_string(),
         Some(rustls::ProtocolVersion::TLSv1_3) => "TLSv1.3".to_string(),

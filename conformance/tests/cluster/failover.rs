@@ -91,8 +91,7 @@ fn sessions_move_in_a_switchover() {
     moving.raw.send(b'P', b"named\0SELECT 'parsed'\0\0\0");
     let facts = "SELECT pg_backend_pid(), current_user, session_user, lastval(), current_setting('my.own'), to_timestamp(0)";
     let before = moving.run(facts);
-    let ties =
-        ["CREATE TEMP TABLE t ()", "SELECT pg_advisory_lock(1)", "DECLARE c CURSOR WITH HOLD FOR SELECT 1"];
+    let ties = ["CREATE TEMP TABLE t ()", "DECLARE c CURSOR WITH HOLD FOR SELECT 1"];
     let tied = ties.map(|tie| cluster.writer().after(tie));
     let mut busy = cluster.writer().after("BEGIN; NOTIFY news, 'before'");
     let mut extended = cluster.writer().after("BEGIN");

@@ -16,6 +16,7 @@ mod machines;
 mod maintenance;
 mod migrations;
 mod network;
+mod patching;
 mod pgbench;
 mod pgbouncer;
 mod readers;
@@ -155,8 +156,12 @@ impl Cluster {
         command
     }
 
-    /// What `redoubt WORDS -D DIR` prints.
+    /// What `redoubt WORDS -D DIR` prints, without the fate of sessions.
     fn run(&self, words: &str) -> String {
+        Vec::from_iter(self.run_in_full(words).lines().filter(|line| !line.starts_with("session"))).join("\n")
+    }
+
+    fn run_in_full(&self, words: &str) -> String {
         let output = self.command(words).output().expect("the binary starts");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
     }

@@ -187,6 +187,26 @@ fn all_machines_are_upgraded_from_the_last_release() {
     check_upgrade(Machines::start_from(&old, ""));
 }
 
+#[test]
+fn encrypted_sessions_move_between_machines() {
+    let certificates = crate::patching::Certificates::new();
+    let all = Machines::start(&certificates.settings().join(" "));
+    let run = |words, reader| {
+        let said = all.command(words).output().expect("it starts");
+        assert!(
+            said.status.success() && String::from_utf8_lossy(&said.stderr).contains("5 moved, 0 ended"),
+            "{said:?}"
+        );
+        for id in [1, 2] {
+            all.wait_for(all.port(id) + 1, reader);
+        }
+    };
+    let (there, back) =
+        (|| run("ctl failover -D i1", "instance-1|t"), || run("ctl failover -D n1", "instance-2|t"));
+    let upgrade = || run("ctl upgrade -D n2", "instance-1|t");
+    certificates.check_under_load(all.port(2), "", &[&there, &back, &there, &back, &upgrade]);
+}
+
 fn check_upgrade(mut all: Machines) {
     let binary = all.home.join("redoubt");
     install(&redoubt_binary(), &binary);

@@ -1,5 +1,9 @@
 //! Advisory locks: `pg_advisory_lock` and its kin (PostgreSQL's src/backend/utils/adt/lockfuncs.c).
 
+mod freeze;
+
+pub(crate) use freeze::{Freeze, MovedLock};
+
 use crate::functions::{Family, session_functions};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum};
@@ -57,12 +61,19 @@ fn acquire(
     wait: LockWait,
 ) -> PgResult<LockOutcome> {
     let tag = tag(env, args)?;
-    if for_session {
-        let locks = env.facts.shared.engine.txns().locks();
-        locks.acquire(&env.facts.backend, tag, mode, LockLife::Session, wait)
-    } else {
-        env.tx.txn().lock(tag, mode, wait)
+    let (backend, freeze) = (&env.facts.backend, &crate::Session::of(env.tx).instance.advisory_freeze);
+    let locks = env.facts.shared.engine.txns().locks();
+    freeze.wait(backend)?;
+    let outcome = match for_session {
+        true => locks.acquire(backend, tag, mode, LockLife::Session, wait)?,
+        false => env.tx.txn().lock(tag, mode, wait)?,
+    };
+    // A request that was under way when a freeze began may have got the lock of a session that moves.
+    let thawed = freeze.wait(backend);
+    if thawed.is_err() && for_session && outcome != LockOutcome::NotAvailable {
+        locks.release_one(backend, tag, mode);
     }
+    thawed.map(|()| outcome)
 }
 
 fn lock(env: &Env<'_>, args: &[Datum], mode: LockMode, for_session: bool) -> PgResult<Datum> {

@@ -1,9 +1,11 @@
 //! A session between two transactions, written down by a writer that steps down and continued by the next.
 
-use crate::CancelSecret;
+use crate::activity::Activity;
+use crate::advisory::MovedLock;
 use crate::extended::Prepared;
 use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
+use crate::{CancelSecret, EncryptionFacts};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
@@ -28,6 +30,9 @@ pub struct MovedSession {
     identity: [Oid; 3],
     /// Name, value, and whether SET gave it.
     settings: Vec<(String, String, bool)>,
+    /// The same for our own and extensions' parameters that nobody has set. Another release need not know them.
+    #[serde(default)]
+    defaults: Vec<(String, String, bool)>,
     session_user: String,
     role: String,
     statements: Vec<MovedStatement>,
@@ -37,6 +42,25 @@ pub struct MovedSession {
     last_sequence: Option<Oid>,
     #[serde(default)]
     has_loaded_auto_explain: bool,
+    #[serde(default)]
+    name: String,
+    #[serde(default)]
+    advisory_locks: Vec<MovedLock>,
+    encryption: Option<MovedEncryption>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct MovedEncryption(#[serde(with = "EncryptionJson")] EncryptionFacts);
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "EncryptionFacts")]
+struct EncryptionJson {
+    version: String,
+    cipher: String,
+    certificate: Option<[String; 2]>,
+    serial: Option<Vec<u8>>,
+    attributes: [Vec<(String, String)>; 2],
+    extensions: Vec<(String, String, bool)>,
 }
 
 /// It is planned again when it is used, and must then have the columns that the client was told.
@@ -58,6 +82,26 @@ impl MovedSession {
     pub fn listens(&self) -> bool {
         !self.channels.is_empty()
     }
+
+    /// Whether it has advisory locks, and so needs a frozen instance.
+    pub fn holds_locks(&self) -> bool {
+        !self.advisory_locks.is_empty()
+    }
+
+    /// Its process id on the instance that it has left.
+    pub fn process_id(&self) -> i32 {
+        self.cancel_key.0
+    }
+
+    /// See [`Session::name`].
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+pub(crate) fn name(process_id: i32, activity: &Activity) -> String {
+    let host = activity.client_address.map_or("[local]".into(), |(address, _)| address.to_string());
+    format!("pid {process_id} {:?} from {host}", activity.application_name)
 }
 
 impl MovedStatement {
@@ -126,40 +170,62 @@ impl Session {
         self.txn.get().is_none() && self.block.state() == State::Idle && self.portals.is_empty()
     }
 
-    /// Describes a session that is between transactions; nothing if it has temporary objects, cursors, advisory locks or
-    /// connections of `dblink`.
-    pub fn describe_for_move(&self) -> Option<MovedSession> {
-        let is_tied = self.state.temporary.schema_name().is_some() || !self.cursors.borrow().is_empty();
-        let has_slot = self.txns().slots().iter().any(|slot| slot.pid == Some(self.process_id()));
-        if is_tied
-            || has_slot
-            || self.origin.borrow().is_some()
-            || self.replication.is_some()
-            || !self.foreign.links.is_empty()
-            || self.facts.backend.has_session_locks()
-        {
-            return None;
+    /// What an operator knows it by: process id, application and address.
+    pub fn name(&self) -> String {
+        name(self.process_id(), &self.registration.activity.lock())
+    }
+
+    /// What keeps it on this instance.
+    fn tie(&self) -> Option<&'static str> {
+        let ties = [
+            (self.replication.is_some(), "replication connection"),
+            (self.state.temporary.schema_name().is_some(), "temporary objects"),
+            (!self.cursors.borrow().is_empty(), "cursor WITH HOLD"),
+            (self.txns().slots().iter().any(|slot| slot.pid == Some(self.process_id())), "replication slot"),
+            (self.origin.borrow().is_some(), "replication origin"),
+            (!self.foreign.links.is_empty(), "dblink connection"),
+        ];
+        ties.into_iter().find_map(|(is_tied, reason)| is_tied.then_some(reason))
+    }
+
+    /// Moves its advisory locks into its description, once the instance is frozen. Returns whether those were all of its locks.
+    pub fn pack_locks(&self, moved: &mut MovedSession) -> bool {
+        moved.advisory_locks = self.give_up_advisory_locks();
+        !self.has_session_locks()
+    }
+
+    /// Describes a session that is between transactions, or says why it cannot move. [`Session::pack_locks`] must follow.
+    pub fn describe_for_move(&self) -> Result<MovedSession, &'static str> {
+        if let Some(reason) = self.tie() {
+            return Err(reason);
         }
         let (settings, sequences) = (self.settings.borrow(), self.sequences.borrow());
         let settable = settings.listed().into_iter().filter(|parameter| {
             matches!(parameter.definition().context, Context::User | Context::Superuser)
                 && !parameter.is(Flag::NoResetAll)
         });
-        let known = settable.map(|parameter| {
+        let (defaults, known): (Vec<_>, Vec<_>) = settable.partition(|parameter| {
+            parameter.definition().name.contains('.') && settings.row(*parameter).2 == Source::Default
+        });
+        let describe = |parameter: Parameter| {
             let was_set = settings.row(parameter).2 == Source::Session;
             (parameter.definition().name.to_owned(), settings.show_parameter(parameter), was_set)
-        });
+        };
         let custom = settings
             .custom_names()
             .filter_map(|name| Some((name.to_owned(), settings.show(name).ok()?, true)));
-        Some(MovedSession {
+        Ok(MovedSession {
+            name: self.name(),
+            advisory_locks: Vec::new(),
+            encryption: self.facts.encryption.as_deref().cloned().map(MovedEncryption),
             parameters: self.parameters.clone(),
             client_address: self.facts.client_address,
             server_address: self.facts.server_address,
             system_user: self.facts.system_user.clone(),
             cancel_key: (self.process_id(), self.secret()),
             identity: self.identity(),
-            settings: known.chain(custom).collect(),
+            settings: known.into_iter().map(describe).chain(custom).collect(),
+            defaults: defaults.into_iter().map(describe).collect(),
             session_user: settings.text(Parameter::SessionAuthorization).to_owned(),
             role: settings.text(Parameter::Role).to_owned(),
             statements: self
@@ -195,12 +261,14 @@ impl Session {
             client_address,
             server_address,
             system_user,
+            encryption: moved.encryption.map(|encryption| encryption.0),
             ..SessionStart::default()
         };
         let mut session = Session::start_as(instance, start, false, Some(moved.cancel_key))?;
         // The client has heard what its login had to say.
         session.notices = Default::default();
-        for (name, value, was_set) in &moved.settings {
+        let defaults = moved.defaults.iter().filter(|(name, ..)| session.settings.show(name).is_ok());
+        for (name, value, was_set) in defaults.chain(&moved.settings) {
             if *was_set || session.settings.show(name)? != *value {
                 session.settings.set(name, Some(value), false, 0, true)?;
             }
@@ -220,6 +288,7 @@ impl Session {
         }
         session.sequences.get_mut().last = moved.last_sequence;
         session.state.has_loaded_auto_explain.set(moved.has_loaded_auto_explain);
+        session.take_advisory_locks(&moved.advisory_locks)?;
         Ok(session)
     }
 

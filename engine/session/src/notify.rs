@@ -321,8 +321,9 @@ fn pg_notify(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgR
         Datum::Null => Ok(Arc::from("")),
         arg => arg.as_str().map(Arc::<str>::from),
     };
-    Session::of(env.tx).check_not_in_recovery("NOTIFY")?;
-    Session::of(env.tx).said.borrow_mut().notify(&text(&args[0])?, &text(&args[1])?)?;
+    let session = Session::of(env.tx);
+    session.check_not_in_recovery("NOTIFY")?;
+    session.said.borrow_mut().notify(&text(&args[0])?, &text(&args[1])?)?;
     Ok(Datum::Void)
 }
 

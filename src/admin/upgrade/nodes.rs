@@ -1,19 +1,21 @@
 //! The storage nodes' part in an upgrade. Nodes on other machines share only the metadata store with the command, so it leaves
 //! its request there, and each node its reply.
 
+use super::waiting::Sign;
 use super::{LIMIT, LOOK, check_server};
 use crate::error::{Error, Failure, Result};
 use crate::{program, signals};
 use redoubt_client::{MetadataError, MetadataStore};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 const REQUEST_KEY: &str = "instances/upgrade";
 /// How often a node looks for a request while no upgrade is under way.
 const IDLE_LOOK: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Request {
@@ -34,6 +36,25 @@ pub(super) struct Reply {
 
 fn reply_key(node: u16) -> String {
     format!("instances/upgrade-node-{node}")
+}
+
+fn heartbeat_key(node: u16) -> String {
+    format!("instances/upgrade-heartbeat-{node}")
+}
+
+/// For a node: does what an upgrade may be waiting for, and shows meanwhile that it is alive.
+pub(crate) fn with_heartbeat<T>(metadata: Arc<dyn MetadataStore>, node: u16, work: impl FnOnce() -> T) -> T {
+    let (_working, ended) = mpsc::channel::<()>();
+    let beat = move || {
+        while ended.recv_timeout(HEARTBEAT_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+            if read::<Request>(&*metadata, REQUEST_KEY).is_some() {
+                let _another_follows =
+                    overwrite(&*metadata, &heartbeat_key(node), &super::answered(program::run()));
+            }
+        }
+    };
+    let _works_without = std::thread::Builder::new().name("redoubt-upgrade".into()).spawn(beat);
+    work()
 }
 
 fn read<T: DeserializeOwned>(metadata: &dyn MetadataStore, key: &str) -> Option<T> {
@@ -58,7 +79,7 @@ pub(crate) fn attend(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<
                     return signals::stop();
                 }
                 Some(Request { upgrade, .. }) if answered.is_none_or(|(last, _)| last != upgrade) => {
-                    let version = check_server();
+                    let version = with_heartbeat(metadata.clone(), node, check_server);
                     let reply = Reply { upgrade, run, version: version.map_err(Failure::from) };
                     answered = overwrite(&*metadata, &reply_key(node), &reply)
                         .ok()
@@ -91,6 +112,10 @@ impl NodeUpgrade {
 
     pub(super) fn reply(&self, node: u16) -> Option<Reply> {
         read::<Reply>(&*self.metadata, &reply_key(node)).filter(|reply| reply.upgrade == self.upgrade)
+    }
+
+    pub(super) fn heartbeat(&self, node: u16) -> Option<Sign> {
+        read(&*self.metadata, &heartbeat_key(node))
     }
 
     pub(super) fn restart(&mut self, run: u64) -> Result<()> {

@@ -154,11 +154,12 @@ impl Router {
             let (taken, left) = address.waiting.drain(..).partition(|client| client.instance == Some(to.id));
             address.waiting = left;
             for Waiting { files, since_ms, .. } in taken {
-                // Otherwise the client has gone.
-                let Ok(ends) = redoubt_wire::ends_of(&files[0]) else { continue };
                 let is_new = files.len() == 1;
+                // It fails if the client has gone. A session knows its addresses, and the instance waits for it in any case.
+                let ends = if is_new { redoubt_wire::ends_of(&files[0]) } else { Ok(None) };
+                let Ok(ends) = ends else { continue };
                 // The instance has no TCP socket to set them on. A session that moves keeps those that it has.
-                if let Some(Err(error)) = ends.filter(|_| is_new).map(|_| self.keepalive.apply(&files[0])) {
+                if let Some(Err(error)) = ends.map(|_| self.keepalive.apply(&files[0])) {
                     tracing::warn!(%error, "TCP keepalives were refused");
                 }
                 let sender = Sender::Client { address: at, since_ms };

@@ -1,5 +1,5 @@
 //! What crosses between the routers of two machines: a TCP connection with mutual TLS for each call. A call is one message and
-//! an empty answer, after which a socket's bytes may follow. A refusal closes the connection.
+//! an empty answer, after which a socket's bytes may follow. A refusal is [`REFUSED`], or closes the connection.
 
 use super::delivery::{Call, Parcel};
 use super::events::{Event, EventSender};
@@ -42,6 +42,9 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// How long a router that has suspended a connection may take to resume it.
 const RESUME_LIMIT: Duration = Duration::from_secs(60);
 
+/// The answer to a call that no instance has got. Release 0.4.0 cannot read it, which is a refusal to it too.
+const REFUSED: bool = false;
+
 type Connection = tokio_rustls::TlsStream<TcpStream>;
 
 /// Held by every task that may have a client's socket. It tells the task when to suspend, and how long it may take.
@@ -80,13 +83,14 @@ async fn send(connection: &mut Connection, message: &impl Serialize, more: &[u8]
 }
 
 async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, Vec<u8>)> {
-    let read = async {
-        let lengths = [connection.read_u32_le().await?, connection.read_u32_le().await?];
-        let mut bytes = lengths.map(u32::to_le_bytes).concat();
-        connection.take(lengths.map(u64::from).iter().sum()).read_to_end(&mut bytes).await?;
-        stream::read(&mut &bytes[..])
-    };
-    timeout(PATIENCE, read).await?
+    timeout(PATIENCE, read(connection)).await?
+}
+
+async fn read<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, Vec<u8>)> {
+    let lengths = [connection.read_u32_le().await?, connection.read_u32_le().await?];
+    let mut bytes = lengths.map(u32::to_le_bytes).concat();
+    connection.take(lengths.map(u64::from).iter().sum()).read_to_end(&mut bytes).await?;
+    stream::read(&mut &bytes[..])
 }
 
 impl Peers {
@@ -140,7 +144,7 @@ impl Peers {
             let (peers, busy) = (self.clone(), self.suspension.subscribe());
             self.introduce(other);
             self.runtime.spawn(async move {
-                let connection = peers.call(other, &Call::Resume(number), None).await?;
+                let connection = peers.call(other, &Call::Resume(number)).await?;
                 peers.carry(socket, connection, other, busy).await
             });
         }
@@ -196,14 +200,19 @@ impl Peers {
         self.runtime.spawn(async move {
             let mut failed = Vec::new();
             for parcel in parcels {
-                if failed.is_empty()
-                    && let Ok(connection) = peers.call(to, &parcel.call, parcel.files.get(1)).await
-                {
-                    if let Some(socket) = parcel.files.into_iter().next() {
-                        tokio::spawn(peers.clone().carry(socket, connection, to, busy.clone()));
+                let called = match parcel.files.get(1) {
+                    _ if !failed.is_empty() => Ok(None),
+                    Some(session) => peers.call_with_session(to, &parcel.call, session).await,
+                    None => Ok(peers.call(to, &parcel.call).await.ok()),
+                };
+                match called {
+                    Ok(Some(connection)) => {
+                        if let Some(socket) = parcel.files.into_iter().next() {
+                            tokio::spawn(peers.clone().carry(socket, connection, to, busy.clone()));
+                        }
                     }
-                } else {
-                    failed.push(parcel);
+                    Ok(None) => failed.push(parcel),
+                    Err(error) => tracing::warn!(%error, "a session was lost on its way to another machine"),
                 }
             }
             sleep(RETRY_AFTER).await;
@@ -211,17 +220,54 @@ impl Peers {
         });
     }
 
-    async fn call(&self, to: SocketAddr, call: &Call, session: Option<&OwnedFd>) -> io::Result<Connection> {
-        let session = session.map(orders::contents_of).transpose()?.unwrap_or_default();
+    async fn connect(&self, to: SocketAddr) -> io::Result<Connection> {
+        let socket = TcpStream::connect(to).await?;
+        socket.set_nodelay(true)?;
+        let name = MemberName::Writer.to_string().try_into().map_err(io::Error::other)?;
+        let connection = self.connector.connect(name, socket).await?.into();
+        self.check_admitted(&connection).map(|()| connection)
+    }
+
+    /// Nothing if the session is known not to have arrived. After an error it must not be tried again: two copies would run
+    /// its next statement twice, and encrypt with the same nonces.
+    async fn call_with_session(
+        &self,
+        to: SocketAddr,
+        call: &Call,
+        session: &OwnedFd,
+    ) -> io::Result<Option<Connection>> {
+        let (Ok(session), Ok(Ok(mut connection))) =
+            (orders::contents_of(session), timeout(PATIENCE, self.connect(to)).await)
+        else {
+            return Ok(None);
+        };
+        let exchange = async {
+            send(&mut connection, &(self.address, call), &session).await?;
+            read::<Option<bool>>(&mut connection).await
+        };
+        let (answer, _) = tokio::select! {
+            answer = timeout(RESUME_LIMIT, exchange) => answer??,
+            () = self.lost(to) => return Err(io::ErrorKind::TimedOut.into()),
+        };
+        Ok((answer != Some(REFUSED)).then_some(connection))
+    }
+
+    /// Completes when another machine has fallen silent.
+    async fn lost(&self, other: SocketAddr) {
+        let (heard, mut silent) = (|| self.heard.lock().get(&other).copied(), 0);
+        while silent < SILENT_INTERVALS {
+            let before = heard();
+            sleep(INTERVAL).await;
+            silent = if heard() == before { silent + 1 } else { 0 };
+        }
+    }
+
+    async fn call(&self, to: SocketAddr, call: &Call) -> io::Result<Connection> {
         // All are resumed at once, and none is tried twice.
         let patience = if matches!(call, Call::Resume(_)) { RESUME_LIMIT } else { PATIENCE };
         let exchange = async {
-            let socket = TcpStream::connect(to).await?;
-            socket.set_nodelay(true)?;
-            let name = MemberName::Writer.to_string().try_into().map_err(io::Error::other)?;
-            let mut connection = self.connector.connect(name, socket).await?.into();
-            self.check_admitted(&connection)?;
-            send(&mut connection, &(self.address, call), &session).await?;
+            let mut connection = self.connect(to).await?;
+            send(&mut connection, &(self.address, call), &[]).await?;
             receive::<()>(&mut connection).await?;
             Ok(connection)
         };
@@ -230,8 +276,7 @@ impl Peers {
 
     /// Each message is acknowledged, so that none waits in a buffer and is taken for news later.
     async fn gossip_to(&self, other: SocketAddr) -> io::Result<()> {
-        let (mut connection, mut news) =
-            (self.call(other, &Call::Gossip, None).await?, self.gossip.subscribe());
+        let (mut connection, mut news) = (self.call(other, &Call::Gossip).await?, self.gossip.subscribe());
         loop {
             let gossip = news.borrow_and_update().clone();
             if let Some(gossip) = gossip {
@@ -296,7 +341,7 @@ impl Peers {
                     tell,
                 ));
                 if told.await != Ok(true) {
-                    return Ok(());
+                    return send(&mut connection, &REFUSED, &[]).await;
                 }
                 ours
             }
@@ -320,15 +365,6 @@ impl Peers {
         let socket = UnixStream::from(socket);
         socket.set_nonblocking(true)?;
         let mut socket = tokio::net::UnixStream::from_std(socket)?;
-        let heard = || self.heard.lock().get(&other).copied();
-        let lost = async {
-            let mut silent = 0;
-            while silent < SILENT_INTERVALS {
-                let before = heard();
-                sleep(INTERVAL).await;
-                silent = if heard() == before { silent + 1 } else { 0 };
-            }
-        };
         let carried = async {
             let suspend = async {
                 suspension(busy.clone()).await;
@@ -348,7 +384,7 @@ impl Peers {
         };
         tokio::select! {
             carried = carried => carried,
-            () = lost => Ok(()),
+            () = self.lost(other) => Ok(()),
             () = async { sleep(suspension(busy.clone()).await).await } => Ok(()),
         }
     }

@@ -3,9 +3,9 @@
 use super::Router;
 use super::delivery::{Call, Sender};
 use super::store::Job;
-use crate::cluster::MAX_INSTANCES;
 use crate::cluster::addresses::Address;
 use crate::cluster::link::Order;
+use crate::cluster::{MAX_INSTANCES, SWITCHOVER_IS_SLOW};
 use crate::error::{Error, Result};
 use redoubt_client::MetadataError;
 use redoubt_protocol::{ElectionRecord, RoleChange};
@@ -194,7 +194,7 @@ impl Router {
             let answer = match &writer {
                 Some(writer) if writer.run != before => Order::Promoted(writer.clone()),
                 _ if self.now_ms <= asked_ms + self.failover_wait_ms => continue,
-                _ => Order::refusal(Error::Unavailable("no writer within redoubt.failover_wait_s".into())),
+                _ => Order::refusal(Error::Unavailable(SWITCHOVER_IS_SLOW.into())),
             };
             local.switchover = None;
             let _gone = local.link.send(&answer, &[]);

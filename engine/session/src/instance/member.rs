@@ -36,6 +36,18 @@ impl Instance {
         self.cluster.get().map(Arc::as_ref)
     }
 
+    /// The process ids and names of its replication connections, or of its other clients.
+    pub fn client_sessions(&self, replication: bool) -> Vec<(i32, String)> {
+        let sessions = self.sessions.lock();
+        let clients =
+            sessions.iter().filter(|(_, session)| !session.is_worker).filter_map(|(pid, session)| {
+                let activity = session.activity.lock();
+                (activity.sender.is_some() == replication)
+                    .then(|| (*pid, crate::moving::name(*pid, &activity)))
+            });
+        clients.collect()
+    }
+
     /// False while it is a writer whose lease has run out.
     pub fn may_answer(&self) -> bool {
         self.durability.may_answer()

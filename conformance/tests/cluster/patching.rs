@@ -1,0 +1,216 @@
+//! Sessions with TLS and advisory locks, through switchovers and upgrades.
+
+mod openssl_client;
+
+use crate::network::output;
+use crate::{Client, Cluster, WHO, reserve_ports, wait};
+use openssl_client::OpensslClient;
+use redoubt_conformance::{OpenSession, Server, openssl, pgbench, redoubt_binary, scratch_dir};
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+const IDENTITY: &str =
+    "SELECT ssl, version, client_dn, current_user, cipher, client_serial, pid, inet_client_port()
+                        FROM pg_stat_ssl WHERE pid = pg_backend_pid();";
+/// Its clients fail if they get lock 1, which a psql holds. They queue for lock 2, and go on until they are told to end.
+const LOAD: &str = "SELECT 1 / (NOT pg_try_advisory_lock(1))::int;
+    SELECT pg_advisory_lock(2);
+    UPDATE load SET n = n + 1;
+    SELECT 1 / pg_advisory_unlock(2)::int;
+    SELECT ending::int FROM load;";
+
+/// A folder with the certificates of the server and of a client.
+pub struct Certificates(PathBuf);
+
+impl Certificates {
+    pub fn new() -> Self {
+        let home = scratch_dir("certificates");
+        for name in ["localhost", "app"] {
+            let words = format!(
+                "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout {name}.key -out {name}.crt
+                 -subj /CN={name} -addext subjectAltName=DNS:{name}"
+            );
+            let mut command = Command::new(openssl());
+            output(
+                command.args(words.split_whitespace()).current_dir(&home).env("OPENSSL_CONF", "/dev/null"),
+            )
+            .expect("made");
+        }
+        Self(home)
+    }
+
+    pub fn settings(&self) -> Vec<String> {
+        let files = [("cert", "localhost.crt"), ("key", "localhost.key"), ("ca", "app.crt")];
+        let files = files.map(|(what, name)| format!("-cssl_{what}_file={}", self.0.join(name).display()));
+        [&files[..], &["-cssl=on".into()]].concat()
+    }
+
+    fn client(&self, program: &Path, port: u16, options: &str) -> Command {
+        let mut command = Command::new(program);
+        command.current_dir(&self.0).arg(format!(
+            "host=localhost hostaddr=127.0.0.1 port={port} user=postgres dbname=postgres
+             sslmode=verify-full sslrootcert=localhost.crt sslcert=app.crt sslkey=app.key {options}"
+        ));
+        command
+    }
+
+    fn psql(&self, port: u16, options: &str) -> OpenSession {
+        let mut session = OpenSession::start_by(self.client("psql".as_ref(), port, options).arg("-X"));
+        ask(&mut session, "SELECT;");
+        session
+    }
+
+    /// Two psql and two clients of pgbench notice nothing of each step, and nobody gets a lock that one of them holds.
+    pub fn check_under_load(&self, port: u16, options: &str, steps: &[&dyn Fn()]) {
+        let mut sessions = ["TLSv1.2", "TLSv1.3"].map(|version| {
+            let mut session = self.psql(port, &format!("{options} ssl_max_protocol_version={version}"));
+            let identity = ask(&mut session, IDENTITY);
+            assert!(identity.starts_with(&format!("t|{version}|/CN=app|")), "{identity}");
+            ask(&mut session, "SELECT pg_advisory_lock_shared(1), pg_advisory_lock_shared(1);");
+            (session, identity)
+        });
+        let mut watcher = Client::connect(port).after("CREATE TABLE load AS SELECT 0 AS n, '0' AS ending");
+        fs::write(self.0.join("load.sql"), LOAD).expect("written");
+        let mut load = self.client(&pgbench(), port, options);
+        load.args("-n -M prepared -c 2 -R 50 -T 1200 -f load.sql".split(' '));
+        let mut load = load.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it starts");
+        for step in steps {
+            let before = watcher.run("SELECT n FROM load");
+            wait("pgbench works", || {
+                watcher.run("SELECT n FROM load") != before || load.try_wait().is_ok_and(|end| end.is_some())
+            });
+            step();
+            sessions.iter_mut().for_each(|(session, identity)| assert_eq!(ask(session, IDENTITY), *identity));
+        }
+        watcher.run("UPDATE load SET ending = 'told to end'");
+        let errors = String::from_utf8(load.wait_with_output().expect("it ends").stderr).expect("text");
+        assert_eq!(errors.matches("told to end").count(), 2, "{errors}");
+        let long = "x".repeat(200_000);
+        for (session, _) in &mut sessions {
+            assert_eq!(
+                ask(session, "SELECT pg_advisory_unlock_shared(1) FROM generate_series(1, 3);"),
+                "t t f"
+            );
+            assert!(ask(session, &format!("SELECT repeat('{long}', 20);")) == long.repeat(20));
+        }
+    }
+}
+
+#[track_caller]
+fn ask(session: &mut OpenSession, sql: &str) -> String {
+    assert_eq!(session.run(sql), "00000");
+    session.printed.join(" ")
+}
+
+/// The role `app` logs in with its certificate and its password, bound to the channel.
+fn check_cluster(switchovers: usize, upgrades: usize) {
+    let certificates = Certificates::new();
+    let cluster = Cluster::start_with(1, |_| [certificates.settings(), vec!["--copies=1".into()]].concat());
+    let rules = "hostssl all app all scram-sha-256 clientcert=verify-full\nhost all postgres all trust\n";
+    fs::write(cluster.server.dir.join("pg_hba.conf"), rules).expect("written");
+    cluster.server.psql("CREATE USER app SUPERUSER PASSWORD 'secret'; SELECT pg_reload_conf()");
+    let (port, login) = (cluster.server.port, "user=app password=secret channel_binding=require");
+    wait("the rules apply", || {
+        output(certificates.client("psql".as_ref(), port, login).arg("-XcSELECT")).is_ok()
+    });
+    let run = |words| {
+        wait("there is a reader", || cluster.with_role("reader").len() == 1);
+        let said = cluster.run_in_full(words);
+        assert!(said.contains(": 5 moved, 0 ended"), "{said}");
+    };
+    let (switchover, upgrade): (&dyn Fn(), &dyn Fn()) = (&|| run("ctl failover"), &|| run("ctl upgrade"));
+    certificates.check_under_load(
+        port,
+        login,
+        &[vec![switchover; switchovers], vec![upgrade; upgrades]].concat(),
+    );
+}
+
+#[test]
+fn encrypted_sessions_outlast_a_switchover_and_an_upgrade() {
+    check_cluster(1, 1);
+}
+
+#[test]
+fn encrypted_sessions_outlast_twenty_switchovers() {
+    check_cluster(20, 1);
+}
+
+#[test]
+fn half_records_and_key_updates_outlast_an_upgrade_with_every_cipher() {
+    let (certificates, (port, _reserved)) = (Certificates::new(), reserve_ports());
+    let dir = certificates.0.join("data");
+    let mut command = Server::command(&dir, port, &["--copies=1", "-credoubt.switchover_wait_ms=60s"]);
+    command.args(certificates.settings());
+    let server = Server::start_by(command, &dir, port);
+    let ciphers = [
+        "-ciphersuites TLS_AES_128_GCM_SHA256",
+        "-ciphersuites TLS_AES_256_GCM_SHA384",
+        "-ciphersuites TLS_CHACHA20_POLY1305_SHA256",
+        "-tls1_2 -cipher ECDHE-ECDSA-AES128-GCM-SHA256",
+        "-tls1_2 -cipher ECDHE-ECDSA-AES256-GCM-SHA384",
+        "-tls1_2 -cipher ECDHE-ECDSA-CHACHA20-POLY1305",
+    ];
+    let mut clients = ciphers.map(|cipher| OpensslClient::connect(port, cipher));
+    clients[..3].iter_mut().for_each(OpensslClient::update_keys);
+    clients.iter_mut().for_each(OpensslClient::begin_query);
+    let _holder = Client::connect(port).after("SELECT pg_advisory_lock(1, 2)");
+    let said =
+        Command::new(redoubt_binary()).args(["ctl", "upgrade", "-D"]).arg(&dir).output().expect("it starts");
+    assert!(said.stderr.ends_with(b"sessions of the writer: 7 moved, 0 ended\n"), "{said:?}");
+    clients.iter_mut().for_each(OpensslClient::finish_query);
+    clients[..3].iter_mut().for_each(OpensslClient::update_keys);
+    assert_eq!(server.psql("SELECT pg_try_advisory_lock(1, 2)"), "f");
+}
+
+#[test]
+fn nobody_takes_a_lock_on_its_way_and_ended_sessions_are_named() {
+    let cluster =
+        Cluster::start_with(1, |_| vec!["--copies=1".into(), "-credoubt.switchover_wait_ms=2s".into()]);
+    // Listeners arrive first, and keep the holder on its way for a while.
+    let _listeners: Vec<_> = (0..40).map(|_| cluster.writer().after("LISTEN news")).collect();
+    let mut holder = cluster.writer().after("SELECT pg_advisory_lock(1)");
+    let mut rival = cluster.instance(2).after("SELECT pg_advisory_lock(2)");
+    let ended = [
+        ("SELECT pg_advisory_lock(2)", "advisory lock held by a session of the next instance"),
+        ("CREATE TEMP TABLE t ()", "temporary objects"),
+        ("BEGIN", "still in a transaction after redoubt.switchover_wait_ms"),
+    ];
+    let ended = ended.map(|(sql, reason)| {
+        let mut client = cluster.writer().after("SET application_name = jobs").after(sql);
+        let pid = client.run("SELECT pg_backend_pid()");
+        (client, format!("session ended: pid {pid} \"jobs\" from 127.0.0.1: {reason}"))
+    });
+    let said = std::thread::scope(|scope| {
+        let switchover = scope.spawn(|| cluster.run_in_full("ctl failover"));
+        while !switchover.is_finished() {
+            rival.check(
+                "SELECT CASE WHEN pg_is_in_recovery() THEN false ELSE pg_try_advisory_xact_lock(1) END",
+                "f",
+            );
+        }
+        switchover.join().expect("no panic")
+    });
+    assert!(said.contains("sessions of the writer: 41 moved, 3 ended"), "{said}");
+    for (mut client, line) in ended {
+        assert!(said.contains(&line), "{said}");
+        assert!(client.answer().is_err_and(|error| error.starts_with("57P01")), "{line}");
+    }
+    holder.check(&format!("{WHO}, pg_advisory_unlock(1)"), "instance-2|f|t");
+    rival.check("SELECT pg_try_advisory_lock(1)", "t");
+}
+
+#[test]
+fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
+    let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=600s"]);
+    let mut open = cluster.writer().after("BEGIN");
+    let mut upgrade = cluster.command("ctl upgrade").stderr(Stdio::piped()).spawn().expect("it starts");
+    let notes = BufReader::new(upgrade.stderr.take().expect("piped")).lines().map_while(Result::ok);
+    // One comes every 30 s.
+    assert_eq!(notes.filter(|note| note == "still waiting for instance-1").take(5).count(), 5);
+    open.run("COMMIT");
+    assert!(upgrade.wait().expect("it ends").success());
+    open.check(WHO, "instance-2|f");
+}

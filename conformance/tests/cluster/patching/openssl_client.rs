@@ -1,0 +1,104 @@
+//! A session through `openssl s_client`, which can update its keys, and through a relay that can hold back half a record.
+
+use redoubt_conformance::openssl;
+use redoubt_conformance::raw_client::{message, startup};
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Barrier, mpsc};
+
+pub struct OpensslClient {
+    child: Child,
+    /// Has the relay meet the barrier twice, in the middle of the next bytes.
+    hold: mpsc::Sender<()>,
+    barrier: Arc<Barrier>,
+}
+
+impl OpensslClient {
+    pub fn connect(port: u16, options: &str) -> Self {
+        let listener = TcpListener::bind(crate::local(0)).expect("a port");
+        let address = listener.local_addr().expect("bound");
+        let child = Command::new(openssl())
+            .args(
+                format!("s_client -quiet -no_ign_eof -msg -starttls postgres -connect {address} {options}")
+                    .split(' '),
+            )
+            .env("OPENSSL_CONF", "/dev/null")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn();
+        let ((hold, holds), barrier) = (mpsc::channel(), Arc::new(Barrier::new(2)));
+        let mut client = Self { child: child.expect("it starts"), hold, barrier: barrier.clone() };
+        std::thread::spawn(move || relay(listener.accept()?.0, port, &holds, &barrier));
+        client.send(&startup(b"user\0postgres\0\0"));
+        client.expect("Z\0\0\0\x05I");
+        client
+    }
+
+    /// Updates the keys of both directions, and uses them.
+    pub fn update_keys(&mut self) {
+        self.send(b"K\n");
+        read_past(self.child.stderr.as_mut().expect("piped"), "KEYUPDATE");
+        self.send_query();
+        self.expect("<<< TLS 1.3, Handshake [length 0005], KeyUpdate");
+        self.expect("ANSWERED");
+    }
+
+    /// Returns when the server has been sent half of its record.
+    pub fn begin_query(&mut self) {
+        self.hold.send(()).expect("the relay runs");
+        self.send_query();
+        self.barrier.wait();
+    }
+
+    pub fn finish_query(&mut self) {
+        self.barrier.wait();
+        self.expect("ANSWERED");
+    }
+
+    /// Behind a Flush, since input that begins with Q would be a command.
+    fn send_query(&mut self) {
+        self.send(&[message(b'H', b""), message(b'Q', b"SELECT upper('answered')\0")].concat());
+    }
+
+    fn send(&mut self, bytes: &[u8]) {
+        self.child.stdin.as_mut().expect("piped").write_all(bytes).expect("written");
+    }
+
+    fn expect(&mut self, text: &str) {
+        read_past(self.child.stdout.as_mut().expect("piped"), text);
+    }
+}
+
+impl Drop for OpensslClient {
+    fn drop(&mut self) {
+        let _ended = self.child.kill().and_then(|()| self.child.wait());
+    }
+}
+
+fn read_past(output: &mut impl Read, text: &str) {
+    let (mut seen, mut byte) = (Vec::new(), [0]);
+    while !seen.ends_with(text.as_bytes()) {
+        assert!(output.read_exact(&mut byte).is_ok(), "no {text:?} in {}", String::from_utf8_lossy(&seen));
+        seen.extend(byte);
+    }
+}
+
+fn relay(mut client: TcpStream, port: u16, holds: &mpsc::Receiver<()>, barrier: &Barrier) -> io::Result<()> {
+    let (mut server, mut bytes) = (TcpStream::connect(crate::local(port))?, [0; 4096]);
+    server.set_nodelay(true)?;
+    // An answer that never comes ends the client, and so fails the test.
+    server.set_read_timeout(Some(std::time::Duration::from_secs(120)))?;
+    let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
+    std::thread::spawn(move || io::copy(&mut from, &mut to).and(to.shutdown(Shutdown::Both)));
+    while let length @ 1.. = client.read(&mut bytes)? {
+        server.write_all(&bytes[..length / 2])?;
+        if holds.try_recv().is_ok() {
+            barrier.wait();
+            barrier.wait();
+        }
+        server.write_all(&bytes[length / 2..length])?;
+    }
+    server.shutdown(Shutdown::Both)
+}

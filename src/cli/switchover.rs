@@ -1,0 +1,44 @@
+//! What `ctl failover` and `ctl upgrade` print. Standard output has the outcome, which scripts compare; the fate of sessions
+//! and long waits go to standard error.
+
+use super::output;
+use crate::admin::upgrade::Event;
+use crate::cluster;
+use crate::error::Result;
+use redoubt_wire::{EndedSessions, MoveReport};
+use std::io::Write;
+use std::path::Path;
+
+pub(super) fn failover(dir: &Path, to: Option<u16>) -> Result<()> {
+    let writer = cluster::failover(dir, to)?;
+    output::line(format!("{} is the writer", writer.name()))?;
+    show_sessions("the writer", cluster::manifests::report(dir, &writer));
+    Ok(())
+}
+
+pub(super) fn show_upgrade(event: Event<'_>) -> Result<()> {
+    match event {
+        Event::Upgraded(member) => output::line(format!("{member} is upgraded"))?,
+        Event::Sessions(member, report) => show_sessions(member, report),
+        Event::Waiting(member) => note(format!("still waiting for {member}")),
+    }
+    Ok(())
+}
+
+fn show_sessions(member: &str, report: Option<MoveReport>) {
+    let Some(MoveReport { moved, ended }) = report else {
+        return note(format!("sessions of {member}: not counted; see the log"));
+    };
+    let count: usize = ended.values().map(|sessions| sessions.count).sum();
+    note(format!("sessions of {member}: {moved} moved, {count} ended"));
+    for (reason, EndedSessions { count, names }) in ended {
+        names.iter().for_each(|name| note(format!("session ended: {name}: {reason}")));
+        if count > names.len() {
+            note(format!("sessions ended: {} more: {reason}", count - names.len()));
+        }
+    }
+}
+
+fn note(text: String) {
+    let _nobody_reads = writeln!(std::io::stderr(), "{text}");
+}

@@ -1,0 +1,68 @@
+//! The description of a connection that moves. It may hold keys of TLS: it stays in memory, and no part of it is logged.
+
+use crate::tls::MovedTls;
+use redoubt_session::MovedSession;
+use serde::{Deserialize, Serialize};
+use std::io;
+
+/// Begins a description with TLS or advisory locks. Release 0.4.0 ignores fields that it does not know, and would go on in
+/// the clear or without the locks. This byte is no JSON, so it closes the connection instead.
+const NEEDS_ALL_FIELDS: &[u8] = b"!";
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Luggage {
+    #[serde(flatten)]
+    pub(crate) session: MovedSession,
+    pub(crate) tls: Option<MovedTls>,
+    /// The number of its [`super::Manifest`]. Release 0.4.0 has none.
+    pub(crate) manifest: Option<u64>,
+    /// What the client has sent that was not carried out.
+    #[serde(skip)]
+    pub(crate) input: Vec<u8>,
+}
+
+impl Luggage {
+    /// A line of JSON, then the input.
+    pub(super) fn encode(self) -> Vec<u8> {
+        let mark = if self.tls.is_some() || self.session.holds_locks() { NEEDS_ALL_FIELDS } else { b"" };
+        [mark, &serde_json::to_vec(&self).expect("a session is JSON"), b"\n", &self.input].concat()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> io::Result<Self> {
+        let bytes = bytes.strip_prefix(NEEDS_ALL_FIELDS).unwrap_or(bytes);
+        let end = bytes.iter().position(|byte| *byte == b'\n').ok_or(io::ErrorKind::UnexpectedEof)?;
+        // The parser's errors quote values.
+        let line = serde_json::from_slice(&bytes[..end]).map_err(|_| io::ErrorKind::InvalidData)?;
+        Ok(Self { input: bytes[end + 1..].to_vec(), ..line })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn release_0_4_0_can_read_only_what_it_can_continue() {
+        let old = r#""parameters": [], "cancel_key": [7, -1], "identity": [5, 10, 10], "settings": [], "session_user": "a",
+                     "role": "none", "statements": [], "channels": [], "sequences": []"#;
+        let check = |more: &str, is_json: bool| {
+            let line = format!("{{{old}{more}}}").replace('\n', "") + "\n";
+            let encoded = Luggage::decode(line.as_bytes()).expect("read").encode();
+            assert_eq!(serde_json::from_slice::<MovedSession>(&encoded).is_ok(), is_json, "{more}");
+            assert_eq!(Luggage::decode(&encoded).expect("read again").encode(), encoded);
+        };
+        check("", true);
+        check(
+            r#", "advisory_locks": [[{"Advisory": {"database": 5, "key1": 0, "key2": 1, "kind": 1}}, "Share", 2]]"#,
+            false,
+        );
+        let keys = format!(r#"{{"key": [], "iv": {:?}, "secret": [], "sequence": 0}}"#, [0; 12]);
+        let state = format!(
+            r#"{{"receiving": {keys}, "sending": {keys}, "handshake": [], "owes_key_update": false}}"#
+        );
+        check(
+            &format!(r#", "tls": {{"suite": 4865, "state": {state}, "received": [], "plaintext": []}}"#),
+            false,
+        );
+    }
+}

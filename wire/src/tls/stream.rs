@@ -1,0 +1,147 @@
+//! A session's socket with TLS: rustls shakes hands, and [`Records`] goes on from there.
+
+use super::keys::{TrafficKeys, TrafficSecrets};
+use super::records::{HEADER_BYTES, MovedTls, Records, record_bytes};
+use crate::handover::Transport;
+use crate::socket::Socket;
+use rustls::{AlertDescription, ServerConfig, ServerConnection};
+use std::io;
+use std::mem::take;
+use std::os::fd::OwnedFd;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+
+/// So much is encrypted ahead of the socket.
+const WRITE_BYTES: usize = 64 * 1024;
+/// After so many reads without data, timers and interrupts have their turn.
+const READS_PER_POLL: usize = 8;
+
+/// A finished handshake, behind which no byte has been read.
+pub(crate) struct Handshake {
+    pub(crate) connection: ServerConnection,
+    secrets: Arc<TrafficSecrets>,
+}
+
+pub(crate) struct TlsSocket {
+    socket: Socket,
+    records: Records,
+}
+
+impl Handshake {
+    /// Reads record by record, since rustls does not give back what it has buffered.
+    pub(super) async fn run<S>(mut config: ServerConfig, stream: &mut S) -> io::Result<Self>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let secrets = Arc::new(TrafficSecrets::default());
+        config.key_log = secrets.clone();
+        config.enable_secret_extraction = true;
+        let connection = ServerConnection::new(config.into()).map_err(io::Error::other)?;
+        let mut handshake = Self { connection, secrets };
+        while handshake.connection.is_handshaking() {
+            let mut header = [0; HEADER_BYTES];
+            stream.read_exact(&mut header).await?;
+            // rustls refuses a bad header before its body is waited for.
+            handshake.answer(&header, stream).await?;
+            let mut body = vec![0; record_bytes(&header) - HEADER_BYTES];
+            stream.read_exact(&mut body).await?;
+            handshake.answer(&body, stream).await?;
+        }
+        Ok(handshake)
+    }
+
+    async fn answer(&mut self, mut bytes: &[u8], stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+        while !bytes.is_empty() {
+            if self.connection.read_tls(&mut bytes)? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            let (processed, mut answer) = (self.connection.process_new_packets(), Vec::new());
+            while self.connection.wants_write() {
+                self.connection.write_tls(&mut answer)?;
+            }
+            let sent = stream.write_all(&answer).await;
+            processed.map_err(io::Error::other).and(sent)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn into_socket(self, socket: Socket) -> io::Result<TlsSocket> {
+        let suite = self.connection.negotiated_cipher_suite();
+        let keys = self.connection.dangerous_extract_secrets().map_err(io::Error::other)?;
+        let receiving = TrafficKeys::new(keys.rx, take(&mut self.secrets.client.lock()));
+        let sending = TrafficKeys::new(keys.tx, take(&mut self.secrets.server.lock()));
+        let ((suite, receiving), sending) =
+            suite.zip(receiving).zip(sending).ok_or(io::ErrorKind::Unsupported)?;
+        TlsSocket::resume(socket, MovedTls::new(suite, receiving, sending))
+    }
+}
+
+impl TlsSocket {
+    pub(crate) fn resume(socket: Socket, moved: MovedTls) -> io::Result<Self> {
+        Ok(Self { socket, records: Records::resume(moved)? })
+    }
+
+    fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let unsent = &mut self.records.unsent;
+        while !unsent.is_empty() {
+            let sent = ready!(Pin::new(&mut self.socket).poll_write(context, unsent))?;
+            *unsent = unsent.split_off(sent);
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Transport for TlsSocket {
+    fn detach(self) -> io::Result<(OwnedFd, Option<MovedTls>)> {
+        Ok((self.socket.duplicate()?, Some(self.records.suspend()?)))
+    }
+}
+
+impl AsyncRead for TlsSocket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        output: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        for _ in 0..READS_PER_POLL {
+            // An alert is sent if the socket takes it at once.
+            if this.records.read(output).inspect_err(|_| drop(this.poll_send(context)))? {
+                return Poll::Ready(Ok(()));
+            }
+            if ready!(pin!(this.socket.read_buf(this.records.room())).poll(context))? == 0 {
+                return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+            }
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+impl AsyncWrite for TlsSocket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let mut taken = 0;
+        while self.poll_send(context)?.is_ready() && taken < bytes.len() {
+            let piece = &bytes[taken..bytes.len().min(taken + WRITE_BYTES)];
+            self.records.write(piece).inspect_err(|_| drop(self.poll_send(context)))?;
+            taken += piece.len();
+        }
+        if taken == 0 && !bytes.is_empty() { Poll::Pending } else { Poll::Ready(Ok(taken)) }
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_send(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.records.end(AlertDescription::CloseNotify);
+        ready!(self.poll_send(context))?;
+        Pin::new(&mut self.socket).poll_shutdown(context)
+    }
+}
