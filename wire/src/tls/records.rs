@@ -18,6 +18,8 @@ pub(super) const HEADER_BYTES: usize = 5;
 /// The limit of TLS 1.2. The ciphers check the plaintext's.
 const MAX_CIPHERTEXT_BYTES: usize = (1 << 14) + 2048;
 const MIN_READ_BYTES: usize = 4096;
+/// Empty records, warnings and key updates in a row. They cost work, and need no login.
+const MAX_RECORDS_WITHOUT_DATA: u8 = 32;
 /// The handshake type of KeyUpdate.
 const KEY_UPDATE: u8 = 24;
 /// The levels of alerts.
@@ -55,6 +57,8 @@ pub(super) struct Records {
     plaintext: BytesMut,
     /// Records for the socket.
     pub(super) unsent: Vec<u8>,
+    /// How many have come since the last data of either end.
+    records_without_data: u8,
     is_read_closed: bool,
     /// The alert, of either end, after which nothing is encrypted or decrypted.
     ended_by: Option<AlertDescription>,
@@ -87,6 +91,7 @@ impl Records {
             received: received[..].into(),
             plaintext: plaintext[..].into(),
             unsent: Vec::new(),
+            records_without_data: 0,
             is_read_closed: false,
             ended_by: None,
         })
@@ -131,6 +136,7 @@ impl Records {
                 self.update_sending_key()?;
             }
             self.seal(ContentType::ApplicationData, piece)?;
+            self.records_without_data = 0;
         }
         Ok(())
     }
@@ -198,6 +204,11 @@ impl Records {
             rustls::Error::PeerSentOversizedRecord => AlertDescription::RecordOverflow,
             _ => AlertDescription::UnexpectedMessage,
         })?;
+        let has_data = message.typ == ContentType::ApplicationData && !message.payload.is_empty();
+        self.records_without_data = if has_data { 0 } else { self.records_without_data + 1 };
+        if self.records_without_data > MAX_RECORDS_WITHOUT_DATA {
+            return Err(AlertDescription::UnexpectedMessage);
+        }
         match (message.typ, message.payload) {
             (ContentType::Handshake, fragment @ [_, ..]) => self.on_handshake(fragment)?,
             _ if !self.state.handshake.is_empty() => return Err(AlertDescription::UnexpectedMessage),

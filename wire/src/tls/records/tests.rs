@@ -92,3 +92,28 @@ fn records_that_end_a_connection() {
     check(TLS12, Alert, &[WARNING, 100], None);
     check(TLS12, Handshake, &[1, 0, 0, 0], Some(NoRenegotiation));
 }
+
+#[test]
+fn only_a_few_records_in_a_row_may_carry_no_data() {
+    let check = |suite, send: fn(&mut Records) -> io::Result<()>| {
+        let [mut client, mut server] = pair(suite, 0);
+        for (count, data) in [(32, b"a"), (32, b"b"), (33, b"c")] {
+            (0..count).try_for_each(|_| send(&mut client)).and_then(|()| client.write(data)).expect("sealed");
+        }
+        assert_eq!(receive(&mut server, &client.unsent, 99), b"ab");
+        assert_eq!(server.ended_by, Some(UnexpectedMessage));
+    };
+    check(TLS13, |client| client.seal(ApplicationData, &[]));
+    check(TLS12, |client| client.seal(Alert, &[WARNING, 100]));
+    check(TLS13, Records::update_sending_key);
+}
+
+#[test]
+fn a_client_that_only_receives_may_go_on_updating_its_key() {
+    let [mut client, mut server] = pair(TLS13, 0);
+    for _ in 0..100 {
+        client.update_sending_key().expect("sealed");
+        receive(&mut server, &std::mem::take(&mut client.unsent), 99);
+        server.write(b"row").expect("it has not ended");
+    }
+}
