@@ -21,7 +21,7 @@ use redoubt_wire::MoveReport;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use waiting::{Sign, answered, processor_time};
+use waiting::{Sign, processor_time};
 
 /// In the directory of a server without a router: a request here has it start again.
 pub(crate) const RESTART_SOCKET: &str = "restart";
@@ -166,14 +166,13 @@ impl Upgrade<'_> {
         let (name, current) = ("redoubt start", || Some(describe(self.dir, instance).ok()?.run));
         let run = self.wait(name, || None, current)?;
         match Recipient::Owner(instance).ask::<()>(self.dir, &Request::Upgrade { run }, None) {
-            Ok(()) => self.wait(name, || current().map(answered), || current().filter(|new| *new != run)),
-            // The answer may be lost when the router that passes it on starts again. So may the request have been.
-            Err(error) if error.class() == Class::Unavailable => {
-                self.wait(name, || None, || current().filter(|new| *new != run))
+            // The answer may be lost when the router that passes it on starts again.
+            Err(error) if error.class() != Class::Unavailable => Err(error),
+            // Its router waits for instances that are starting. That the old run still answers is no progress.
+            _ => {
+                self.wait(name, || self.next_writer_sign(), || current().filter(|new| *new != run)).map(drop)
             }
-            Err(error) => Err(error),
         }
-        .map(drop)
     }
 
     fn nodes(&self, version: &str) -> Result<()> {

@@ -14,9 +14,11 @@ use redoubt_wire::{Manifest, MoveReport};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const LOOK: Duration = Duration::from_millis(20);
+/// How long a command waits for a report. None comes while the store takes no writes.
+const REPORT_LIMIT: Duration = Duration::from_secs(120);
 /// Before a report is written again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -52,8 +54,8 @@ pub(super) fn take(dir: &Path, state: &Arc<State>, role: Role) {
 
 /// Waits until an instance has continued the sessions that were left for it. Nothing if either is of release 0.4.0.
 pub(crate) fn report(dir: &Path, next: &Member) -> Option<MoveReport> {
-    let store = metadata::open(dir).ok()?;
-    loop {
+    let (store, begun) = (metadata::open(dir).ok()?, Instant::now());
+    while begun.elapsed() < REPORT_LIMIT {
         match read(&store, &key(next.role, next.id)).ok()??.1 {
             Entry::Done { run, report } if run == next.run => return report,
             Entry::Taken { run } if run == next.run => std::thread::park_timeout(LOOK),
@@ -61,6 +63,7 @@ pub(crate) fn report(dir: &Path, next: &Member) -> Option<MoveReport> {
         }
         Overview::of(dir).ok()?.instances?.iter().find(|member| member.run == next.run)?;
     }
+    None
 }
 
 fn try_take(dir: &Path, state: &Arc<State>, role: Role) -> Result<()> {

@@ -1,7 +1,7 @@
 //! The storage nodes' part in an upgrade. Nodes on other machines share only the metadata store with the command, so it leaves
 //! its request there, and each node its reply.
 
-use super::waiting::Sign;
+use super::waiting::{Sign, answered};
 use super::{LIMIT, LOOK, check_server};
 use crate::error::{Error, Failure, Result};
 use crate::{program, signals};
@@ -48,8 +48,7 @@ pub(crate) fn with_heartbeat<T>(metadata: Arc<dyn MetadataStore>, node: u16, wor
     let beat = move || {
         while ended.recv_timeout(HEARTBEAT_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
             if read::<Request>(&*metadata, REQUEST_KEY).is_some() {
-                let _another_follows =
-                    overwrite(&*metadata, &heartbeat_key(node), &super::answered(program::run()));
+                let _another_follows = overwrite(&*metadata, &heartbeat_key(node), &answered(program::run()));
             }
         }
     };
