@@ -203,6 +203,21 @@ fn nobody_takes_a_lock_on_its_way_and_ended_sessions_are_named() {
 }
 
 #[test]
+fn a_lock_is_kept_when_the_successor_dies_in_a_switchover() {
+    let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into()]);
+    let mut holder = cluster.writer().after("SELECT pg_advisory_lock(1)").after("BEGIN");
+    let mut tied = cluster.writer().after("CREATE TEMP TABLE t ()");
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.run("ctl failover"));
+        assert!(tied.answer().is_err(), "the writer has begun to step down");
+        cluster.kill("instance-2");
+        holder.run("COMMIT");
+    });
+    cluster.writer().check("SELECT pg_try_advisory_lock(1), pg_try_advisory_lock(2)", "f|t");
+    holder.check("SELECT pg_advisory_unlock(1)", "t");
+}
+
+#[test]
 fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=600s"]);
     let mut open = cluster.writer().after("BEGIN");
