@@ -156,6 +156,8 @@ pub(crate) struct Rule {
     pub certificate: CertificateRule,
     /// For the method `ldap`.
     pub directory: Option<Directory>,
+    /// If it asks for the role's password: the same rule with the method `token`.
+    pub for_rds_iam: Option<Box<Rule>>,
     options: Vec<String>,
 }
 
@@ -262,7 +264,20 @@ impl Rule {
         }
         let directory = (method == Method::Ldap).then(|| Directory::parse(&of_ldap)).transpose()?;
         let certificate = CertificateRule::parse(kind, method, &others)?;
-        Ok(Rule { kind, databases, users, address, method, certificate, directory, options })
+        let rule = Rule {
+            kind,
+            databases,
+            users,
+            address,
+            method,
+            certificate,
+            directory,
+            for_rds_iam: None,
+            options,
+        };
+        let asks_password = matches!(method, Method::ScramSha256 | Method::Md5 | Method::Password);
+        let for_rds_iam = asks_password.then(|| Box::new(Rule { method: Method::Token, ..rule.clone() }));
+        Ok(Rule { for_rds_iam, ..rule })
     }
 
     fn describe(self) -> AccessRule {

@@ -138,6 +138,10 @@ impl Rules {
         let claimed = &Claimed { name: user, is_member_of };
         let rule = self.hba.demands(&Request { origin: visitor.origin, user, database, is_member_of })?;
         let rule = rule.ok_or_else(|| invalid(format!("no pg_hba.conf entry for {whom}")))?;
+        let rule = match &rule.for_rds_iam {
+            Some(by_token) if instance.needs_token(user)? => by_token,
+            _ => rule,
+        };
         match rule.method {
             Method::Reject => Err(invalid(format!("pg_hba.conf rejects connection for {whom}"))),
             Method::Token if !visitor.origin.is_private() => {

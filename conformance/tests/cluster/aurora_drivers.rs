@@ -21,6 +21,11 @@ fn every_instance_tells_any_role_the_topology_before_and_after_a_failover() {
             client.check(IS_AURORA, "t");
             wait(topology, || client.run(TOPOLOGY) == topology);
             client.check(OWN_NAME_IF_WRITER, name);
+            client.check(
+                "SELECT count(*), count(visibility_lag_in_msec) FROM aurora_global_db_instance_status()",
+                "2|1",
+            );
+            client.check("SELECT durability_lag_in_msec FROM aurora_global_db_status()", "-1");
         }
     };
     check("instance-1|t|t|t\ninstance-2|f|t|t", ["instance-1", ""]);

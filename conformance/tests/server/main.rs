@@ -1,5 +1,6 @@
 //! A server as a whole: installing, starting, logging in, load, crashes and upgrades.
 
+mod aurora;
 mod authentication;
 mod caches;
 mod certificates;

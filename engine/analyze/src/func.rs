@@ -271,7 +271,7 @@ impl Analyzer<'_> {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
             None => self.path.to_vec(),
         };
-        let procs = self.catalog.procs_by_name(&name.last().name)?;
+        let procs = self.catalog.procs_for_path(&name.last().name, &path)?;
         let mut found: Vec<Candidate<Match>> = Vec::new();
         for schema in path {
             if name.schema().is_none()

@@ -33,6 +33,7 @@ mod striped;
 mod usage;
 mod volume;
 mod wait;
+mod wait_totals;
 
 pub use blocking::{BlockingHook, blocking, set_blocking_hook};
 pub use client::{pending_pages, report as report_volume_error};
@@ -52,6 +53,7 @@ pub use space::{
 pub use usage::{Count, Reads, Usage};
 pub use volume::{Appended, Budget, PageChange, PageVolume, PendingPages};
 pub use wait::{Wait, WaitSign};
+pub use wait_totals::WaitTotals;
 
 pub use redoubt_client::{DeferredThrottle, Filtering, FreeingSpace};
 pub use redoubt_page::{Lsn, PageId};

@@ -1,5 +1,6 @@
 //! Wait events. Those for locks are not here: the lock manager knows who waits.
 
+use crate::WaitTotals;
 use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -72,14 +73,26 @@ impl Wait {
         }
     }
 
+    /// The process's totals. Events that short statements pass through are not timed.
+    pub fn totals(self) -> Option<&'static WaitTotals> {
+        static TOTALS: [WaitTotals; Wait::ALL.len()] = [const { WaitTotals::new() }; Wait::ALL.len()];
+        let is_timed =
+            !matches!(self, Wait::QuorumCommit | Wait::Admission | Wait::ClientRead | Wait::ClientWrite);
+        is_timed.then(|| &TOTALS[self as usize])
+    }
+
     /// Shows this event for the session that the thread works for, if any, while `wait` runs.
     pub fn during<R>(self, wait: impl FnOnce() -> R) -> R {
         let sign = CURRENT.with_borrow(Clone::clone);
         let _shown = sign.as_ref().map(|sign| sign.show(self));
-        let began = matches!(self, Wait::PageFetch | Wait::DataFileRead).then(std::time::Instant::now);
+        let timed = self.totals().map(|totals| (totals, std::time::Instant::now()));
         let result = wait();
-        if let Some(began) = began {
-            crate::Count::BlockReadUs.note(began.elapsed().as_micros() as u64);
+        if let Some((totals, began)) = timed {
+            let time = began.elapsed();
+            totals.add(time);
+            if matches!(self, Wait::PageFetch | Wait::DataFileRead) {
+                crate::Count::BlockReadUs.note(time.as_micros() as u64);
+            }
         }
         result
     }

@@ -233,9 +233,10 @@ impl CatalogView<'_> {
     /// Functions of a name; along the path, those hidden by an earlier one with the same arguments are left
     /// out.
     fn procs_named(&self, schema: Option<String>, name: &str, path: &[Oid]) -> PgResult<Vec<Arc<PgProc>>> {
-        let all = self.procs_by_name(name)?;
+        let schemas = self.routine_schemas(schema, path);
+        let all = self.procs_for_path(name, &schemas)?;
         let mut found: Vec<Arc<PgProc>> = Vec::new();
-        for schema in self.routine_schemas(schema, path) {
+        for schema in schemas {
             for row in all.iter().filter(|row| row.pronamespace == schema) {
                 if found.iter().all(|known| known.proargtypes != row.proargtypes) {
                     found.push(row.clone());

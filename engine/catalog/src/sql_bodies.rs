@@ -77,6 +77,40 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
     (5023, SUM_SWAPPED),
     (6183, TS_DEBUG),
     (6184, "SELECT * FROM ts_debug(get_current_ts_config(), $1)"),
+    // Aurora's, from `aurora_version` on. What is not measured is NULL (`docs/aurora.md`).
+    (8960, "SELECT split_part(current_setting('server_version'), ' ', 1) || '.0'"),
+    (
+        8961,
+        "SELECT r.server_id, r.session_id, NULL::text, r.durable_lsn, r.highest_lsn_rcvd, NULL::int4, \
+         r.feedback_xmin, NULL::int8, r.replica_lag_in_msec::int8 FROM aurora_replica_status() r",
+    ),
+    (
+        8962,
+        "SELECT NULL::text, lsn, lag, lag, CASE lag WHEN -1 THEN to_timestamp(0) END, NULL::int4, NULL::xid FROM \
+         (SELECT max(durable_lsn), max(CASE session_id WHEN 'MASTER_SESSION_ID' THEN -1 END)::int8 FROM \
+         aurora_replica_status()) own (lsn, lag)",
+    ),
+    (8963, "SELECT *, NULL::int8 FROM pg_catalog.pg_stat_activity"),
+    (
+        8964,
+        "SELECT datid, datname, numbackends, xact_commit, xact_rollback, blks_read, blks_hit, tup_returned, \
+         tup_fetched, tup_inserted, tup_updated, tup_deleted, conflicts, temp_files, temp_bytes, deadlocks, \
+         checksum_failures, checksum_last_failure, blk_read_time, blk_write_time, session_time, active_time, \
+         idle_in_transaction_time, sessions, sessions_abandoned, sessions_fatal, sessions_killed, stats_reset, \
+         NULL::int8, NULL::int8, NULL::int8, NULL::float8, NULL::float8, NULL::float8 FROM \
+         pg_catalog.pg_stat_database",
+    ),
+    (
+        8965,
+        "SELECT NULL::int8, NULL::int8, NULL::int8, NULL::int8, NULL::int8, NULL::int8, NULL::int8, NULL::int8 FROM \
+         pg_catalog.pg_database WHERE oid = $1",
+    ),
+    (8966, "SELECT NULL::int8"),
+    (
+        8967,
+        "SELECT s.slot_name::text, s.active_pid, NULL::int8, NULL::int8, NULL::int8, NULL::text, NULL::timestamptz \
+         FROM pg_catalog.pg_replication_slots s WHERE slot_type = 'logical'",
+    ),
     // Those of information_schema: the elements of an array with their places, the place of a column in an index,
     // and what the type and type modifier of a column mean in the standard's terms.
     (13208, "SELECT $1[at], at - array_lower($1, 1) + 1 FROM generate_subscripts($1, 1) at"),

@@ -9,12 +9,14 @@ mod functions;
 mod key_comparison;
 mod privileges;
 mod publications;
+mod rds_roles;
 mod relations;
 mod text_search;
 mod types;
 
 pub use access::{BTREE, GIST, HASH, SPGIST, SortOperators};
 pub use dependencies::{Dependencies, Recording};
+pub use rds_roles::RdsRole;
 pub use types::Type;
 
 use crate::cache::{Answer, DatabaseCache, Key, KeyRef, Lookup, Pending};

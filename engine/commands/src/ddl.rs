@@ -52,6 +52,7 @@ pub use roles::default_privileges::alter_default_privileges;
 pub use roles::grant::grant;
 pub use roles::membership::{alter_group, grant_role};
 pub use roles::owned::{drop_owned, reassign_owned};
+pub use roles::rds_roles::create_missing_rds_roles;
 pub use roles::role::{alter_role, create_role, drop_roles};
 pub use routines::aggregate::create_aggregate;
 pub use routines::alter_function::{alter_function, alter_function_owner, move_function, rename_function};

@@ -33,6 +33,11 @@ pub static SCRIPTED: &[Scripted] = &[
         script: include_str!("../scripts/amcheck.sql"),
     },
     Scripted {
+        name: "aurora_stat_utils",
+        control: "default_version = 1.0 \n relocatable = on \n comment = 'a report of wait events'",
+        script: include_str!("../scripts/aurora_stat_utils.sql"),
+    },
+    Scripted {
         name: "aws_commons",
         control: "default_version = 1.2 \n comment = 'types for aws_s3'",
         script: include_str!("../scripts/aws_commons.sql"),

@@ -38,6 +38,7 @@ impl Session {
         if let Some(action) = lasting_action(utility) {
             self.tx().check_not_restricted(action)?;
         }
+        redoubt_commands::ddl::create_missing_rds_roles(self.tx(), utility)?;
         let freeing = frees_space(utility).then(redoubt_buffer::FreeingSpace::begin);
         let is_watched = !defines_nothing(utility) || matches!(utility, UtilityStatement::Reindex { .. });
         let watch = if is_watched { Watch::begin(self.tx(), utility)? } else { None };

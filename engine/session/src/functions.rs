@@ -15,6 +15,7 @@ use std::sync::{Arc, LazyLock};
 
 mod activity;
 mod archive;
+mod aurora;
 mod class_validation;
 mod clock;
 mod column_cache;
@@ -182,6 +183,7 @@ static FAMILIES: &[Family] = &[
 
 static SET_FAMILIES: &[SetFamily] = &[
     activity::SETS,
+    aurora::SETS,
     column_cache::SETS,
     definitions::SETS,
     extensions::SETS,

@@ -4,7 +4,7 @@ use crate::instance::{Instance, Registration};
 use crate::login_settings::LoginRoles;
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::rows::{PgDatabase, PgDbRoleSetting};
-use redoubt_catalog::{CatalogView, PageStore, index_oids as index};
+use redoubt_catalog::{CatalogView, PageStore, RdsRole, index_oids as index};
 use redoubt_commands::ddl::database_lock;
 use redoubt_commands::scram::{KEY_BYTES, Verifier};
 use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
@@ -106,7 +106,7 @@ pub(crate) fn find(
         database: row.oid,
         user: role.oid,
         superuser: role.rolsuper,
-        may_replicate: role.rolsuper || role.rolreplication,
+        may_replicate: with_catalog(instance, &txn, |catalog| catalog.may_replicate(role.oid))?,
         may_have_login_triggers: row.dathasloginevt,
         locale,
         kept,
@@ -253,6 +253,17 @@ impl Instance {
     pub fn is_member_of(&self, user: &str, role: &str) -> PgResult<bool> {
         read_shared(self, |catalog| match (catalog.role_by_name(user)?, catalog.role_by_name(role)?) {
             (Some(user), Some(role)) => Ok(catalog.roles_of(user.oid, false)?.contains(&role.oid)),
+            _ => Ok(false),
+        })
+    }
+
+    /// Whether `rds_iam` makes a user show a token in place of its password. Superusers are exempt, since others grant it.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn needs_token(&self, user: &str) -> PgResult<bool> {
+        read_shared(self, |catalog| match (catalog.role_by_name(user)?, catalog.rds_role(RdsRole::Iam)?) {
+            (Some(user), Some(iam)) if !user.rolsuper => catalog.may_act_as(user.oid, iam),
             _ => Ok(false),
         })
     }

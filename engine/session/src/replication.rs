@@ -269,7 +269,7 @@ impl Session {
     }
 
     fn check_may_decode(&self) -> PgResult<()> {
-        if &*self.settings.text(Parameter::WalLevel) != "logical" {
+        if !self.settings.borrow().has_logical_wal() {
             return Err(PgError::new(
                 code::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 "logical decoding requires wal_level >= logical",

@@ -337,7 +337,12 @@ fn on_columns(
 /// `42501` when it may not.
 pub fn check_execute(catalog: &CatalogView<'_>, role: Oid, function: Oid) -> PgResult<()> {
     let Some(row) = catalog.proc_by_oid(function)? else { return Ok(()) };
-    let held = catalog.privileges(role, AclObject::Function, row.proowner, row.proacl.as_ref())?;
+    let held = catalog.privileges(
+        role,
+        AclObject::Function,
+        row.proowner,
+        catalog.function_acl(&row)?.as_deref(),
+    )?;
     if held.contains(Privileges::EXECUTE) {
         return Ok(());
     }
@@ -454,10 +459,21 @@ impl Transaction<'_> {
         result
     }
 
+    /// Whether the current role is a superuser or has the privileges of `rds_superuser`.
+    pub fn is_administrator(self) -> PgResult<bool> {
+        if self.facts.superuser() {
+            return Ok(true);
+        }
+        self.ensure_transaction()?;
+        StatementScope::latest(self)?.catalog().is_administrator(self.facts.user_oid())
+    }
+
     /// Whether the current role counts as a superuser when it sets this parameter.
     pub fn may_set_restricted(self, name: &str) -> PgResult<bool> {
         match Parameter::by_name(name).map(|parameter| parameter.definition().context) {
-            Some(crate::settings::Context::Superuser) => self.has_parameter_privilege(name, Privileges::SET),
+            Some(crate::settings::Context::Superuser) => Ok(self
+                .has_parameter_privilege(name, Privileges::SET)?
+                || crate::settings::is_for_administrators(name) && self.is_administrator()?),
             _ => Ok(self.facts.superuser()),
         }
     }

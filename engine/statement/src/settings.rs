@@ -14,6 +14,7 @@ mod identifiers;
 mod libraries;
 mod live;
 mod lookup;
+mod rds;
 mod reload;
 mod reports;
 pub mod table;
@@ -26,6 +27,7 @@ pub use checks::{too_late_for_read_write, zone_by_name};
 pub use definition::{Context, Definition, Flag, Kind};
 pub use identifiers::split_identifiers;
 pub use live::SessionSettings;
+pub(crate) use rds::is_for_administrators;
 use redoubt_error::PgResult;
 use redoubt_functions::{ByteaOutput, Encoding, IntervalStyle, Settings as FormatSettings};
 use std::collections::BTreeMap;
@@ -369,7 +371,8 @@ impl Settings {
 
     /// The text `SHOW` prints for a known parameter.
     pub fn show_parameter(&self, parameter: Parameter) -> String {
-        value::show(parameter.definition(), &self.values[parameter as usize].0)
+        let stored = || value::show(parameter.definition(), &self.values[parameter as usize].0);
+        self.implied_value(parameter).map_or_else(stored, String::from)
     }
 
     /// The value of a Boolean parameter.
@@ -418,7 +421,8 @@ impl Settings {
     pub fn row(&self, parameter: Parameter) -> (String, String, Source) {
         let index = parameter as usize;
         let (value, source) = &self.values[index];
-        (value::show_raw(value), value::show_raw(&self.reset[index].0), *source)
+        let show = |value| self.implied_value(parameter).map_or_else(|| value::show_raw(value), String::from);
+        (show(value), show(&self.reset[index].0), *source)
     }
 
     /// What types' input and output depend on.

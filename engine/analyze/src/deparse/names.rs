@@ -183,7 +183,7 @@ impl Printer<'_> {
     /// A function's name, qualified unless the path finds this one first among those of its name and
     /// argument types.
     pub(super) fn proc_name(&self, proc: &PgProc) -> PgResult<String> {
-        let same_name = self.context.catalog.procs_by_name(&proc.proname)?;
+        let same_name = self.context.catalog.procs_for_path(&proc.proname, self.context.path)?;
         let first = self.context.path.iter().find_map(|schema| {
             same_name.iter().find(|p| p.pronamespace == *schema && p.proargtypes == proc.proargtypes)
         });

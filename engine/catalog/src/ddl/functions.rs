@@ -19,14 +19,29 @@ pub struct NewFunction {
 }
 
 impl Ddl<'_> {
-    /// The function of this name with these argument types, in this schema.
+    /// The function of this name with these argument types, in this schema, unless it gives way to a new one.
     ///
     /// # Errors
     /// Those of reading pages.
     pub fn find_function(&self, schema: Oid, name: &str, arguments: &[Oid]) -> PgResult<Option<Oid>> {
         let procs = self.view().procs_by_name(name)?;
         let found = procs.iter().find(|row| row.pronamespace == schema && row.proargtypes == arguments);
-        Ok(found.map(|row| row.oid))
+        Ok(found.map(|row| row.oid).filter(|oid| !PgProc::gives_way(*oid)))
+    }
+
+    /// Before a function is made: a built-in one that gives way frees its name in this schema. What calls it by OID keeps it.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    fn free_function_name(&self, schema: Oid, name: &str) -> PgResult<()> {
+        let procs = self.view().procs_by_name(name)?;
+        procs.iter().filter(|row| row.pronamespace == schema && PgProc::gives_way(row.oid)).try_for_each(
+            |row| {
+                self.change::<PgProc>(index::PROC_OID, row.oid, |row| {
+                    row.proname = format!("redoubt_{name}").into()
+                })
+            },
+        )
     }
 
     /// Makes a function, or puts it in the place of `replaces`, and returns its OID. Whether it may
@@ -50,6 +65,7 @@ impl Ddl<'_> {
                 oid
             }
             None => {
+                self.free_function_name(new.row.pronamespace, &new.row.proname)?;
                 let oid = self.allocate_oid()?;
                 let proacl = match &new.row.proacl {
                     Some(acl) => Some(acl.clone()),

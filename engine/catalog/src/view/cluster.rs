@@ -63,12 +63,14 @@ impl CatalogView<'_> {
             || self.roles_through(role, Some(MembershipOption::Set))?.contains(&to))
     }
 
-    /// Whether `role` is a superuser or, through any memberships, has the admin option on `of`.
+    /// Whether `role` is an administrator or, through any memberships, has the admin option on `of`.
     ///
     /// # Errors
     /// Those of reading pages.
     pub fn is_admin_of(&self, role: Oid, of: Oid) -> PgResult<bool> {
-        Ok(self.is_superuser(role)? || self.first_admin(&self.roles_of(role, false)?, of)?.is_some())
+        Ok(self.is_superuser(role)?
+            || self.is_administrator(role)? && !self.would_open_server(of, role)?
+            || self.first_admin(&self.roles_of(role, false)?, of)?.is_some())
     }
 
     /// The first of some roles that has itself been granted the admin option on `of`.

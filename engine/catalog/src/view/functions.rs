@@ -9,6 +9,13 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
+impl PgProc {
+    /// Whether a function is one of Aurora's that PostgreSQL and earlier releases lack, so that databases have their own.
+    pub fn gives_way(function: Oid) -> bool {
+        (8960..8980).contains(&function)
+    }
+}
+
 impl CatalogView<'_> {
     /// The function with this OID.
     ///
@@ -24,6 +31,21 @@ impl CatalogView<'_> {
     /// Those of reading pages.
     pub fn procs_by_name(&self, name: &str) -> PgResult<Arc<Vec<Arc<PgProc>>>> {
         self.list(KeyRef::name(Lookup::ProcsByName, 0, name), index::PROC_NAME, &[Datum::text(name)])
+    }
+
+    /// The same for a search in these schemas: without a built-in function that gives way to a namesake in one of them.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn procs_for_path(&self, name: &str, path: &[Oid]) -> PgResult<Arc<Vec<Arc<PgProc>>>> {
+        let all = self.procs_by_name(name)?;
+        let is_namesake = |row: &Arc<PgProc>| {
+            !PgProc::gives_way(row.oid) && self.routine_path(path).contains(&row.pronamespace)
+        };
+        if all.iter().any(|row| PgProc::gives_way(row.oid)) && all.iter().any(is_namesake) {
+            return Ok(Arc::new(all.iter().filter(|row| !PgProc::gives_way(row.oid)).cloned().collect()));
+        }
+        Ok(all)
     }
 
     /// What makes a function an aggregate.

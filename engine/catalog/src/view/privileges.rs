@@ -105,6 +105,14 @@ impl CatalogView<'_> {
         };
         let roles = self.roles_of(role, true)?;
         let held = acl.privileges(|grantee| roles.contains(&grantee));
+        let of_administrators = match kind {
+            AclObject::Database => Privileges::CONNECT,
+            AclObject::ForeignDataWrapper => Privileges::USAGE,
+            _ => Privileges::NONE,
+        };
+        if !held.contains(of_administrators) && self.is_administrator(role)? {
+            return Ok(held.union(of_administrators));
+        }
         let reaches_all = matches!(kind, AclObject::Schema)
             && [READ_ALL_DATA, WRITE_ALL_DATA].iter().any(|all| roles.contains(all));
         Ok(if reaches_all { held.union(Privileges::USAGE) } else { held })
@@ -121,10 +129,16 @@ impl CatalogView<'_> {
         let mut held = self.privileges(role, kind, relation.owner, acl)?;
         let read = Privileges::SELECT;
         let write = Privileges::INSERT.union(Privileges::UPDATE).union(Privileges::DELETE);
-        if !held.contains(read) && self.has_privileges_of(role, READ_ALL_DATA)? {
+        if !held.contains(read)
+            && self.has_privileges_of(role, READ_ALL_DATA)?
+            && !self.is_closed_to_readers(relation)?
+        {
             held = held.union(read);
         }
-        if !held.contains(write) && self.has_privileges_of(role, WRITE_ALL_DATA)? {
+        if !held.contains(write)
+            && self.has_privileges_of(role, WRITE_ALL_DATA)?
+            && !self.is_closed_to_writers(relation)?
+        {
             held = held.union(write);
         }
         if !held.contains(Privileges::MAINTAIN) && self.maintains_everything(role)? {

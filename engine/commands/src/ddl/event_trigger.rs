@@ -4,7 +4,7 @@
 use super::text_search::lock_own;
 use crate::ddl::columns::identity::identity_sequence;
 use crate::ddl::objects::comment::address_of;
-use crate::ddl::objects::named_object::{bare, check_superuser, is_free};
+use crate::ddl::objects::named_object::{bare, check_administrator, is_free};
 use crate::ddl::tables::alter_actions::{Pass, pass_of};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
@@ -21,6 +21,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const LOGIN: &str = "login";
@@ -103,7 +104,7 @@ pub(super) fn create(
     filters: &[(Ident, Vec<String>)],
     function: &ObjectName,
 ) -> PgResult<()> {
-    check_superuser(tx, "create", "an event trigger", name)?;
+    check_administrator(tx, "create", "an event trigger", name)?;
     let wrong = |message| Err(PgError::new(code::SYNTAX_ERROR, message));
     let is_login = event.as_str() == LOGIN && Behavior::LoginEventTriggers.is_on();
     if !is_login && ![START, END, DROP, REWRITE].contains(&event.as_str()) {
@@ -277,11 +278,28 @@ fn fire(
     triggers.sort_by(|a, b| a.evtname.cmp(&b.evtname));
     let outer = tx.state.triggers.event.replace(Some((event, rows()?)));
     let result = triggers.iter().try_for_each(|row| {
+        if would_open_server(tx, row.evtowner)? {
+            return Ok(());
+        }
         tx.host.call_event_trigger(row.evtfoid, event, tag)?;
         tx.txn().advance_command()
     });
     tx.state.triggers.event.replace(outer);
     result
+}
+
+/// A trigger's function has the privileges of whoever fires it, and can reset the role. So an administrator's does not fire
+/// for a superuser.
+fn would_open_server(tx: Transaction<'_>, owner: Oid) -> PgResult<bool> {
+    let scope = StatementScope::current(tx)?;
+    let catalog = scope.catalog();
+    if catalog.is_superuser(owner)? || !catalog.has_administrators()? {
+        return Ok(false);
+    }
+    let roles = BTreeSet::from([tx.facts.user_oid(), tx.facts.session_user_oid(), tx.facts.login_oid]);
+    roles.into_iter().try_fold(tx.facts.login_superuser, |found, role| {
+        Ok(found || catalog.would_open_server(role, owner)?)
+    })
 }
 
 /// A `text[]`.

@@ -100,7 +100,12 @@ fn install_declared(
 ) -> PgResult<()> {
     with_bound_texts(scope, |ddl| extension.install(ddl, version, placement))?;
     let name = extension.name;
-    if name.ends_with("_fdw") { add_wrapper(scope, name, placement.schema) } else { Ok(()) }
+    if !name.ends_with("_fdw") {
+        return Ok(());
+    }
+    scope.tx.as_owner(placement.objects_owner, || {
+        add_wrapper(&StatementScope::current(scope.tx)?, name, placement.schema)
+    })
 }
 
 /// Declarations give views and defaults as SQL, whose names are bound afterwards.

@@ -39,7 +39,7 @@ pub(super) fn create(
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     crate::ddl::databases::schema::check_may_create_in_database(&scope)?;
-    check_superuser(tx, all_tables, "create FOR ALL TABLES publication")?;
+    check_administrator(tx, all_tables, "create FOR ALL TABLES publication")?;
     is_free(&scope, class::PUBLICATION, None, name, false)?;
     let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
     let mut row = PgPublication {
@@ -57,9 +57,9 @@ pub(super) fn create(
     take_options(&mut row, options)?;
     ddl.create_object(&row, row.oid, &ObjectTies { owner, ..Default::default() })?;
     let schemas = listed_schemas(&scope, members)?;
-    check_superuser(tx, !schemas.is_empty(), "create FOR TABLES IN SCHEMA publication")?;
+    check_administrator(tx, !schemas.is_empty(), "create FOR TABLES IN SCHEMA publication")?;
     change_members(tx, &row, ListAction::Add, members, &schemas)?;
-    if &*tx.settings.text(redoubt_statement::settings::Parameter::WalLevel) == "logical" {
+    if tx.settings.borrow().has_logical_wal() {
         return Ok(());
     }
     let message = "wal_level is insufficient to publish logical changes";
@@ -98,7 +98,7 @@ pub(super) fn alter(
     let (scope, address) = lock_own(tx, ObjectType::Publication, &bare(name))?;
     let (row, schemas) =
         (scope.catalog().row_by_oid::<PgPublication>(address.object)?, listed_schemas(&scope, members)?);
-    check_superuser(tx, action != ListAction::Drop && !schemas.is_empty(), "add or set schemas")?;
+    check_administrator(tx, action != ListAction::Drop && !schemas.is_empty(), "add or set schemas")?;
     if row.puballtables {
         let what = if schemas.is_empty() { "Tables" } else { "Schemas" };
         let message = format!("publication \"{}\" is defined as FOR ALL TABLES", name.name);
@@ -507,8 +507,8 @@ fn schema_name(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Arc<str>> {
     Ok(scope.catalog().namespace_by_oid(schema)?.ok_or_else(gone)?.nspname.clone())
 }
 
-fn check_superuser(tx: Transaction<'_>, is_needed: bool, what: &str) -> PgResult<()> {
-    if is_needed && !tx.facts.superuser() {
+fn check_administrator(tx: Transaction<'_>, is_needed: bool, what: &str) -> PgResult<()> {
+    if is_needed && !tx.is_administrator()? {
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to {what}")));
     }
     Ok(())

@@ -7,6 +7,7 @@ pub(crate) mod membership;
 pub(crate) mod owned;
 pub(crate) mod owner;
 pub(crate) mod privilege_names;
+pub(crate) mod rds_roles;
 pub(crate) mod role;
 pub(crate) mod role_authority;
 pub(crate) mod role_grants;

@@ -67,7 +67,7 @@ pub fn remove_table(ddl: &Ddl<'_>, row: &PgSubscriptionRel) -> PgResult<()> {
 /// Records that a client has copied a table as of the publisher's position `lsn`, so that only later transactions are
 /// applied to it. False if the table is not subscribed.
 pub fn mark_table_copied(tx: Transaction<'_>, name: &str, table: Oid, lsn: u64) -> PgResult<bool> {
-    check_superuser(tx, "mark a table as copied")?;
+    super::indexes::operator_class::check_superuser(&StatementScope::latest(tx)?, "mark a table as copied")?;
     if tx.settings.bool(Parameter::TransactionReadOnly) {
         let message = "cannot mark a table as copied in a read-only transaction";
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
@@ -321,7 +321,7 @@ fn change_publications(row: &mut PgSubscription, action: ListAction, names: &[Id
 fn skip_lsn(scope: &StatementScope<'_>, row: &PgSubscription, options: &[DefElem]) -> PgResult<u64> {
     let invalid = |message| Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     if !Behavior::UnprivilegedSubscriptions.is_on() {
-        check_superuser(scope.tx, "skip transaction")?;
+        check_administrator(scope.tx, "skip transaction")?;
     }
     let Some(text) = Options::read(options, &["lsn"])?.text("lsn")?.filter(|text| text != "none") else {
         return Ok(0);
@@ -338,8 +338,8 @@ fn skip_lsn(scope: &StatementScope<'_>, row: &PgSubscription, options: &[DefElem
     }
 }
 
-fn check_superuser(tx: Transaction<'_>, what: &str) -> PgResult<()> {
-    if tx.facts.superuser() {
+fn check_administrator(tx: Transaction<'_>, what: &str) -> PgResult<()> {
+    if tx.is_administrator()? {
         Ok(())
     } else {
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to {what}")))

@@ -85,7 +85,7 @@ fn statistics<'a>(env: &StatementEnv<'a>) -> PgResult<&'a StatementStatistics> {
     })
 }
 
-fn statements(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+pub(super) fn statements(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let reader = env.facts.user_oid();
     let reads_all = env.facts.superuser() || env.catalog.has_privileges_of(reader, PG_READ_ALL_STATS)?;
     let desc = super::objects::outputs(env, call)?;

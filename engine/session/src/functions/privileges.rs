@@ -356,7 +356,8 @@ fn schema(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
 fn function(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     check(env, args, AclObject::Function, |arg| {
         let row = env.catalog.proc_by_oid(object(env, RegKind::Procedure, arg)?)?;
-        Ok(row.map(|row| (row.proowner, row.proacl.clone())))
+        row.map(|row| Ok((row.proowner, env.catalog.function_acl(&row)?.map(|acl| acl.into_owned()))))
+            .transpose()
     })
 }
 

@@ -70,7 +70,7 @@ fn type_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) 
 fn function_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     let Some(row) = env.catalog.proc_by_oid(oid)? else { return Ok(Datum::Null) };
-    let namesakes = env.catalog.procs_by_name(&row.proname)?;
+    let namesakes = env.catalog.procs_for_path(&row.proname, env.path)?;
     let same = |other: &&Arc<PgProc>| other.proargtypes == row.proargtypes;
     let namesakes = namesakes.iter().filter(same).map(|other| (other.pronamespace, other.oid));
     answer(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))

@@ -42,8 +42,7 @@ pub(crate) const SETS: SetFamily = session_sets! {
 
 /// The session, if its role may use slots.
 fn replicator<'a>(env: &Env<'a>) -> PgResult<&'a Session> {
-    if env.catalog.role_by_oid(env.facts.user_oid())?.is_some_and(|role| role.rolsuper || role.rolreplication)
-    {
+    if env.catalog.may_replicate(env.facts.user_oid())? {
         return Ok(Session::of(env.tx));
     }
     Err(PgError::new(

@@ -325,6 +325,8 @@ parameters! {
     QuoteAllIdentifiers "quote_all_identifiers" Kind::Bool, "off", User, [], "Version and Platform Compatibility / Previous PostgreSQL Versions", "Quotes every identifier in generated SQL.";
     RandomPageCost "random_page_cost" Kind::Real(0.0, f64::MAX, Unit::None), "4", User, [Explain], "Query Tuning / Planner Cost Constants", "Cost of a page read out of sequence.";
     RdsExtensions "rds.extensions" Kind::Text, "aurora_stat_utils", User, [], "Customized Options", "Tells AWS's drivers that aurora_replica_status() lists the instances.";
+    RdsLogicalReplication "rds.logical_replication" Kind::Bool, "off", Postmaster, [], "Customized Options", "Makes wal_level logical, and shows whether it is.";
+    RdsRestrictPasswordCommands "rds.restrict_password_commands" Kind::Bool, "off", Sighup, [], "Customized Options", "Whether setting passwords and their expiry needs the role rds_password.";
     RecoveryEndCommand "recovery_end_command" Kind::Text, "", Sighup, [Inert], "Write-Ahead Log / Archive Recovery", NO_REPLICATION;
     RecoveryInitSyncMethod "recovery_init_sync_method" Kind::Enum(&["fsync", "syncfs"]), "fsync", Sighup, [Inert], "Error Handling", NO_WAL;
     RecoveryMinApplyDelay "recovery_min_apply_delay" Kind::Int(0, MAX_INT, Unit::Ms), "0", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;
@@ -375,6 +377,7 @@ parameters! {
     SubscriptionSettings "redoubt.subscription_settings" Kind::Text, "", Superuser, [SuperuserOnly], "Redoubt", "Settings of subscriptions' workers, as JSON: an object of names and values for each subscription.";
     TailSegments "redoubt.tail_segments" Kind::Bool, "on", Postmaster, [], "Redoubt", "Whether a new volume on node processes keeps its page images on three of the six.";
     Prewarm "redoubt.prewarm" Kind::Bool, "on", Postmaster, [], "Redoubt", "Whether a server that starts fetches the pages that it had cached before.";
+    RdsRole "redoubt.rds_role" Kind::Bool, "off", Superuser, [], "Redoubt", "Stored by ALTER ROLE, it gives rds_superuser, rds_replication, rds_password or rds_iam its meaning on Amazon RDS.";
     ReadConsistency "redoubt.read_consistency" Kind::Enum(&["eventual", "session"]), "eventual", User, [], "Redoubt", "Whether a transaction on a reader first waits for all commits acknowledged before it.";
     ReaderConnections "redoubt.reader_connections" Kind::Int(1, MAX_INT, Unit::None), "50", Postmaster, [], "Redoubt", "Connections for each reader above which another is started.";
     ReaderTimeout "redoubt.reader_timeout_s" Kind::Int(1, 3600, Unit::S), "10", Postmaster, [], "Redoubt", "How long the writer keeps rows and records for a silent reader.";

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use redoubt_buffer::blocking;
+use redoubt_buffer::{WaitTotals, blocking};
 use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::Backend;
@@ -77,7 +77,19 @@ impl LockManager {
             victim.wait.lock().is_suspect = true;
             victim.interrupts().wake();
         }
-        blocking(|| self.sleep(backend))
+        let result = blocking(|| self.sleep(backend));
+        let LastWait { tag, since, .. } = backend.last_wait();
+        if let Some(totals) = Self::wait_totals(tag.type_name()) {
+            totals.add(since.elapsed());
+        }
+        result
+    }
+
+    /// The process's waits for one of [`LockTag::TYPE_NAMES`].
+    pub fn wait_totals(type_name: &str) -> Option<&'static WaitTotals> {
+        const TYPES: usize = LockTag::TYPE_NAMES.len();
+        static TOTALS: [WaitTotals; TYPES] = [const { WaitTotals::new() }; TYPES];
+        LockTag::TYPE_NAMES.iter().position(|name| *name == type_name).map(|at| &TOTALS[at])
     }
 
     /// If the waits for rows lead from `start` into a cycle: the member whose `deadlock_timeout` would find it. This

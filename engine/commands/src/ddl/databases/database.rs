@@ -272,8 +272,8 @@ pub(crate) fn check_database_owner(scope: &StatementScope<'_>, row: &PgDatabase)
     Err(denied(format!("must be owner of database {}", row.datname)))
 }
 
-/// Whether the current role is a superuser or has CREATEDB.
+/// Whether the current role is an administrator or has CREATEDB.
 fn may_create_databases(scope: &StatementScope<'_>) -> PgResult<bool> {
     let row = scope.catalog().role_by_oid(scope.facts().user_oid())?;
-    Ok(row.is_some_and(|row| row.rolsuper || row.rolcreatedb))
+    Ok(row.is_some_and(|row| row.rolcreatedb) || scope.tx.is_administrator()?)
 }

@@ -68,7 +68,7 @@ pub fn alter_role_set(
 
 fn check_may_set_for_role(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
     let row = scope.tx.role_row(scope, role)?;
-    if role != scope.facts().user_oid() {
+    if role != scope.facts().user_oid() || scope.catalog().has_rds_setting(role)? {
         crate::ddl::roles::role_authority::check_may_manage(scope, &row, "alter")?;
     }
     if row.rolsuper {

@@ -1,6 +1,8 @@
 //! Tablespaces. They are names with owners and privileges: all pages are on the one volume.
 
-use crate::ddl::objects::named_object::{bare, check_may_use, check_superuser, is_free, row_named, skipping};
+use crate::ddl::objects::named_object::{
+    bare, check_administrator, check_may_use, is_free, row_named, skipping,
+};
 use crate::ddl::roles::role::role_oid;
 use crate::ddl::tables::storage_options::{tablespace_options, without};
 use crate::ddl::text_search::lock_own;
@@ -28,7 +30,7 @@ pub(crate) fn create(
     options: &[DefElem],
 ) -> PgResult<()> {
     tx.check_outside("CREATE TABLESPACE")?;
-    check_superuser(tx, "create", "a tablespace", name)?;
+    check_administrator(tx, "create", "a tablespace", name)?;
     // An empty one is what pg_dumpall gets from here.
     if !location.is_empty() && !location.starts_with('/') {
         return Err(PgError::new(

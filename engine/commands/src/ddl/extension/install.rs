@@ -7,8 +7,8 @@ use super::{address, install_declared, installed, lasting_schema, owned, with_bo
 use crate::ddl::databases::schema::check_may_create_in_database;
 use crate::ddl::roles::role::BOOTSTRAP_SUPERUSER;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectTies, class};
-use redoubt_catalog::index_oids::EXTENSION_OID;
-use redoubt_catalog::rows::PgExtension;
+use redoubt_catalog::index_oids::{EXTENSION_OID, NAMESPACE_OID};
+use redoubt_catalog::rows::{PgExtension, PgNamespace};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_extensions::Placement;
 use redoubt_functions::Oid;
@@ -37,11 +37,17 @@ impl Installation<'_> {
         let version = wanted_version(package, version)?;
         let path = package.versions.install_path(version).ok_or_else(|| package.no_path(None, version))?;
         let control = package.control_of(path[0])?;
-        let (schema, owner) = (self.target_schema(package, &control)?, self.tx.facts.user_oid());
+        let schema = self.target_schema(package, &control)?;
         let required = self.required(&control)?;
         let objects_owner = self.script_user(package, &control, "create")?;
+        // The scheduler reads its tables as a superuser, so nobody else may drop them and put others in their place.
+        let owner = if package.name == "pg_cron" { objects_owner } else { self.tx.facts.user_oid() };
         let scope = StatementScope::current(self.tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
+        if !control.trusted && self.is_for_administrator(package, &control)? {
+            // A superuser is to look the schema up by name. Writing its row keeps its owner from exchanging it meanwhile.
+            ddl.change::<PgNamespace>(NAMESPACE_OID, schema, |_| ())?;
+        }
         if let Source::Declared(extension) = package.source {
             install_declared(
                 &scope,
@@ -171,11 +177,21 @@ impl Installation<'_> {
         installed(&StatementScope::current(self.tx)?, name)?.ok_or(missing)
     }
 
+    /// Whether the current role has the script run by the privileges of `rds_superuser`. A script from files may do anything.
+    fn is_for_administrator(self, package: &Package, control: &Control) -> PgResult<bool> {
+        let is_built_in = !matches!(package.source, Source::Directory(_));
+        let is_offered = control.trusted || is_built_in && package.name != "file_fdw";
+        Ok(is_offered && !self.tx.facts.superuser() && self.tx.is_administrator()?)
+    }
+
     /// Who runs the script and so owns its objects, if the current role may have it run.
     fn script_user(self, package: &Package, control: &Control, verb: &str) -> PgResult<Oid> {
         let scope = StatementScope::current(self.tx)?;
         if !control.superuser || self.tx.facts.superuser() {
             return Ok(self.tx.facts.user_oid());
+        }
+        if self.is_for_administrator(package, control)? {
+            return Ok(BOOTSTRAP_SUPERUSER);
         }
         let needed = match check_may_create_in_database(&scope) {
             _ if !control.trusted => "be superuser",

@@ -97,6 +97,16 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
     loop {
         let scope = StatementScope::current(tx)?;
         let address = find_object(&scope, drop.object, target)?;
+        if drop.if_exists
+            && address.class == class::PROC
+            && redoubt_catalog::rows::PgProc::gives_way(address.object)
+        {
+            // The script means its own, which it is about to create.
+            return Err(PgError::new(
+                code::UNDEFINED_FUNCTION,
+                format!("function {} does not exist", target.name.dotted()),
+            ));
+        }
         if locked == Some(address) {
             if address.class == class::RELATION
                 && let Some(relation) = scope.catalog().relation_by_oid(address.object)?

@@ -122,7 +122,7 @@ fn find_function_object(
     let arguments = target.args.as_ref().map(|_| argument_types(scope, target)).transpose()?;
     // A procedure may be named with the types of its output parameters among the others.
     let is_unmarked = target.args.iter().flatten().all(|arg| arg.mode == ParameterMode::Default);
-    let rows = catalog.procs_by_name(target.name.last().as_str())?;
+    let rows = catalog.procs_for_path(target.name.last().as_str(), &schemas)?;
     let mut found = Vec::new();
     for schema in schemas {
         let fits = |row: &&Arc<redoubt_catalog::rows::PgProc>| {

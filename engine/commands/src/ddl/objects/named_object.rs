@@ -169,6 +169,11 @@ pub(crate) fn check_superuser(tx: Transaction<'_>, verb: &str, what: &str, name:
         .hint(format!("Must be superuser to {verb} {what}.")))
 }
 
+/// The same for what `rds_superuser` may do too.
+pub(crate) fn check_administrator(tx: Transaction<'_>, verb: &str, what: &str, name: &Ident) -> PgResult<()> {
+    if tx.is_administrator()? { Ok(()) } else { check_superuser(tx, verb, what, name) }
+}
+
 /// As [`crate::ddl::roles::owner::owner_of`], for rules and these objects.
 pub(crate) fn owner_of(
     scope: &StatementScope<'_>,
@@ -279,6 +284,7 @@ pub(crate) fn give(scope: &StatementScope<'_>, address: ObjectAddress, owner: Oi
     };
     if let Some(what) = reserved
         && !catalog.is_superuser(owner)?
+        && (address.class == class::FOREIGN_DATA_WRAPPER || !catalog.is_administrator(owner)?)
     {
         let identity = catalog.identify(address)?.unwrap_or_default();
         let message =

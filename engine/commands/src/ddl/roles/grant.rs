@@ -74,6 +74,10 @@ pub fn grant(tx: Transaction<'_>, grant: &Grant) -> PgResult<()> {
                 let row: PgClass = scope.catalog().row_by_oid(address.object)?;
                 grant_on_relation(&scope, row, grant.object, &wanted, &change)?;
             }
+            _ if super::rds_roles::grants_for_owner(&scope, address, wanted.privileges)? => {
+                let run = || grant_on_object(&StatementScope::current(tx)?, address, &wanted, &change);
+                tx.as_user(super::role::BOOTSTRAP_SUPERUSER, run)?;
+            }
             _ => grant_on_object(&scope, address, &wanted, &change)?,
         }
         tx.txn().advance_command()?;

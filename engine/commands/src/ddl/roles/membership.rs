@@ -177,6 +177,7 @@ fn check_may_administer(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
     if scope.catalog().is_superuser(role)? {
         return Err(denied("must be superuser to alter superusers".into()));
     }
+    super::rds_roles::check_gains_nothing(scope, role, "administer")?;
     if may_create_roles(scope)? || scope.catalog().is_admin_of(scope.facts().user_oid(), role)? {
         return Ok(());
     }

@@ -1,7 +1,7 @@
 //! CREATE, ALTER and DROP ROLE (PostgreSQL's src/backend/commands/user.c).
 
 use super::membership::add_member;
-use super::{role_authority, role_grants};
+use super::{rds_roles, role_authority, role_grants};
 use crate::scram::stored_password;
 use redoubt_catalog::ddl::{Ddl, NewRole};
 use redoubt_catalog::rows::PgAuthid;
@@ -81,6 +81,7 @@ pub fn alter_role(tx: Transaction<'_>, role: &RoleSpec, options: &[RoleOption]) 
     let oid = role_oid(&scope, role)?;
     let old = tx.role_row(&scope, oid)?;
     check_may_alter(&scope, &old, options)?;
+    rds_roles::check_may_change(&scope, &old, "alter")?;
     let mut new = (*old).clone();
     apply_role_options(&scope, &mut new, options)?;
     if oid == BOOTSTRAP_SUPERUSER && !new.rolsuper {
@@ -102,10 +103,11 @@ fn check_may_create(scope: &StatementScope<'_>, row: &PgAuthid, options: &[RoleO
     if Behavior::MembershipsByGrantor.is_on() {
         return role_authority::check_may_create(scope, options);
     }
+    let administrator = scope.tx.is_administrator()?;
     let superuser_for = [
         (row.rolsuper, "superusers"),
-        (row.rolreplication, "replication users"),
-        (row.rolbypassrls, "bypassrls users"),
+        (row.rolreplication && !administrator, "replication users"),
+        (row.rolbypassrls && !administrator, "bypassrls users"),
     ];
     if let Some((_, what)) = superuser_for.iter().find(|(asked, _)| *asked)
         && !scope.facts().superuser()
@@ -123,16 +125,16 @@ fn check_may_alter(scope: &StatementScope<'_>, old: &PgAuthid, options: &[RoleOp
         return role_authority::check_may_alter(scope, old, options);
     }
     let says = |test: fn(&Kind) -> bool| options.iter().any(|option| test(&option.kind));
-    let superuser = scope.facts().superuser();
+    let (superuser, administrator) = (scope.facts().superuser(), scope.tx.is_administrator()?);
     if (old.rolsuper || says(|kind| matches!(kind, Kind::Superuser(_)))) && !superuser {
         let message = "must be superuser to alter superuser roles or change superuser attribute";
         return Err(denied(message.into()));
     }
-    if (old.rolreplication || says(|kind| matches!(kind, Kind::Replication(_)))) && !superuser {
+    if (old.rolreplication || says(|kind| matches!(kind, Kind::Replication(_)))) && !administrator {
         let message = "must be superuser to alter replication roles or change replication attribute";
         return Err(denied(message.into()));
     }
-    if says(|kind| matches!(kind, Kind::BypassRls(_))) && !superuser {
+    if says(|kind| matches!(kind, Kind::BypassRls(_))) && !administrator {
         return Err(denied("must be superuser to change bypassrls attribute".into()));
     }
     let own_password = old.oid == scope.facts().user_oid()
@@ -150,6 +152,9 @@ fn apply_role_options(
     options: &[RoleOption],
 ) -> PgResult<()> {
     for option in options {
+        if matches!(option.kind, Kind::Password(_) | Kind::ValidUntil(_)) {
+            rds_roles::check_may_change_passwords(scope)?;
+        }
         match &option.kind {
             Kind::Password(password) => {
                 row.rolpassword = self::password(scope.tx, &row.rolname, password.as_deref())?
@@ -291,6 +296,7 @@ pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str
     if !may_create_roles(scope)? {
         return Err(denied("permission denied to rename role".into()));
     }
+    rds_roles::check_may_change_passwords(scope)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.rename_role(row.oid, new_name)?;
     // An MD5 hash has the name in it.
@@ -301,10 +307,10 @@ pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str
     Ok(())
 }
 
-/// Whether the current role is a superuser or has CREATEROLE.
+/// Whether the current role is an administrator or has CREATEROLE.
 pub(crate) fn may_create_roles(scope: &StatementScope<'_>) -> PgResult<bool> {
     let row = scope.catalog().role_by_oid(scope.facts().user_oid())?;
-    Ok(row.is_some_and(|row| row.rolsuper || row.rolcreaterole))
+    Ok(row.is_some_and(|row| row.rolcreaterole) || scope.tx.is_administrator()?)
 }
 
 /// The role that a statement names.

@@ -45,8 +45,9 @@ pub(crate) fn check_may_alter(
     })
 }
 
-/// Demands CREATEROLE and ADMIN, in clusters that do so.
+/// Demands CREATEROLE and ADMIN, in clusters that do so. The limits that come with the roles of RDS hold in all.
 pub(crate) fn check_may_manage(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
+    super::rds_roles::check_may_change(scope, role, verb)?;
     if !Behavior::MembershipsByGrantor.is_on() {
         return Ok(());
     }
@@ -77,10 +78,11 @@ pub(crate) fn check_superuser_kept(
 /// The attributes that the options name and the current role lacks, the strongest first, with their new values.
 fn lacking(scope: &StatementScope<'_>, options: &[RoleOption]) -> PgResult<Vec<(&'static str, bool)>> {
     let own = scope.tx.role_row(scope, scope.facts().user_oid())?;
-    let mut found = [None; 4];
+    let (mut found, is_administrator) = ([None; 4], scope.tx.is_administrator()?);
     for option in options.iter().filter(|_| !own.rolsuper) {
         match option.kind {
             Kind::Superuser(on) => found[0] = Some(("SUPERUSER", on)),
+            _ if is_administrator => {}
             Kind::CreateDb(on) if !own.rolcreatedb => found[1] = Some(("CREATEDB", on)),
             Kind::Replication(on) if !own.rolreplication => found[2] = Some(("REPLICATION", on)),
             Kind::BypassRls(on) if !own.rolbypassrls => found[3] = Some(("BYPASSRLS", on)),

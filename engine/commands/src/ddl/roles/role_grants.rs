@@ -149,9 +149,12 @@ fn choose_grantor(
     let (action, option) =
         (format!("{verb} role \"{}\"", row.rolname), format!("the ADMIN option on role \"{}\"", row.rolname));
     check_superuser_kept(scope, &row, verb, &action)?;
+    super::rds_roles::check_gains_nothing(scope, role, "administer")?;
     let own = match scope.facts().superuser() {
         true => Some(BOOTSTRAP_SUPERUSER),
-        false => catalog.first_admin(&catalog.roles_of(user, true)?, role)?,
+        false => catalog
+            .first_admin(&catalog.roles_of(user, true)?, role)?
+            .or(catalog.is_administrator(user)?.then_some(BOOTSTRAP_SUPERUSER)),
     };
     let own = own.ok_or_else(|| denied_to(&action, &format!("{option} may {verb} this role")))?;
     let Some(named) = named else { return Ok(own) };

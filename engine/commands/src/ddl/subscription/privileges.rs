@@ -12,8 +12,8 @@ use redoubt_version::Behavior;
 const PG_CREATE_SUBSCRIPTION: Oid = 6304;
 
 pub(super) fn check_may_create(scope: &StatementScope<'_>) -> PgResult<()> {
-    if scope.facts().superuser() || !Behavior::UnprivilegedSubscriptions.is_on() {
-        return super::check_superuser(scope.tx, "create subscriptions");
+    if scope.tx.is_administrator()? || !Behavior::UnprivilegedSubscriptions.is_on() {
+        return super::check_administrator(scope.tx, "create subscriptions");
     }
     if !scope.catalog().has_privileges_of(scope.facts().user_oid(), PG_CREATE_SUBSCRIPTION)? {
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "permission denied to create subscription")
@@ -43,7 +43,7 @@ pub(in crate::ddl) fn check_may_redefine(scope: &StatementScope<'_>, oid: Oid) -
 }
 
 pub(super) fn needs_password(row: &PgSubscription, owner_is_superuser: bool) -> bool {
-    Behavior::UnprivilegedSubscriptions.is_on() && row.subpasswordrequired && !owner_is_superuser
+    row.subpasswordrequired && !owner_is_superuser
 }
 
 /// The connection string, if the owner may use it.

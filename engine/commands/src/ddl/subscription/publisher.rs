@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub fn connect(tx: Transaction<'_>, row: &PgSubscription, owner_is_superuser: bool) -> PgResult<Remote> {
     if !Behavior::UnprivilegedSubscriptions.is_on() {
         // The owner may have stopped being one.
-        super::check_superuser(tx, "connect to a publisher")?;
+        super::check_administrator(tx, "connect to a publisher")?;
     }
     if row.subtwophasestate != 'd' {
         return Err(PgError::unsupported("a subscription with two_phase"));

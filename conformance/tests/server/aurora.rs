@@ -1,0 +1,80 @@
+//! What tools for Aurora and RDS find: functions, settings and roles (`docs/aurora.md`).
+
+mod roles;
+
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+
+const VERSIONS: [u32; 2] = [15, 18];
+
+fn start(version: u32, settings: &[&str]) -> Server {
+    let version = format!("--postgres-version={version}");
+    Server::start_with(&scratch_dir("aurora").join("data"), unused_port(), &[&[&*version], settings].concat())
+}
+
+/// Runs statements in one session. Each comes with what it prints, or with the SQLSTATE of its error.
+#[track_caller]
+fn check(server: &Server, user: &str, cases: &[(&str, &str)]) {
+    let mut psql = server.psql_command();
+    psql.args(["-Atq", "-U", user]);
+    for (sql, _) in cases {
+        psql.args(["-c", sql, "-c", "\\echo :SQLSTATE END"]);
+    }
+    let output = psql.output().expect("psql is installed");
+    let [printed, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    let answers = Vec::from_iter(
+        printed.split_terminator(" END\n").map(|answer| answer.trim_end_matches("00000").trim()),
+    );
+    let wrong =
+        Vec::from_iter(cases.iter().zip(&answers).filter(|((_, expected), answer)| expected != *answer));
+    assert!(wrong.is_empty() && answers.len() == cases.len(), "{wrong:#?}\n{errors}");
+}
+
+#[rustfmt::skip]
+const MONITORING: &[(&str, &str)] = &[
+    ("SELECT name FROM pg_available_extension_versions WHERE name ~ 'aurora'", "aurora_stat_utils"),
+    ("SELECT aurora_version() = n / 10000 || '.' || n % 100 || '.0', version() ~ 'Redoubt'
+      FROM CAST(current_setting('server_version_num') AS int) n", "t|t"),
+    ("SELECT server_id, session_id, aws_region, durable_lsn > 0, visibility_lag_in_msec FROM aurora_global_db_instance_status()",
+     "instance-1|MASTER_SESSION_ID||t|"),
+    ("SELECT highest_lsn_written > 0, rpo_lag_in_msec, last_lag_calculation_time = 'epoch' FROM aurora_global_db_status()", "t|-1|t"),
+    ("SELECT current_read_lsn = durable_lsn, pending_read_ios FROM aurora_replica_status()", "t|"),
+    ("SELECT usename, state, plan_id FROM aurora_stat_activity() WHERE pid = pg_backend_pid()", "agent|active|"),
+    ("SELECT xact_commit > 0, storage_blks_read FROM aurora_stat_database() WHERE datname = 'postgres'", "t|"),
+    ("SELECT aurora_stat_dml_activity(1), aurora_stat_get_db_commit_latency(1)", "(,,,,,,,)|"),
+    ("SELECT name, cache_hit FROM aurora_stat_logical_wal_cache()", "changes|"),
+    ("SELECT pg_sleep(0.01) FROM generate_series(1, 2)", ""),
+    ("SELECT calls, rows, max_exec_peakmem FROM aurora_stat_statements(true) WHERE query ~ '^SELECT pg_sleep'", "1|2|"),
+    ("SELECT DISTINCT query FROM aurora_stat_statements(true) WHERE userid = 10", "<insufficient privilege>"),
+    ("SET lock_timeout = 30; SELECT pg_advisory_lock(1)", "55P03"),
+    ("SELECT type_name, waits, wait_time > 10000
+      FROM aurora_stat_system_waits() NATURAL JOIN aurora_stat_wait_event() NATURAL JOIN aurora_stat_wait_type()
+      WHERE event_name IN ('advisory', 'PgSleep', 'QuorumCommit') ORDER BY 1", "IO||\nLock|1|t\nTimeout|2|t"),
+    ("SELECT waits, wait_time > 900 FROM aurora_wait_report(1) WHERE event_name = 'PgSleep'", "1|t"),
+    ("SHOW wal_level; SELECT setting FROM pg_settings WHERE name = 'rds.logical_replication'", "logical\non"),
+];
+
+#[rustfmt::skip]
+const OWN_FUNCTIONS: &[(&str, &str)] = &[
+    ("CREATE VIEW built_in AS SELECT aurora_version() ~ '^1'", ""),
+    ("DROP FUNCTION IF EXISTS aurora_version(); CREATE FUNCTION aurora_version() RETURNS text RETURN 'own'", ""),
+    ("SELECT aurora_version(), pg_catalog.aurora_version() ~ '^1', 'aurora_version'::regproc::oid > 16383", "own|t|t"),
+    ("SELECT pg_get_viewdef('built_in') ~ 'pg_catalog.aurora_version'", "t"),
+    ("DROP FUNCTION aurora_version; SELECT aurora_version() ~ '^1'", "t"),
+    ("CREATE FUNCTION pg_catalog.aurora_version() RETURNS int RETURN 7; SELECT aurora_version(), * FROM built_in", "7|t"),
+];
+
+#[test]
+fn monitors_get_figures_or_null_and_own_functions_come_first() {
+    for (version, logical) in VERSIONS.into_iter().zip(["-crds.logical_replication=1", "-cwal_level=logical"])
+    {
+        let server = start(
+            version,
+            &[logical, "-cshared_preload_libraries=pg_stat_statements", "-cmax_prepared_transactions=1"],
+        );
+        server.psql("SELECT pg_create_logical_replication_slot('changes', 'pgoutput')");
+        server.psql("CREATE USER agent; CREATE EXTENSION aurora_stat_utils");
+        server.psql("BEGIN; SELECT pg_advisory_xact_lock(1); PREPARE TRANSACTION 'holder'");
+        check(&server, "agent", MONITORING);
+        check(&server, "postgres", OWN_FUNCTIONS);
+    }
+}

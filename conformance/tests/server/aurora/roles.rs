@@ -1,0 +1,173 @@
+//! `rds_superuser`, `rds_replication`, `rds_password` and `rds_iam`.
+
+use super::{VERSIONS, check, start};
+use redoubt_conformance::{Server, redoubt_binary, unused_port};
+use std::process::Command;
+
+const DENIED: &str = "42501";
+
+#[rustfmt::skip]
+const ADMINISTRATION: &[(&str, &str)] = &[
+    ("CREATE DATABASE shop", ""),
+    ("CREATE TABLESPACE fast LOCATION '/fast'", ""),
+    ("CREATE USER app PASSWORD 'a'; CREATE USER deputy CREATEROLE CREATEDB BYPASSRLS IN ROLE pg_read_all_data, pg_write_all_data", ""),
+    ("CREATE USER second IN ROLE rds_superuser; REVOKE rds_superuser FROM second; SELECT pg_has_role('second', 'pg_monitor', 'USAGE')", "f"),
+    ("GRANT rds_replication, rds_password TO second; ALTER ROLE older PASSWORD 'b'; GRANT older TO admin", ""),
+    ("INSERT INTO orders VALUES (1) RETURNING n", "1"),
+    ("CREATE EXTENSION postgres_fdw; CREATE EXTENSION dblink; CREATE EXTENSION pg_cron; CREATE EXTENSION pg_stat_statements", ""),
+    ("CREATE SERVER other FOREIGN DATA WRAPPER postgres_fdw; GRANT USAGE ON FOREIGN DATA WRAPPER postgres_fdw TO app", ""),
+    ("GRANT USAGE ON SCHEMA cron TO app; GRANT EXECUTE ON FUNCTION pg_stat_statements_reset TO app", ""),
+    ("SELECT has_schema_privilege('app', 'cron', 'USAGE'), has_function_privilege('app', 'pg_stat_statements_reset'::regproc, 'EXECUTE')", "t|t"),
+    ("SELECT cron.schedule('0 0 29 2 *', 'SELECT'), pg_stat_reset()", "1|"),
+    ("SET session_replication_role = replica; RESET session_replication_role; ALTER ROLE app SET log_statement = ddl", ""),
+    ("CREATE PUBLICATION everything FOR ALL TABLES; CHECKPOINT", ""),
+    ("CREATE SUBSCRIPTION s CONNECTION 'password=p' PUBLICATION p WITH (connect = false)", ""),
+    ("CREATE TABLE fired (who name); CREATE FUNCTION note() RETURNS event_trigger LANGUAGE plpgsql
+      AS 'BEGIN INSERT INTO public.fired VALUES (current_user || ''/'' || session_user); END';
+      CREATE EVENT TRIGGER note ON ddl_command_start EXECUTE FUNCTION note(); CREATE EXTENSION sslinfo", ""),
+];
+
+/// For the administrator, and for a role to which it has given all that it can.
+const OUT_OF_REACH: &[&str] = &[
+    "SELECT pg_read_file('postgresql.conf')",
+    "SELECT pg_ls_dir('.')",
+    "SELECT lo_import('postgresql.conf')",
+    "COPY orders FROM 'postgresql.conf'",
+    "GRANT EXECUTE ON FUNCTION pg_read_file(text) TO app",
+    "GRANT EXECUTE ON FUNCTION dblink_connect_u(text) TO app",
+    "CREATE EXTENSION file_fdw",
+    "CREATE FUNCTION pg_temp.f(text) RETURNS text LANGUAGE internal AS 'pg_read_file_all'",
+    "ALTER SYSTEM SET log_statement = ddl",
+    "SET redoubt.extension_path = ''",
+    "SET SESSION AUTHORIZATION postgres",
+    "CREATE ROLE boss SUPERUSER",
+    "CREATE ROLE boss IN ROLE pg_write_server_files",
+    "GRANT pg_read_server_files TO app",
+    "ALTER GROUP pg_execute_server_program ADD USER app",
+    "GRANT postgres TO app",
+    "GRANT operators TO app",
+    "GRANT exporter TO app",
+    "GRANT tuner TO app",
+    "ALTER ROLE postgres PASSWORD 'x'",
+    "ALTER ROLE operators LOGIN",
+    "ALTER ROLE operators SET search_path = public",
+    "DROP ROLE rds_superuser",
+    "ALTER ROLE rds_superuser RENAME TO other",
+    "SET ROLE rds_superuser; ALTER ROLE rds_superuser RESET ALL",
+    "ALTER ROLE app SET redoubt.rds_role = on",
+    "TABLE pg_authid",
+    "TABLE pg_shadow",
+    "TABLE pg_statistic",
+    "TABLE pg_subscription",
+    "TABLE information_schema._pg_user_mappings",
+    "UPDATE cron.job SET username = 'postgres'",
+    "SELECT cron.schedule_in_database('j', '0 0 29 2 *', 'SELECT', 'postgres', 'postgres')",
+    "DROP EXTENSION pg_cron",
+];
+
+const SLOT: &str = "SELECT slot_name FROM pg_create_logical_replication_slot('s', 'pgoutput', true)";
+
+#[test]
+fn an_administrator_runs_the_cluster_but_reaches_no_file_or_superuser() {
+    for version in VERSIONS {
+        let server = start(
+            version,
+            &[
+                "-cwal_level=logical",
+                "-crds.restrict_password_commands=1",
+                "-cshared_preload_libraries=pg_cron",
+            ],
+        );
+        server.psql(
+            "CREATE USER admin; GRANT rds_superuser TO admin; ALTER DATABASE postgres OWNER TO admin;
+             CREATE TABLE orders (n int); CREATE ROLE older; CREATE ROLE operators NOINHERIT IN ROLE postgres;
+             CREATE ROLE exporter; GRANT EXECUTE ON FUNCTION lo_export TO exporter;
+             CREATE ROLE tuner; GRANT ALTER SYSTEM ON PARAMETER ssl_key_file TO tuner",
+        );
+        check(&server, "admin", ADMINISTRATION);
+        let fired = "CREATE TABLE a (); SET ROLE admin; CREATE TABLE b (); TABLE fired";
+        check(&server, "postgres", &[(fired, "admin/admin")]);
+        for user in ["admin", "deputy"] {
+            check(&server, user, &Vec::from_iter(OUT_OF_REACH.iter().map(|sql| (*sql, DENIED))));
+        }
+        let without_password =
+            "CREATE SUBSCRIPTION t CONNECTION 'user=postgres' PUBLICATION p WITH (connect = false)";
+        check(&server, "admin", &[(without_password, "2F003")]);
+        let password = "ALTER ROLE CURRENT_USER PASSWORD 'new'";
+        let refused = [
+            SLOT,
+            password,
+            "GRANT admin TO deputy",
+            "GRANT rds_password TO deputy",
+            "ALTER ROLE admin NOLOGIN",
+        ];
+        check(&server, "deputy", &refused.map(|sql| (sql, DENIED)));
+        check(&server, "second", &[(SLOT, "s"), (password, "")]);
+    }
+}
+
+#[test]
+fn own_roles_of_these_names_gain_nothing_and_dumps_keep_the_difference() {
+    let [server, copy] = VERSIONS.map(|version| start(version, &["-cwal_level=logical"]));
+    server.psql("CREATE USER app; CREATE USER maker CREATEROLE");
+    check(
+        &server,
+        "maker",
+        &[
+            ("SELECT rolname FROM pg_roles WHERE rolname ~ 'rds'", ""),
+            ("GRANT rds_superuser TO maker", "42704"),
+        ],
+    );
+    server.psql("CREATE ROLE rds_superuser; GRANT rds_superuser, rds_replication TO app");
+    let dump = server.dir.with_file_name("dump.sql");
+    let port = format!("-p{}", server.port);
+    printed(Command::new("pg_dumpall").args(["-h127.0.0.1", &port, "-Upostgres", "-f"]).arg(&dump))
+        .expect("a dump");
+    printed(copy.psql_command().arg("-f").arg(dump)).expect("restored");
+    for server in [server, copy] {
+        check(
+            &server,
+            "app",
+            &[("CREATE ROLE other", DENIED), ("SET log_statement = ddl", DENIED), (SLOT, "s")],
+        );
+        server.psql("ALTER ROLE rds_superuser SET redoubt.rds_role = on");
+        check(&server, "app", &[("CREATE ROLE other", "")]);
+    }
+}
+
+#[test]
+fn members_of_rds_iam_log_in_by_tokens_only() {
+    let server = start(18, &[]);
+    server.psql("CREATE USER admin PASSWORD 'secret' IN ROLE rds_superuser; CREATE USER boss SUPERUSER PASSWORD 'secret'");
+    check(
+        &server,
+        "admin",
+        &[
+            ("CREATE USER app PASSWORD 'secret'; GRANT rds_iam TO app, boss", ""),
+            ("SHOW rds.logical_replication", "off"),
+        ],
+    );
+    let dir = server.kill();
+    std::fs::write(dir.join("pg_hba.conf"), "host all postgres all trust\nhost all all all scram-sha-256\n")
+        .expect("written");
+    let server = Server::start_with(&dir, unused_port(), &[]);
+    let by_password_and_token = |user| {
+        let token = printed(Command::new(redoubt_binary()).args(["ctl", "token", user, "-D"]).arg(&dir))
+            .expect("a token");
+        ["secret", &token].map(|secret| {
+            printed(server.psql_command().args(["-wU", user, "-cSELECT"]).env("PGPASSWORD", secret)).is_ok()
+        })
+    };
+    assert_eq!(
+        ["app", "admin", "boss"].map(by_password_and_token),
+        [[false, true], [true, false], [true, false]]
+    );
+    server.psql("DROP ROLE rds_iam; CREATE ROLE rds_iam ROLE app");
+    assert_eq!(by_password_and_token("app"), [true, false]);
+}
+
+fn printed(command: &mut Command) -> Result<String, String> {
+    let output = command.output().expect("it starts");
+    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}

@@ -1,0 +1,181 @@
+//! The roles of Amazon RDS (`docs/aurora.md`).
+//!
+//! They are ordinary rows of `pg_authid`, and have their meaning only with the setting [`RdsRole::SETTING`], which dumps carry
+//! along. An *administrator* has the privileges of `rds_superuser`. It can make further roles and act as those, so what it must
+//! not reach is closed to all but superusers while that role exists.
+
+use super::CatalogView;
+use crate::acl::{Acl, AclItem, Privileges};
+use crate::ddl::class;
+use crate::index_oids as index;
+use crate::relation::Relation;
+use crate::rows::{PgDbRoleSetting, PgParameterAcl, PgProc, PgShdepend};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid, parse_bool};
+use redoubt_version::is_built_in;
+use std::borrow::Cow;
+
+/// `pg_read_server_files`, `pg_write_server_files` and `pg_execute_server_program`.
+const FILE_ROLES: [Oid; 3] = [4569, 4570, 4571];
+const FILE_FUNCTIONS: [&str; 6] =
+    ["lo_export", "lo_import", "pg_ls_dir", "pg_read_binary_file", "pg_read_file", "pg_stat_file"];
+/// The functions that are closed to PUBLIC and open to administrators, by the beginnings of their symbols.
+const ADMINISTRATIVE_SYMBOLS: [&str; 10] = [
+    "amcheck:",
+    "aws_s3:",
+    "pg_create_restore_point",
+    "pg_cron:",
+    "pg_replication_origin_",
+    "pg_show_replication_origin_status",
+    "pg_stat_reset",
+    "pg_stat_statements:",
+    "pg_switch_wal",
+    "redoubt_subscription_errors",
+];
+
+/// A role that has a meaning on RDS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RdsRole {
+    /// Administers the cluster.
+    Superuser,
+    /// Uses replication slots and connections.
+    Replication,
+    /// Changes passwords under `rds.restrict_password_commands`.
+    Password,
+    /// Logs in by tokens.
+    Iam,
+}
+
+impl RdsRole {
+    /// All of them.
+    pub const ALL: [RdsRole; 4] = [Self::Superuser, Self::Replication, Self::Password, Self::Iam];
+    /// What tells such a role from a user's own of the same name.
+    pub const SETTING: &str = "redoubt.rds_role";
+
+    /// Its name in SQL.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Superuser => "rds_superuser",
+            Self::Replication => "rds_replication",
+            Self::Password => "rds_password",
+            Self::Iam => "rds_iam",
+        }
+    }
+
+    /// The one of this name.
+    pub fn named(name: &str) -> Option<RdsRole> {
+        Self::ALL.into_iter().find(|role| role.name() == name)
+    }
+}
+
+impl CatalogView<'_> {
+    /// The role, if it exists and has its meaning.
+    pub fn rds_role(&self, which: RdsRole) -> PgResult<Option<Oid>> {
+        let Some(row) = self.role_by_name(which.name())? else { return Ok(None) };
+        Ok(self.has_rds_setting(row.oid)?.then_some(row.oid))
+    }
+
+    /// Whether [`RdsRole::SETTING`] is on for a role, in all databases.
+    pub fn has_rds_setting(&self, role: Oid) -> PgResult<bool> {
+        let rows: Vec<PgDbRoleSetting> = self.probe(index::DB_ROLE_SETTING, &[0, role].map(Datum::Oid))?;
+        let mut settings =
+            rows.iter().flat_map(|row| row.setconfig.iter().flatten()).filter_map(|one| one.split_once('='));
+        Ok(settings.any(|(name, value)| name == RdsRole::SETTING && parse_bool(value) == Some(true)))
+    }
+
+    /// Whether the cluster has `rds_superuser`.
+    pub fn has_administrators(&self) -> PgResult<bool> {
+        Ok(self.rds_role(RdsRole::Superuser)?.is_some())
+    }
+
+    /// Whether a role is a superuser or has the privileges of `rds_superuser`.
+    pub fn is_administrator(&self, role: Oid) -> PgResult<bool> {
+        Ok(self.is_superuser(role)? || self.inherits_rds_role(role, RdsRole::Superuser)?)
+    }
+
+    /// Whether a role may use replication slots and connections.
+    pub fn may_replicate(&self, role: Oid) -> PgResult<bool> {
+        Ok(self.role_by_oid(role)?.is_some_and(|row| row.rolreplication)
+            || self.is_administrator(role)?
+            || self.inherits_rds_role(role, RdsRole::Replication)?)
+    }
+
+    /// Whether a role has the privileges of one of them.
+    pub fn inherits_rds_role(&self, role: Oid, which: RdsRole) -> PgResult<bool> {
+        self.rds_role(which)?.map_or(Ok(false), |found| self.has_privileges_of(role, found))
+    }
+
+    /// Whether `role` inherits from `of` or may become it. The ADMIN option alone, which a role's creator gets, is not enough.
+    pub fn may_act_as(&self, role: Oid, of: Oid) -> PgResult<bool> {
+        Ok(self.has_privileges_of(role, of)? || self.may_set_role(role, of)?)
+    }
+
+    /// Whether acting as `role` would give `user` a new way to a superuser or to the server's files.
+    pub fn would_open_server(&self, role: Oid, user: Oid) -> PgResult<bool> {
+        for reached in self.roles_of(role, false)? {
+            if self.reaches_server(reached)? && !self.may_set_role(user, reached)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// A function's privileges, with those that administrators have without a grant.
+    pub fn function_acl<'p>(&self, function: &'p PgProc) -> PgResult<Option<Cow<'p, Acl>>> {
+        let Some(mut acl) = function.proacl.as_ref().map(Cow::Borrowed) else { return Ok(None) };
+        if function.is_administrative()
+            && let Some(grantee) = self.rds_role(RdsRole::Superuser)?
+        {
+            let (grantor, privileges) = (function.proowner, Privileges::EXECUTE);
+            let item = AclItem { grantee, grantor, privileges, grant_options: privileges };
+            acl = Cow::Owned(Acl(acl.0.iter().copied().chain([item]).collect()));
+        }
+        Ok(Some(acl))
+    }
+
+    /// Whether `pg_read_all_data` passes over a relation. The catalogs that PUBLIC cannot read hold superusers' passwords.
+    pub(super) fn is_closed_to_readers(&self, relation: &Relation) -> PgResult<bool> {
+        Ok(is_built_in(relation.oid) && self.has_administrators()?)
+    }
+
+    /// The same for `pg_write_all_data`. A row of `cron.job` names the role that runs it.
+    pub(super) fn is_closed_to_writers(&self, relation: &Relation) -> PgResult<bool> {
+        let has_jobs = &*relation.name == "job"
+            && self.namespace_by_oid(relation.namespace)?.is_some_and(|schema| &*schema.nspname == "cron");
+        Ok((has_jobs || is_built_in(relation.oid)) && self.has_administrators()?)
+    }
+
+    /// By the role's own attributes and grants, in any database.
+    fn reaches_server(&self, role: Oid) -> PgResult<bool> {
+        if FILE_ROLES.contains(&role) || self.is_superuser(role)? {
+            return Ok(true);
+        }
+        for row in
+            self.probe::<PgShdepend>(index::SHDEPEND_REFERENCE, &[class::ROLE, role].map(Datum::Oid))?
+        {
+            if row.classid == class::PROC
+                && is_built_in(row.objid)
+                && self
+                    .proc_by_oid(row.objid)?
+                    .is_some_and(|function| FILE_FUNCTIONS.contains(&&*function.proname))
+            {
+                return Ok(true);
+            }
+        }
+        let mut lists = self.scan::<PgParameterAcl>()?.into_iter().filter_map(|row| row.paracl);
+        Ok(lists.any(|acl| {
+            acl.0
+                .iter()
+                .any(|item| item.grantee == role && item.privileges.contains(Privileges::ALTER_SYSTEM))
+        }))
+    }
+}
+
+impl PgProc {
+    /// Whether administrators may call it, and let others.
+    pub fn is_administrative(&self) -> bool {
+        const INTERNAL_AND_C: [Oid; 2] = [12, 13];
+        INTERNAL_AND_C.contains(&self.prolang)
+            && ADMINISTRATIVE_SYMBOLS.iter().any(|start| self.prosrc.starts_with(start))
+    }
+}

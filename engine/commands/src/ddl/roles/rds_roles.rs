@@ -1,0 +1,172 @@
+//! Creating the roles of Amazon RDS, and the limits of those who manage roles (`engine/catalog/src/view/rds_roles.rs`).
+
+use super::membership::add_member;
+use super::role::{BOOTSTRAP_SUPERUSER, denied};
+use redoubt_catalog::RdsRole;
+use redoubt_catalog::acl::Privileges;
+use redoubt_catalog::ddl::{Ddl, NewRole, ObjectAddress, class};
+use redoubt_catalog::rows::{PgAuthid, PgNamespace, PgProc};
+use redoubt_error::{PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{
+    AlterDefaultPrivileges, AlterTableCommand, RoleOptionKind, RoleSpec, UtilityStatement,
+};
+use redoubt_statement::privileges::denied_to;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{LockMode, LockTag, LockWait};
+
+/// `rds_superuser` is a member of those that the cluster's version has.
+const PREDEFINED_ROLES: [&str; 8] = [
+    "pg_checkpoint",
+    "pg_create_subscription",
+    "pg_maintain",
+    "pg_monitor",
+    "pg_read_all_data",
+    "pg_signal_backend",
+    "pg_use_reserved_connections",
+    "pg_write_all_data",
+];
+
+/// Creates the roles of RDS that an administrator's statement would fail without. A new cluster has none of them, so that
+/// its dumps are PostgreSQL's and scripts can create their own.
+pub fn create_missing_rds_roles(tx: Transaction<'_>, statement: &UtilityStatement) -> PgResult<()> {
+    for role in needed_roles(statement).into_iter().filter_map(RdsRole::named) {
+        tx.ensure_transaction()?;
+        let is_missing =
+            || StatementScope::current(tx)?.catalog().role_by_name(role.name()).map(|row| row.is_none());
+        if is_missing()? && tx.is_administrator()? {
+            // Of two scripts that start together, the second is to find the role of the first.
+            let tag = LockTag::Object { database: 0, class: class::ROLE, object: 0, sub: 0 };
+            tx.txn().lock(tag, LockMode::Exclusive, LockWait::Block)?;
+            if is_missing()? {
+                create(tx, role)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to grant or change a role by which the current one would gain what it must not. These limits are in addition to
+/// PostgreSQL's.
+pub(super) fn check_gains_nothing(scope: &StatementScope<'_>, role: Oid, verb: &str) -> PgResult<()> {
+    if scope.facts().superuser() {
+        return Ok(());
+    }
+    let (catalog, user) = (scope.catalog(), scope.facts().user_oid());
+    let refuse = |who_may: String| {
+        Err(denied_to(&format!("{verb} role \"{}\"", scope.tx.role_name(scope, role)?), &who_may))
+    };
+    if catalog.has_administrators()? && catalog.would_open_server(role, user)? {
+        return refuse(format!(
+            "the SUPERUSER attribute may {verb} roles that lead to a superuser or to the server's files"
+        ));
+    }
+    for which in [RdsRole::Superuser, RdsRole::Replication, RdsRole::Password] {
+        if let Some(guarded) = catalog.rds_role(which)?
+            && catalog.roles_of(role, false)?.contains(&guarded)
+            && !catalog.may_act_as(user, guarded)?
+            && !catalog.is_administrator(user)?
+        {
+            return refuse(format!("privileges of the \"{}\" role may {verb} this role", which.name()));
+        }
+    }
+    Ok(())
+}
+
+/// For ALTER ROLE and DROP ROLE. Without `rds_superuser` its limits would end too, so the roles of RDS are the superuser's.
+pub(super) fn check_may_change(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
+    if !scope.facts().superuser() && scope.catalog().has_rds_setting(role.oid)? {
+        let who_may = format!("the SUPERUSER attribute may {verb} the roles of RDS");
+        return Err(denied_to(&format!("{verb} role \"{}\"", role.rolname), &who_may));
+    }
+    if role.oid == scope.facts().user_oid() { Ok(()) } else { check_gains_nothing(scope, role.oid, verb) }
+}
+
+/// For PASSWORD and VALID UNTIL, and for RENAME TO, which may clear a password.
+pub(super) fn check_may_change_passwords(scope: &StatementScope<'_>) -> PgResult<()> {
+    if !scope.tx.settings.bool(Parameter::RdsRestrictPasswordCommands)
+        || scope.tx.is_administrator()?
+        || scope.catalog().inherits_rds_role(scope.facts().user_oid(), RdsRole::Password)?
+    {
+        return Ok(());
+    }
+    Err(denied("must be a member of rds_password to alter passwords".into()))
+}
+
+/// Whether the current role is an administrator who grants privileges in the owner's name. The objects of extensions belong
+/// to a superuser, even if it has installed them.
+pub(super) fn grants_for_owner(
+    scope: &StatementScope<'_>,
+    object: ObjectAddress,
+    privileges: Privileges,
+) -> PgResult<bool> {
+    let catalog = scope.catalog();
+    if scope.facts().superuser() || !scope.tx.is_administrator()? {
+        return Ok(false);
+    }
+    Ok(match object.class {
+        class::FOREIGN_DATA_WRAPPER => true,
+        class::PROC => catalog.row_by_oid::<PgProc>(object.object)?.is_administrative(),
+        class::NAMESPACE if privileges == Privileges::USAGE => {
+            matches!(
+                &*catalog.row_by_oid::<PgNamespace>(object.object)?.nspname,
+                "aws_commons" | "aws_s3" | "cron"
+            )
+        }
+        _ => false,
+    })
+}
+
+/// The roles that a statement grants, or gives something to.
+fn needed_roles(statement: &UtilityStatement) -> Vec<&str> {
+    use UtilityStatement as U;
+    match statement {
+        U::GrantRole(grant) if grant.is_grant => {
+            grant.roles.iter().map(|role| role.as_str()).chain(names(&grant.grantees)).collect()
+        }
+        U::Grant(grant) | U::AlterDefaultPrivileges(AlterDefaultPrivileges { action: grant, .. })
+            if grant.is_grant =>
+        {
+            names(&grant.grantees)
+        }
+        U::CreateRole { options, .. } => names(options.iter().flat_map(|option| match &option.kind {
+            RoleOptionKind::InRole(roles) => &roles[..],
+            _ => &[],
+        })),
+        U::AlterTable(alter) => names(alter.commands.iter().filter_map(|command| match command {
+            AlterTableCommand::OwnerTo(role) => Some(role),
+            _ => None,
+        })),
+        U::AlterGroup { group: role, add: true, .. } | U::AlterOwner { new_owner: role, .. } => names([role]),
+        U::CreateSchema(schema) => names(&schema.authorization),
+        U::CreatePolicy(create) => names(&create.policy.roles),
+        _ => Vec::new(),
+    }
+}
+
+fn names<'a>(roles: impl IntoIterator<Item = &'a RoleSpec>) -> Vec<&'a str> {
+    roles
+        .into_iter()
+        .filter_map(|role| if let RoleSpec::Name(name) = role { Some(name.as_str()) } else { None })
+        .collect()
+}
+
+fn create(tx: Transaction<'_>, role: RdsRole) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let oid = ddl.create_role(&NewRole::new(role.name()))?;
+    ddl.set_settings(0, oid, &[format!("{}=on", RdsRole::SETTING).into()])?;
+    for name in PREDEFINED_ROLES.iter().filter(|_| role == RdsRole::Superuser) {
+        let scope = StatementScope::current(tx)?;
+        if let Some(predefined) = scope.catalog().role_by_name(name)? {
+            add_member(&scope, predefined.oid, oid, BOOTSTRAP_SUPERUSER, true)?;
+        }
+    }
+    tx.note(
+        code::SUCCESSFUL_COMPLETION,
+        format!("created role \"{}\" with its meaning on Amazon RDS", role.name()),
+    );
+    tx.txn().advance_command()
+}

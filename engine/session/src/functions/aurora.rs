@@ -1,0 +1,76 @@
+//! Aurora's statistics (`docs/aurora.md`). Those that follow from views are in `engine/catalog/src/sql_bodies.rs`.
+
+use super::objects::{outputs, results};
+use super::{SetFamily, extensions, row, session_sets};
+use crate::activity::wait_names;
+use redoubt_buffer::{Wait, WaitTotals};
+use redoubt_error::PgResult;
+use redoubt_functions::{CallContext, Datum, Rows};
+use redoubt_statement::env::StatementEnv;
+use redoubt_txn::{LockManager, LockTag};
+
+pub(super) const SETS: SetFamily = session_sets! {
+    "aurora_stat_statements": statements;
+    "aurora_stat_system_waits": |env, call, _| results(env, call, events().iter().filter_map(Event::totals_row).collect());
+    "aurora_stat_wait_event": |env, call, _| results(env, call, events().iter().map(Event::name_row).collect());
+    "aurora_stat_wait_type": |env, call, _| {
+        results(env, call, WAIT_TYPES.map(|(id, name)| vec![Datum::Int4(id), Datum::text(name)]).into())
+    };
+};
+
+/// The types that have events here, with Aurora's numbers.
+const WAIT_TYPES: [(i32, &str); 5] = [(3, "Lock"), (6, "Client"), (8, "IPC"), (9, "Timeout"), (10, "IO")];
+
+struct Event {
+    type_id: i32,
+    /// Its highest byte is the type.
+    id: i32,
+    name: &'static str,
+    totals: Option<&'static WaitTotals>,
+}
+
+impl Event {
+    fn name_row(&self) -> Vec<Datum> {
+        vec![Datum::Int4(self.type_id), Datum::Int4(self.id), Datum::text(self.name)]
+    }
+
+    /// None for an event that is known not to have occurred.
+    fn totals_row(&self) -> Option<Vec<Datum>> {
+        let [count, time_us] = match self.totals {
+            Some(totals) if totals.count() == 0 => return None,
+            Some(totals) => [totals.count(), totals.time_us()].map(|total| Datum::Int8(total.cast_signed())),
+            None => [Datum::Null, Datum::Null],
+        };
+        Some(vec![Datum::Int4(self.type_id), Datum::Int4(self.id), count, time_us])
+    }
+}
+
+fn events() -> Vec<Event> {
+    let locks = LockTag::TYPE_NAMES.map(|name| (("Lock", name), LockManager::wait_totals(name)));
+    let others = Wait::ALL.map(|(wait, _)| (wait_names(wait), wait.totals()));
+    let mut events = Vec::new();
+    for (type_id, type_name) in WAIT_TYPES {
+        let of_type = locks.iter().chain(&others).filter(|((kind, _), _)| *kind == type_name);
+        events.extend(of_type.zip(type_id << 24..).map(|(&((_, name), totals), id)| Event {
+            type_id,
+            id,
+            name,
+            totals,
+        }));
+    }
+    events
+}
+
+/// The rows of `pg_stat_statements`. The columns that Aurora appends are not measured.
+fn statements(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let desc = outputs(env, call)?;
+    let measured = desc.position("storage_blks_read").unwrap_or(desc.len());
+    Ok(Box::new(extensions::statements(env, call, args)?.map(move |found| match found? {
+        Datum::Record(record) => {
+            let mut fields = record.fields.to_vec();
+            fields[measured..].fill(Datum::Null);
+            Ok(row(&desc, fields))
+        }
+        other => Ok(other),
+    })))
+}
