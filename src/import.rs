@@ -9,6 +9,7 @@ mod jobs;
 mod journal;
 mod large_objects;
 mod padding;
+mod rds;
 mod reference_systems;
 mod rehearsal;
 mod replication;
@@ -186,7 +187,7 @@ impl<'a> Import<'a> {
         journal.check_source(&identity)?;
         let schema = Schema::read(options, &mut source, &mut target, &journal)?;
         if journal.phase() == Phase::New {
-            refuse_problems(check::contents(&mut source, &schema)?)?;
+            refuse_problems(check::contents(&mut source, &mut target, &schema, &journal)?)?;
             if !exists {
                 database::create(options, &mut source, &mut target)?;
                 target = Connection::target(options)?;

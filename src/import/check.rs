@@ -87,7 +87,7 @@ pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
     match Schema::read(options, &mut source, &mut target, &journal) {
         Err(error) => findings.push(Finding::Problem(error.to_string())),
         Ok(schema) => {
-            findings.extend(contents(&mut source, &schema)?);
+            findings.extend(contents(&mut source, &mut target, &schema, &journal)?);
             findings.extend(rehearsal::run(
                 &mut Import::new(options, source, target, journal)?,
                 &schema,
@@ -164,22 +164,18 @@ fn version_advice(source: u32, target: u32) -> Option<String> {
 }
 
 /// What is not copied, or not followed.
-pub(super) fn contents(source: &mut Connection, schema: &Schema) -> Result<Vec<Finding>> {
+pub(super) fn contents(
+    source: &mut Connection,
+    target: &mut Connection,
+    schema: &Schema,
+    journal: &Journal,
+) -> Result<Vec<Finding>> {
     let mut notes = source.column(SOURCE_NOTES)?;
-    if !source.holds(roles::READS_PASSWORDS)? {
+    if !roles::reads_passwords(source)? {
         notes.push("the role may not read passwords; set them on the target with ALTER ROLE".into());
     }
-    let is_known = |name: &String| {
-        schema.excluded.contains(name) || schema.entries.iter().any(|entry| entry.name == *name)
-    };
-    let roles =
-        source.column("SELECT 'ROLE ' || rolname FROM pg_roles WHERE rolname !~ '^pg_' ORDER BY 1")?;
-    notes.extend(
-        roles
-            .iter()
-            .filter(|name| !is_known(name))
-            .map(|name| format!("{name} is on the target already, and stays as it is")),
-    );
+    notes.extend(super::rds::notes(source)?);
+    notes.extend(roles::notes(source, target, schema, journal)?);
     notes.extend(schema.excluded.iter().map(|name| format!("{name} is left out{}", schema.reason_for(name))));
     let mut probes = vec!["SELECT count(lo_get(oid, 0, 0)) FROM pg_largeobject_metadata".to_owned()];
     for table in tables::list(source, schema)? {

@@ -157,7 +157,7 @@ impl Import<'_> {
     /// Of roles and the database. Roles that only the target has are none of the import's business.
     pub(super) fn compare_properties(&mut self, schema: &Schema, report: &mut Report) -> Result<()> {
         let mut query = PROPERTIES.to_owned();
-        if self.source.holds(roles::READS_PASSWORDS)? && self.target.holds(roles::READS_PASSWORDS)? {
+        if roles::reads_passwords(&mut self.source)? && roles::reads_passwords(&mut self.target)? {
             query = format!("{query}; {PASSWORDS}");
         } else {
             report.lines.push("Not moved: the roles' passwords, which the role may not read".into());
@@ -165,7 +165,11 @@ impl Import<'_> {
         if self.source.major_version().min(self.target.major_version()) >= 15 {
             query = format!("{query}; {PARAMETER_PRIVILEGES}");
         }
-        let roles = BTreeSet::from_iter(self.source.column("SELECT rolname FROM pg_roles UNION SELECT ''")?);
+        let mut roles =
+            BTreeSet::from_iter(self.source.column("SELECT rolname FROM pg_roles UNION SELECT ''")?);
+        for role in super::rds::service_roles(&mut self.source)? {
+            roles.remove(&role);
+        }
         let read = |server: &mut Connection| -> Result<BTreeMap<String, String>> {
             let mut rows = server.rows(&query)?;
             rows.retain(|[role, name, _]| {

@@ -6,8 +6,10 @@
 
 use super::connection::Connection;
 use super::journal::{Journal, NAME_PREFIX, Phase, Record};
-use super::schema::{Entry, Stage};
+use super::rds::{IS_RDS, service_roles};
+use super::schema::{Entry, Schema, Stage};
 use crate::error::Result;
+use redoubt_catalog::RdsRole;
 use redoubt_commands::ddl::UNFINISHED_IMPORT as UNFINISHED;
 use redoubt_commands::remote::quoted;
 use redoubt_functions::quote_literal;
@@ -15,7 +17,6 @@ use redoubt_session::settings::split_identifiers;
 use redoubt_version::Behavior;
 use std::collections::BTreeMap;
 
-pub(super) const READS_PASSWORDS: &str = "has_table_privilege('pg_authid', 'SELECT')";
 /// Settings whose elements SET would quote again.
 const QUOTED_LISTS: &[&str] =
     &["search_path", "temp_tablespaces", "local_preload_libraries", "session_preload_libraries"];
@@ -40,6 +41,7 @@ pub(super) fn read(
 ) -> Result<Vec<Entry>> {
     let existing = target.column("SELECT rolname FROM pg_roles")?;
     let (definitions, by_grantor) = (definitions(source)?, target.has(Behavior::MembershipsByGrantor));
+    let (is_rds, passed_over) = (source.holds(IS_RDS)?, service_roles(source)?);
     // Later the source's roles may be locked, to stop its writers.
     let abandoned = match journal.phase() {
         Phase::New | Phase::Copying => abandoned(target, &definitions)?,
@@ -71,8 +73,11 @@ pub(super) fn read(
                 || sql.clone(),
                 |clearing| format!("{clearing} ALTER ROLE {name} {defaults} {attributes}"),
             );
-            let variant =
+            let mut variant =
                 format!("{making}; ALTER ROLE {name} SET {UNFINISHED} TO {}", quote_literal(database));
+            if is_rds && RdsRole::named(&role).is_some() {
+                variant += &format!("; ALTER ROLE {name} SET {} TO on", RdsRole::SETTING);
+            }
             let id = add("ROLE", &role, Stage::Definition, sql, Some(variant), Vec::new());
             ids.insert(role, id);
         }
@@ -80,14 +85,12 @@ pub(super) fn read(
     for [role, setting] in source.rows(SETTINGS)? {
         let setting = setting.split_once('=').filter(|(name, _)| *name != UNFINISHED);
         let Some((id, (name, value))) = ids.get(&role).zip(setting) else { continue };
-        let list = split_identifiers(value).filter(|list| QUOTED_LISTS.contains(&name) && !list.is_empty());
-        let values: Vec<_> =
-            list.unwrap_or_else(|| vec![value.into()]).iter().map(|value| quote_literal(value)).collect();
-        let sql = format!("ALTER ROLE {} SET {} TO {}", quoted(&role), quoted(name), values.join(", "));
+        let sql = set_statement(&role, name, value);
         add("ROLE SETTING", &format!("{role} {name}"), Stage::Privilege, sql, None, vec![*id]);
     }
     let mut memberships = source.rows(&MEMBERSHIPS.replace("$by_grantor", &by_grantor.to_string()))?;
     memberships.retain(|[role, member, _, _]| ids.contains_key(role) || ids.contains_key(member));
+    memberships.retain(|[role, member, _, _]| !passed_over.contains(role) && !passed_over.contains(member));
     let mut admins = BTreeMap::new();
     while !memberships.is_empty() {
         // A grantor needs ADMIN first. If the import does not give it that, the target's superuser grants.
@@ -110,6 +113,33 @@ pub(super) fn read(
         }
     }
     Ok(entries)
+}
+
+/// RDS closes `pg_authid` even to `pg_read_all_data`.
+pub(super) fn reads_passwords(server: &mut Connection) -> Result<bool> {
+    server.holds(&format!("has_table_privilege('pg_authid', 'SELECT') AND (current_setting('is_superuser')::bool OR NOT {IS_RDS})"))
+}
+
+/// What becomes of the source's roles that the target has already.
+pub(super) fn notes(
+    source: &mut Connection,
+    target: &mut Connection,
+    schema: &Schema,
+    journal: &Journal,
+) -> Result<Vec<String>> {
+    let (existing, mut notes) = (target.column("SELECT rolname FROM pg_roles")?, Vec::new());
+    for [role, ..] in definitions(source)?.iter().filter(|[role, ..]| existing.contains(role)) {
+        let name = format!("ROLE {role}");
+        if schema.excluded.contains(&name) || journal.has(Record::Created, &name) {
+            continue;
+        }
+        notes.push(if schema.entries.iter().any(|entry| entry.name == name) {
+            format!("{name} is taken over from an unfinished import, and gets the source's attributes, settings and memberships")
+        } else {
+            format!("{name} is on the target already, and stays as it is")
+        });
+    }
+    Ok(notes)
 }
 
 /// In the cutover's transaction: from now on no import changes the roles that this one has made, or that its database may
@@ -150,8 +180,9 @@ fn abandoned(target: &mut Connection, of_source: &[[String; 3]]) -> Result<BTree
 /// Names, what follows them in CREATE ROLE, and the defaults that this leaves unsaid.
 fn definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
     let (catalog, password) =
-        if source.holds(READS_PASSWORDS)? { ("pg_authid", "rolpassword") } else { ("pg_roles", "NULL") };
+        if reads_passwords(source)? { ("pg_authid", "rolpassword") } else { ("pg_roles", "NULL") };
     let lacks_password = if catalog == "pg_authid" { "rolpassword IS NULL" } else { "false" };
+    let passed_over = service_roles(source)?.join(",");
     source.rows(&format!(
         "SELECT rolname, concat_ws(' ', CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN NOT rolinherit THEN 'NOINHERIT' END,
             CASE WHEN rolcreaterole THEN 'CREATEROLE' END, CASE WHEN rolcreatedb THEN 'CREATEDB' END,
@@ -163,6 +194,13 @@ fn definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
             CASE WHEN NOT rolcreaterole THEN 'NOCREATEROLE' END, CASE WHEN NOT rolcreatedb THEN 'NOCREATEDB' END,
             CASE WHEN NOT rolcanlogin THEN 'NOLOGIN' END, CASE WHEN NOT rolreplication THEN 'NOREPLICATION' END,
             CASE WHEN NOT rolbypassrls THEN 'NOBYPASSRLS' END, CASE WHEN {lacks_password} THEN 'PASSWORD NULL' END)
-         FROM {catalog} WHERE rolname !~ '^pg_' ORDER BY 1"
+         FROM {catalog} WHERE rolname !~ '^pg_' AND rolname <> ALL ('{{{passed_over}}}') ORDER BY 1"
     ))
+}
+
+fn set_statement(role: &str, name: &str, value: &str) -> String {
+    let list = split_identifiers(value).filter(|list| QUOTED_LISTS.contains(&name) && !list.is_empty());
+    let values: Vec<_> =
+        list.unwrap_or_else(|| vec![value.into()]).iter().map(|value| quote_literal(value)).collect();
+    format!("ALTER ROLE {} SET {} TO {}", quoted(role), quoted(name), values.join(", "))
 }

@@ -90,7 +90,8 @@ impl Schema {
     ) -> Result<Schema> {
         let (unreadable, omitted): (Vec<_>, Vec<_>) =
             source.rows::<2>(check::UNREADABLE)?.into_iter().map(<(_, _)>::from).unzip();
-        let dumped = dump::read(options, version, &omitted)?;
+        let mut dumped = dump::read(options, version, &omitted)?;
+        super::rds::pass_over_service_roles(&mut dumped, source, target)?;
         let old_name = dumped.iter().find(|entry| entry.kind == "DATABASE").and_then(dropped_object);
         let renaming = [
             format!("{} ", old_name.ok_or("the dump names no database")?),

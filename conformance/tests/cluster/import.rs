@@ -4,6 +4,7 @@ mod accounting;
 mod comparing;
 mod postgis;
 mod random;
+mod rds;
 
 use crate::replication::Postgres;
 use crate::{Client, local, wait};

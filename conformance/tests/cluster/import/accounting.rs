@@ -307,8 +307,11 @@ fn a_second_try_makes_the_roles_of_the_first_anew() {
              REVOKE day FROM clerk; GRANT night TO clerk; COMMENT ON ROLE night IS 'late'",
         );
         target(&mut servers, "other");
-        servers.succeeds(&["--check"], &["ROLE shared is on the target already"]);
-        servers.succeeds(&["--cutover"], &["Not moved: ROLE SETTING shared work_mem"]);
+        servers.succeeds(&["--check"], &["ROLE shared is on the target already", "ROLE clerk is taken over"]);
+        servers.succeeds(
+            &["--cutover"],
+            &["ROLE clerk is taken over", "Not moved: ROLE SETTING shared work_mem"],
+        );
         new.check(ROLES, &old.run(ROLES));
     }
 }

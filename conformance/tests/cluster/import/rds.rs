@@ -1,0 +1,54 @@
+//! A PostgreSQL that is set up to look like Amazon RDS.
+
+use super::{LEFT_ON_SOURCE, Servers, uri};
+use crate::replication::{Postgres, wait_for};
+use crate::{Client, local};
+
+/// REPLICATION stands in for `rds_replication`, which means nothing to PostgreSQL.
+const SERVICE: &str = "
+    CREATE USER rdsadmin SUPERUSER; ALTER ROLE rdsadmin SET role = rdsadmin; ALTER ROLE rdsadmin IN DATABASE postgres SET work_mem = 99;
+    CREATE ROLE rdsrepladmin REPLICATION; CREATE USER rdstopmgr IN ROLE pg_monitor;
+    SET LOCAL ROLE rdsadmin; CREATE ROLE rds_ad; CREATE ROLE rds_iam; CREATE ROLE rds_password; CREATE ROLE rds_replication;
+    CREATE ROLE rds_superuser ROLE rdsadmin; CREATE USER master CREATEDB CREATEROLE REPLICATION IN ROLE rds_superuser;
+    GRANT pg_monitor, pg_read_all_data, pg_write_all_data, rds_password, rds_replication TO rds_superuser WITH ADMIN OPTION;
+    ALTER DATABASE postgres OWNER TO master; ALTER SCHEMA public OWNER TO rdsadmin; GRANT ALL ON SCHEMA public TO master;
+    CREATE EXTENSION pg_stat_statements; GRANT EXECUTE ON FUNCTION pg_stat_statements_reset TO rds_superuser;
+    ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO rds_superuser";
+const APPLICATION: &str = "
+    SET LOCAL ROLE master; CREATE USER app IN ROLE rds_iam; CREATE TABLE orders (id serial PRIMARY KEY);
+    GRANT SELECT ON orders TO app, rdstopmgr; INSERT INTO orders DEFAULT VALUES";
+const ROLES: &str = "SELECT string_agg(concat(rolname, rolconfig), ' ' ORDER BY rolname) FROM pg_roles WHERE rolname ~ '^rds'";
+
+#[test]
+fn the_administrator_imports_and_the_accounts_of_the_service_stay_behind() {
+    for version in ["--postgres-version=15", "--postgres-version=18"] {
+        let (mut servers, mut old, _) = Servers::of(Postgres::start(), version);
+        for sql in [SERVICE, "CREATE DATABASE rdsadmin OWNER rdsadmin", APPLICATION] {
+            old.run(sql);
+        }
+        servers.source = servers.source.replace("postgres@", "master@");
+        servers.target = uri(servers.redoubt.port, "shop");
+        servers.succeeds(
+            &["--check"],
+            &[
+                "passed over: rdsadmin, rdsrepladmin, rdstopmgr",
+                "ROLE app has rds_iam",
+                "may not read passwords",
+            ],
+        );
+        servers.succeeds(&[], &[]);
+        let mut new = Client::connect_at(local(servers.redoubt.port), "shop").expect("a session");
+        old.run("INSERT INTO orders DEFAULT VALUES");
+        wait_for(&mut new, "SELECT count(*) FROM orders", "2");
+        let report = servers.succeeds(&["--cutover"], &[]);
+        assert!(
+            !["rds", "Differs", "Only on", "Not compared"].iter().any(|word| report.contains(word)),
+            "{report}"
+        );
+        old.check(LEFT_ON_SOURCE, "");
+        let offered = ["iam", "password", "replication", "superuser"]
+            .map(|name| format!("rds_{name}{{redoubt.rds_role=on}}"));
+        new.check(ROLES, &format!("rds_ad {}", offered.join(" ")));
+        new.check("SET ROLE master; CREATE EXTENSION dblink; SET ROLE app; SELECT max(id) FROM orders", "2");
+    }
+}

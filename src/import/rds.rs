@@ -1,0 +1,78 @@
+//! A source on Amazon RDS or Aurora. The accounts of the service stay behind, and the roles that it offers keep their meaning.
+
+use super::connection::Connection;
+use super::dump::TocEntry;
+use crate::error::Result;
+
+/// A server that has only restored the roles of RDS lacks the database.
+pub(super) const IS_RDS: &str = "(EXISTS (SELECT FROM pg_database JOIN pg_roles r ON r.oid = datdba
+    WHERE datname = 'rdsadmin' AND rolname = 'rdsadmin' AND rolsuper))";
+
+/// The roles by which AWS runs the server. Other servers have none.
+pub(super) fn service_roles(server: &mut Connection) -> Result<Vec<String>> {
+    server.column(&format!(
+        "SELECT rolname FROM pg_roles WHERE {IS_RDS}
+         AND rolname IN ('rdsadmin', 'rdsproxyadmin', 'rdsrepladmin', 'rdstopmgr', 'rdswriteforwarduser') ORDER BY 1"
+    ))
+}
+
+/// For the check.
+pub(super) fn notes(source: &mut Connection) -> Result<Vec<String>> {
+    let roles = service_roles(source)?;
+    if roles.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut notes = vec![format!(
+        "the source is Amazon RDS; the service's own roles are passed over: {}",
+        roles.join(", ")
+    )];
+    notes.extend(source.column(
+        "SELECT format('ROLE %s has rds_iam; on the target that means a token of `redoubt ctl token`', pg_get_userbyid(member))
+         FROM pg_auth_members WHERE roleid = to_regrole('rds_iam') GROUP BY 1 ORDER BY 1",
+    )?);
+    Ok(notes)
+}
+
+/// Gives the objects of the service's roles to the target's first superuser, and removes their privileges and settings.
+pub(super) fn pass_over_service_roles(
+    dump: &mut Vec<TocEntry>,
+    source: &mut Connection,
+    target: &mut Connection,
+) -> Result<()> {
+    let roles = service_roles(source)?;
+    if roles.is_empty() {
+        return Ok(());
+    }
+    let [superuser] = target.row("SELECT rolname FROM pg_roles WHERE oid = 10")?;
+    dump.retain_mut(|entry| {
+        let is_theirs = roles.contains(&entry.owner);
+        if is_theirs {
+            entry.owner.clone_from(&superuser);
+        }
+        match &*entry.kind {
+            "DEFAULT ACL" if is_theirs => false,
+            "ACL" | "DEFAULT ACL" | "DATABASE PROPERTIES" => {
+                entry.create = without_roles(&entry.create, &roles);
+                !entry.create.is_empty()
+            }
+            _ => true,
+        }
+    });
+    Ok(())
+}
+
+/// pg_dump names one role in a statement. What does not parse is left for the target to refuse.
+fn without_roles(sql: &str, roles: &[String]) -> String {
+    let Ok(statements) = redoubt_sql::parse(sql) else { return sql.into() };
+    let is_about = |text: &str, role: &String| {
+        let text = text.trim_end_matches(" WITH GRANT OPTION");
+        text.starts_with(&format!("ALTER ROLE {role} "))
+            || ["TO", "FROM", "AUTHORIZATION"].iter().any(|word| text.ends_with(&format!(" {word} {role}")))
+    };
+    let texts =
+        statements.iter().map(|statement| sql[statement.text_range.clone()].trim().trim_end_matches(';'));
+    texts
+        .filter(|text| !roles.iter().any(|role| is_about(text, role)))
+        .flat_map(|text| [text, ";\n"])
+        .collect()
+}
