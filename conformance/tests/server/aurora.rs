@@ -60,7 +60,12 @@ const OWN_FUNCTIONS: &[(&str, &str)] = &[
     ("SELECT aurora_version(), pg_catalog.aurora_version() ~ '^1', 'aurora_version'::regproc::oid > 16383", "own|t|t"),
     ("SELECT pg_get_viewdef('built_in') ~ 'pg_catalog.aurora_version'", "t"),
     ("DROP FUNCTION aurora_version; SELECT aurora_version() ~ '^1'", "t"),
-    ("CREATE FUNCTION pg_catalog.aurora_version() RETURNS int RETURN 7; SELECT aurora_version(), * FROM built_in", "7|t"),
+    ("CREATE EXTENSION own SCHEMA pg_catalog; SELECT aurora_version(), * FROM built_in", "7|t"),
+];
+
+const OWN_EXTENSION: [(&str, &str); 2] = [
+    ("own.control", "default_version = 1"),
+    ("own--1.sql", "CREATE FUNCTION aurora_version() RETURNS int RETURN 7"),
 ];
 
 #[test]
@@ -75,6 +80,11 @@ fn monitors_get_figures_or_null_and_own_functions_come_first() {
         server.psql("CREATE USER agent; CREATE EXTENSION aurora_stat_utils");
         server.psql("BEGIN; SELECT pg_advisory_xact_lock(1); PREPARE TRANSACTION 'holder'");
         check(&server, "agent", MONITORING);
+        let files = scratch_dir("extension");
+        for (name, text) in OWN_EXTENSION {
+            std::fs::write(files.join(name), text).expect("written");
+        }
+        server.psql(&format!("ALTER ROLE postgres SET redoubt.extension_path = '{}'", files.display()));
         check(&server, "postgres", OWN_FUNCTIONS);
     }
 }
