@@ -41,7 +41,7 @@ pub(super) fn read(
 ) -> Result<Vec<Entry>> {
     let existing = target.column("SELECT rolname FROM pg_roles")?;
     let (definitions, by_grantor) = (definitions(source)?, target.has(Behavior::MembershipsByGrantor));
-    let (is_rds, passed_over) = (source.holds(IS_RDS)?, service_roles(source)?);
+    let is_rds = source.holds(IS_RDS)?;
     // Later the source's roles may be locked, to stop its writers.
     let abandoned = match journal.phase() {
         Phase::New | Phase::Copying => abandoned(target, &definitions)?,
@@ -88,9 +88,8 @@ pub(super) fn read(
         let sql = set_statement(&role, name, value);
         add("ROLE SETTING", &format!("{role} {name}"), Stage::Privilege, sql, None, vec![*id]);
     }
-    let mut memberships = source.rows(&MEMBERSHIPS.replace("$by_grantor", &by_grantor.to_string()))?;
+    let mut memberships = memberships(source, by_grantor)?;
     memberships.retain(|[role, member, _, _]| ids.contains_key(role) || ids.contains_key(member));
-    memberships.retain(|[role, member, _, _]| !passed_over.contains(role) && !passed_over.contains(member));
     let mut admins = BTreeMap::new();
     while !memberships.is_empty() {
         // A grantor needs ADMIN first. If the import does not give it that, the target's superuser grants.
@@ -203,4 +202,12 @@ fn set_statement(role: &str, name: &str, value: &str) -> String {
     let values: Vec<_> =
         list.unwrap_or_else(|| vec![value.into()]).iter().map(|value| quote_literal(value)).collect();
     format!("ALTER ROLE {} SET {} TO {}", quoted(role), quoted(name), values.join(", "))
+}
+
+/// Role, member, grantor and options.
+fn memberships(source: &mut Connection, by_grantor: bool) -> Result<Vec<[String; 4]>> {
+    let passed_over = service_roles(source)?;
+    let mut rows = source.rows(&MEMBERSHIPS.replace("$by_grantor", &by_grantor.to_string()))?;
+    rows.retain(|[role, member, _, _]| !passed_over.contains(role) && !passed_over.contains(member));
+    Ok(rows)
 }

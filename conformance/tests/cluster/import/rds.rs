@@ -42,7 +42,7 @@ fn the_administrator_imports_and_the_accounts_of_the_service_stay_behind() {
         wait_for(&mut new, "SELECT count(*) FROM orders", "2");
         let report = servers.succeeds(&["--cutover"], &[]);
         assert!(
-            !["rds", "Differs", "Only on", "Not compared"].iter().any(|word| report.contains(word)),
+            ![" rds", "Differs", "Only on", "Not compared"].iter().any(|word| report.contains(word)),
             "{report}"
         );
         old.check(LEFT_ON_SOURCE, "");
