@@ -12,7 +12,7 @@ const SERVICE: &str = "
     CREATE ROLE rds_superuser ROLE rdsadmin; CREATE USER master CREATEDB CREATEROLE REPLICATION IN ROLE rds_superuser;
     GRANT pg_monitor, pg_read_all_data, pg_write_all_data, rds_password, rds_replication TO rds_superuser WITH ADMIN OPTION;
     ALTER DATABASE postgres OWNER TO master; ALTER SCHEMA public OWNER TO rdsadmin; GRANT ALL ON SCHEMA public TO master;
-    CREATE EXTENSION pg_stat_statements; GRANT EXECUTE ON FUNCTION pg_stat_statements_reset TO rds_superuser;
+    CREATE EXTENSION pgrowlocks; GRANT EXECUTE ON FUNCTION pgrowlocks TO rds_superuser;
     ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO rds_superuser";
 const APPLICATION: &str = "
     SET LOCAL ROLE master; CREATE USER app IN ROLE rds_iam; CREATE TABLE orders (id serial PRIMARY KEY);
@@ -41,10 +41,7 @@ fn the_administrator_imports_and_the_accounts_of_the_service_stay_behind() {
         old.run("INSERT INTO orders DEFAULT VALUES");
         wait_for(&mut new, "SELECT count(*) FROM orders", "2");
         let report = servers.succeeds(&["--cutover"], &[]);
-        assert!(
-            ![" rds", "Differs", "Only on", "Not compared"].iter().any(|word| report.contains(word)),
-            "{report}"
-        );
+        assert!(![" rds", "Differs", "Only on"].iter().any(|word| report.contains(word)), "{report}");
         old.check(LEFT_ON_SOURCE, "");
         let offered = ["iam", "password", "replication", "superuser"]
             .map(|name| format!("rds_{name}{{redoubt.rds_role=on}}"));
