@@ -9,7 +9,7 @@ use redoubt_commands::ddl::database_lock;
 use redoubt_commands::scram::{KEY_BYTES, Verifier};
 use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
 use redoubt_functions::{Datum, Oid, timestamp};
-use redoubt_statement::settings::{Parameter, Settings, Source};
+use redoubt_statement::settings::{Context, Parameter, Settings, Source};
 use redoubt_txn::{Backend, Isolation, LockMode, LockWait, Txn};
 use std::sync::Arc;
 
@@ -37,7 +37,12 @@ impl Found {
         for (source, assignments) in &self.kept {
             for assignment in assignments {
                 let Some((name, value)) = assignment.split_once('=') else { continue };
-                if !roles.take(name, value, *source)
+                // An earlier release may have stored a parameter of the whole server as a custom one.
+                let is_the_servers = Parameter::by_name(name).is_some_and(|known| {
+                    matches!(known.definition().context, Context::Postmaster | Context::Sighup)
+                });
+                if !is_the_servers
+                    && !roles.take(name, value, *source)
                     && let Err(error) = settings.set_base(name, value, *source)
                 {
                     warnings.push(PgError::report(

@@ -44,7 +44,7 @@ fn the_administrator_imports_and_the_accounts_of_the_service_stay_behind() {
         assert!(![" rds", "Differs", "Only on"].iter().any(|word| report.contains(word)), "{report}");
         old.check(LEFT_ON_SOURCE, "");
         let offered = ["iam", "password", "replication", "superuser"]
-            .map(|name| format!("rds_{name}{{redoubt.rds_role=on}}"));
+            .map(|name| format!("rds_{name}{{redoubt_rds_role=on}}"));
         new.check(ROLES, &format!("rds_ad {}", offered.join(" ")));
         new.check("SET ROLE master; CREATE EXTENSION dblink; SET ROLE app; SELECT max(id) FROM orders", "2");
     }

@@ -54,7 +54,7 @@ const OUT_OF_REACH: &[&str] = &[
     "DROP ROLE rds_superuser",
     "ALTER ROLE rds_superuser RENAME TO other",
     "SET ROLE rds_superuser; ALTER ROLE rds_superuser RESET ALL",
-    "ALTER ROLE app SET redoubt.rds_role = on",
+    "ALTER ROLE app SET redoubt_rds_role = on",
     "TABLE pg_authid",
     "TABLE pg_shadow",
     "TABLE pg_statistic",
@@ -116,6 +116,13 @@ fn own_roles_of_these_names_gain_nothing_and_dumps_keep_the_difference() {
         &[
             ("SELECT rolname FROM pg_roles WHERE rolname ~ 'rds'", ""),
             ("GRANT rds_superuser TO maker", "42704"),
+            ("ALTER ROLE maker SET \"redoubt.extension_path=a\" = b", "42602"),
+            (
+                "BEGIN; CREATE ROLE rds_superuser ROLE maker; ALTER ROLE rds_superuser SET redoubt.rds_role = on",
+                "",
+            ),
+            ("GRANT pg_read_all_data TO maker; SELECT count(*) > 0 FROM pg_authid", "t"),
+            ("SET log_statement = ddl", DENIED),
         ],
     );
     server.psql("CREATE ROLE rds_superuser; GRANT rds_superuser, rds_replication TO app");
@@ -130,7 +137,7 @@ fn own_roles_of_these_names_gain_nothing_and_dumps_keep_the_difference() {
             "app",
             &[("CREATE ROLE other", DENIED), ("SET log_statement = ddl", DENIED), (SLOT, "s")],
         );
-        server.psql("ALTER ROLE rds_superuser SET redoubt.rds_role = on");
+        server.psql("ALTER ROLE rds_superuser SET redoubt_rds_role = on");
         check(&server, "app", &[("CREATE ROLE other", "")]);
     }
 }

@@ -49,8 +49,9 @@ pub enum RdsRole {
 impl RdsRole {
     /// All of them.
     pub const ALL: [RdsRole; 4] = [Self::Superuser, Self::Replication, Self::Password, Self::Iam];
-    /// What tells such a role from a user's own of the same name.
-    pub const SETTING: &str = "redoubt.rds_role";
+    /// What tells such a role from a user's own of the same name. It has no dot: any role can store a name with one
+    /// on a server that does not know it, and an upgrade, a dump or an import would bring that here.
+    pub const SETTING: &str = "redoubt_rds_role";
 
     /// Its name in SQL.
     pub fn name(self) -> &'static str {

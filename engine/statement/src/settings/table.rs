@@ -377,7 +377,7 @@ parameters! {
     SubscriptionSettings "redoubt.subscription_settings" Kind::Text, "", Superuser, [SuperuserOnly], "Redoubt", "Settings of subscriptions' workers, as JSON: an object of names and values for each subscription.";
     TailSegments "redoubt.tail_segments" Kind::Bool, "on", Postmaster, [], "Redoubt", "Whether a new volume on node processes keeps its page images on three of the six.";
     Prewarm "redoubt.prewarm" Kind::Bool, "on", Postmaster, [], "Redoubt", "Whether a server that starts fetches the pages that it had cached before.";
-    RdsRole "redoubt.rds_role" Kind::Bool, "off", Superuser, [], "Redoubt", "Stored by ALTER ROLE, it gives rds_superuser, rds_replication, rds_password or rds_iam its meaning on Amazon RDS.";
+    RdsRole "redoubt_rds_role" Kind::Bool, "off", Superuser, [NoShowAll], "Redoubt", "Stored by ALTER ROLE, it gives rds_superuser, rds_replication, rds_password or rds_iam its meaning on Amazon RDS.";
     ReadConsistency "redoubt.read_consistency" Kind::Enum(&["eventual", "session"]), "eventual", User, [], "Redoubt", "Whether a transaction on a reader first waits for all commits acknowledged before it.";
     ReaderConnections "redoubt.reader_connections" Kind::Int(1, MAX_INT, Unit::None), "50", Postmaster, [], "Redoubt", "Connections for each reader above which another is started.";
     ReaderTimeout "redoubt.reader_timeout_s" Kind::Int(1, 3600, Unit::S), "10", Postmaster, [], "Redoubt", "How long the writer keeps rows and records for a silent reader.";

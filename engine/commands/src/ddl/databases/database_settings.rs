@@ -127,6 +127,13 @@ pub(crate) fn changed_settings_list(
             return Err(PgError::new(code::SYNTAX_ERROR, message));
         }
     };
+    if name.contains('=') {
+        // It would be read back as the parameter before the sign, which the role may have no right to set.
+        return Err(PgError::new(
+            code::INVALID_NAME,
+            format!("invalid configuration parameter name \"{name}\""),
+        ));
+    }
     tx.settings.check_may_set(name, tx.may_set_restricted(name)?)?;
     let known = Parameter::by_name(name);
     if let Some(value) = &value {
