@@ -48,6 +48,8 @@ const OUT_OF_REACH: &[&str] = &[
     "GRANT operators TO app",
     "GRANT exporter TO app",
     "GRANT tuner TO app",
+    "GRANT pooler TO app",
+    "GRANT packager TO app",
     "ALTER ROLE postgres PASSWORD 'x'",
     "ALTER ROLE operators LOGIN",
     "ALTER ROLE operators SET search_path = public",
@@ -82,6 +84,8 @@ fn an_administrator_runs_the_cluster_but_reaches_no_file_or_superuser() {
             "CREATE USER admin; GRANT rds_superuser TO admin; ALTER DATABASE postgres OWNER TO admin;
              CREATE TABLE orders (n int); CREATE ROLE older; CREATE ROLE operators NOINHERIT IN ROLE postgres;
              CREATE ROLE exporter; GRANT EXECUTE ON FUNCTION lo_export TO exporter;
+             CREATE ROLE pooler; GRANT SELECT ON pg_shadow TO pooler;
+             CREATE ROLE packager; GRANT SET ON PARAMETER redoubt.extension_path TO packager;
              CREATE ROLE tuner; GRANT ALTER SYSTEM ON PARAMETER ssl_key_file TO tuner",
         );
         check(&server, "admin", ADMINISTRATION);
@@ -92,7 +96,11 @@ fn an_administrator_runs_the_cluster_but_reaches_no_file_or_superuser() {
         }
         let without_password =
             "CREATE SUBSCRIPTION t CONNECTION 'user=postgres' PUBLICATION p WITH (connect = false)";
-        check(&server, "admin", &[(without_password, "2F003")]);
+        let with_key = format!(
+            "CREATE SUBSCRIPTION t CONNECTION 'host=127.0.0.1 port={} password=p sslkey=k' PUBLICATION p",
+            server.port
+        );
+        check(&server, "admin", &[(without_password, "2F003"), (&with_key, DENIED)]);
         let password = "ALTER ROLE CURRENT_USER PASSWORD 'new'";
         let refused = [
             SLOT,
@@ -140,6 +148,19 @@ fn own_roles_of_these_names_gain_nothing_and_dumps_keep_the_difference() {
         server.psql("ALTER ROLE rds_superuser SET redoubt_rds_role = on");
         check(&server, "app", &[("CREATE ROLE other", "")]);
     }
+}
+
+#[test]
+fn the_schema_of_an_administrators_extension_cannot_be_exchanged() {
+    let server = start(15, &["-cmax_prepared_transactions=1"]);
+    server.psql("CREATE USER admin IN ROLE rds_superuser; ALTER DATABASE postgres OWNER TO admin");
+    let cases = [
+        ("CREATE SCHEMA own; CREATE SCHEMA postgres; CREATE SCHEMA \"$user\"", ""),
+        ("CREATE EXTENSION sslinfo SCHEMA \"$user\"", DENIED),
+        ("BEGIN; CREATE EXTENSION sslinfo SCHEMA own; PREPARE TRANSACTION 'installing'", ""),
+        ("SET lock_timeout = 30; ALTER SCHEMA own RENAME TO other", "55P03"),
+    ];
+    check(&server, "admin", &cases);
 }
 
 #[test]

@@ -19,6 +19,10 @@ use std::borrow::Cow;
 const FILE_ROLES: [Oid; 3] = [4569, 4570, 4571];
 const FILE_FUNCTIONS: [&str; 6] =
     ["lo_export", "lo_import", "pg_ls_dir", "pg_read_binary_file", "pg_read_file", "pg_stat_file"];
+const PATH_PARAMETERS: [&str; 4] =
+    ["extension_control_path", "extension_destdir", "redoubt.extension_path", "redoubt.tsearch_data"];
+const PASSWORD_CATALOGS: [&str; 5] =
+    ["pg_authid", "pg_shadow", "pg_statistic", "pg_subscription", "pg_user_mapping"];
 /// The functions that are closed to PUBLIC and open to administrators, by the beginnings of their symbols.
 const ADMINISTRATIVE_SYMBOLS: [&str; 10] = [
     "amcheck:",
@@ -154,20 +158,25 @@ impl CatalogView<'_> {
         for row in
             self.probe::<PgShdepend>(index::SHDEPEND_REFERENCE, &[class::ROLE, role].map(Datum::Oid))?
         {
-            if row.classid == class::PROC
-                && is_built_in(row.objid)
-                && self
+            let reaches = match row.classid {
+                _ if !is_built_in(row.objid) => false,
+                class::PROC => self
                     .proc_by_oid(row.objid)?
-                    .is_some_and(|function| FILE_FUNCTIONS.contains(&&*function.proname))
-            {
+                    .is_some_and(|function| FILE_FUNCTIONS.contains(&&*function.proname)),
+                class::RELATION => self
+                    .relation_by_oid(row.objid)?
+                    .is_some_and(|catalog| PASSWORD_CATALOGS.contains(&&*catalog.name)),
+                _ => false,
+            };
+            if reaches {
                 return Ok(true);
             }
         }
-        let mut lists = self.scan::<PgParameterAcl>()?.into_iter().filter_map(|row| row.paracl);
-        Ok(lists.any(|acl| {
-            acl.0
-                .iter()
-                .any(|item| item.grantee == role && item.privileges.contains(Privileges::ALTER_SYSTEM))
+        Ok(self.scan::<PgParameterAcl>()?.iter().any(|row| {
+            let mut own = row.paracl.iter().flat_map(|acl| &acl.0).filter(|item| item.grantee == role);
+            own.any(|item| {
+                item.privileges.contains(Privileges::ALTER_SYSTEM) || PATH_PARAMETERS.contains(&&*row.parname)
+            })
         }))
     }
 }

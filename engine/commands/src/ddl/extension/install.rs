@@ -45,8 +45,7 @@ impl Installation<'_> {
         let scope = StatementScope::current(self.tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
         if !control.trusted && self.is_for_administrator(package, &control)? {
-            // A superuser is to look the schema up by name. Writing its row keeps its owner from exchanging it meanwhile.
-            ddl.change::<PgNamespace>(NAMESPACE_OID, schema, |_| ())?;
+            hold_schema(ddl, schema)?;
         }
         if let Source::Declared(extension) = package.source {
             install_declared(
@@ -204,6 +203,17 @@ impl Installation<'_> {
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
             .hint(format!("Must {needed} to {verb} this extension.")))
     }
+}
+
+/// A superuser is to look the schema up by name. Writing its row keeps its owner from exchanging it meanwhile.
+fn hold_schema(ddl: Ddl<'_>, schema: Oid) -> PgResult<()> {
+    ddl.change::<PgNamespace>(NAMESPACE_OID, schema, |_| ())?;
+    // In a search path, this name stands for another schema.
+    if &*ddl.view().row_by_oid::<PgNamespace>(schema)?.nspname == "$user" {
+        let message = "must be superuser to create this extension in schema \"$user\"";
+        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+    }
+    Ok(())
 }
 
 fn wanted_version<'a>(package: &'a Package, asked: Option<&'a str>) -> PgResult<&'a str> {

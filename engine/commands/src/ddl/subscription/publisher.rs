@@ -24,19 +24,22 @@ pub fn connect(tx: Transaction<'_>, row: &PgSubscription, owner_is_superuser: bo
     if row.subtwophasestate != 'd' {
         return Err(PgError::unsupported("a subscription with two_phase"));
     }
+    let info = connection_info(row, owner_is_superuser)?;
+    if needs_password(row, owner_is_superuser)
+        && info.get("sslcert").or(info.get("sslkey")).is_some()
+        && StatementScope::latest(tx)?.catalog().has_administrators()?
+    {
+        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "sslcert and sslkey are superuser-only"));
+    }
     let parameters = [("replication", "database"), ("application_name", &*row.subname)];
-    let remote =
-        Remote::connect(tx, &connection_info(row, owner_is_superuser)?, &parameters).map_err(|error| {
-            if error.code() != code::CONNECTION_FAILURE {
-                return error;
-            }
-            let who = Behavior::ConnectErrorNamesSubscription
-                .choose(format!("subscription \"{}\" ", row.subname), String::new());
-            PgError::new(
-                error.code(),
-                format!("{who}could not connect to the publisher: {}", error.message()),
-            )
-        })?;
+    let remote = Remote::connect(tx, &info, &parameters).map_err(|error| {
+        if error.code() != code::CONNECTION_FAILURE {
+            return error;
+        }
+        let who = Behavior::ConnectErrorNamesSubscription
+            .choose(format!("subscription \"{}\" ", row.subname), String::new());
+        PgError::new(error.code(), format!("{who}could not connect to the publisher: {}", error.message()))
+    })?;
     if needs_password(row, owner_is_superuser) && !remote.used_password {
         return Err(password_required()
             .detail("Non-superuser cannot connect if the server does not request a password."));
