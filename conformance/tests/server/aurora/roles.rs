@@ -111,6 +111,13 @@ fn an_administrator_runs_the_cluster_but_reaches_no_file_or_superuser() {
         ];
         check(&server, "deputy", &refused.map(|sql| (sql, DENIED)));
         check(&server, "second", &[(SLOT, "s"), (password, "")]);
+        let endings = [
+            "DROP ROLE rds_superuser",
+            "ALTER ROLE rds_superuser RENAME TO other",
+            "ALTER ROLE rds_superuser RESET ALL",
+        ];
+        check(&server, "postgres", &endings.map(|sql| (sql, "2BP01")));
+        check(&server, "postgres", &[("DROP EVENT TRIGGER note; ALTER ROLE rds_superuser RESET ALL", "")]);
     }
 }
 

@@ -14,6 +14,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, parse_bool};
 use redoubt_version::is_built_in;
 use std::borrow::Cow;
+use std::sync::Arc;
 
 /// `pg_read_server_files`, `pg_write_server_files` and `pg_execute_server_program`.
 const FILE_ROLES: [Oid; 3] = [4569, 4570, 4571];
@@ -67,6 +68,12 @@ impl RdsRole {
         }
     }
 
+    /// Whether a list of `name=value` turns [`Self::SETTING`] on.
+    pub fn is_set_in(list: &[Arc<str>]) -> bool {
+        let mut settings = list.iter().filter_map(|one| one.split_once('='));
+        settings.any(|(name, value)| name == Self::SETTING && parse_bool(value) == Some(true))
+    }
+
     /// The one of this name.
     pub fn named(name: &str) -> Option<RdsRole> {
         Self::ALL.into_iter().find(|role| role.name() == name)
@@ -83,9 +90,7 @@ impl CatalogView<'_> {
     /// Whether [`RdsRole::SETTING`] is on for a role, in all databases.
     pub fn has_rds_setting(&self, role: Oid) -> PgResult<bool> {
         let rows: Vec<PgDbRoleSetting> = self.probe(index::DB_ROLE_SETTING, &[0, role].map(Datum::Oid))?;
-        let mut settings =
-            rows.iter().flat_map(|row| row.setconfig.iter().flatten()).filter_map(|one| one.split_once('='));
-        Ok(settings.any(|(name, value)| name == RdsRole::SETTING && parse_bool(value) == Some(true)))
+        Ok(rows.iter().flat_map(|row| &row.setconfig).any(|list| RdsRole::is_set_in(list)))
     }
 
     /// Whether the cluster has `rds_superuser`.

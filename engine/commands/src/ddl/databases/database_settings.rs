@@ -3,6 +3,7 @@
 use super::database::{check_database_owner, lock_database, no_database};
 use crate::ddl::roles::role::{denied, may_create_roles, role_oid};
 use crate::options::setting_text;
+use redoubt_catalog::RdsRole;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::PgDbRoleSetting;
@@ -94,6 +95,9 @@ fn keep_setting(
     let rows: Vec<PgDbRoleSetting> = scope.catalog().probe(index::DB_ROLE_SETTING, &key)?;
     let kept = rows.into_iter().find_map(|row| row.setconfig).unwrap_or_default();
     let kept = changed_settings_list(scope.tx, kept, setting)?;
+    if database == 0 && !RdsRole::is_set_in(&kept) {
+        crate::ddl::roles::rds_roles::check_may_lose_meaning(scope, role)?;
+    }
     Ddl::new(scope.store(), &scope.path).set_settings(database, role, &kept)
 }
 

@@ -5,8 +5,8 @@ use super::role::{BOOTSTRAP_SUPERUSER, denied};
 use redoubt_catalog::RdsRole;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, NewRole, ObjectAddress, class};
-use redoubt_catalog::rows::{PgAuthid, PgNamespace, PgProc};
-use redoubt_error::{PgResult, code};
+use redoubt_catalog::rows::{PgAuthid, PgNamespace, PgProc, PgShdepend};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{
     AlterDefaultPrivileges, AlterTableCommand, RoleOptionKind, RoleSpec, UtilityStatement,
@@ -82,6 +82,25 @@ pub(super) fn check_may_change(scope: &StatementScope<'_>, role: &PgAuthid, verb
         return Err(denied_to(&format!("{verb} role \"{}\"", role.rolname), &who_may));
     }
     if role.oid == scope.facts().user_oid() { Ok(()) } else { check_gains_nothing(scope, role.oid, verb) }
+}
+
+/// Before a role is dropped, renamed or left without [`RdsRole::SETTING`]. Only `rds_superuser` keeps administrators' event
+/// triggers from firing for superusers.
+pub(crate) fn check_may_lose_meaning(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
+    let catalog = scope.catalog();
+    if catalog.rds_role(RdsRole::Superuser)? != Some(role) {
+        return Ok(());
+    }
+    for row in catalog.scan::<PgShdepend>()? {
+        if row.classid == class::EVENT_TRIGGER && !catalog.is_superuser(row.refobjid)? {
+            let owner = scope.tx.role_name(scope, row.refobjid)?;
+            let message =
+                format!("role \"rds_superuser\" is needed while role \"{owner}\" owns an event trigger");
+            return Err(PgError::new(code::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .hint("Drop the event trigger first. It would fire for superusers."));
+        }
+    }
+    Ok(())
 }
 
 /// For PASSWORD and VALID UNTIL, and for RENAME TO, which may clear a password.

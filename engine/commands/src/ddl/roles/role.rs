@@ -262,6 +262,7 @@ pub fn drop_roles(tx: Transaction<'_>, roles: &[RoleSpec], if_exists: bool) -> P
         if row.rolsuper && !tx.facts.superuser() {
             return Err(denied("must be superuser to drop superusers".into()));
         }
+        rds_roles::check_may_lose_meaning(&scope, row.oid)?;
         role_grants::lock_role(tx, row.oid, redoubt_txn::LockMode::AccessExclusive)?;
         let scope = StatementScope::current(tx)?;
         if !Behavior::MembershipsByGrantor.is_on() {
@@ -297,6 +298,7 @@ pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str
         return Err(denied("permission denied to rename role".into()));
     }
     rds_roles::check_may_change_passwords(scope)?;
+    rds_roles::check_may_lose_meaning(scope, row.oid)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.rename_role(row.oid, new_name)?;
     // An MD5 hash has the name in it.
