@@ -178,7 +178,7 @@ impl CatalogView<'_> {
             }
         }
         Ok(self.scan::<PgParameterAcl>()?.iter().any(|row| {
-            let mut own = row.paracl.iter().flat_map(|acl| &acl.0).filter(|item| item.grantee == role);
+            let mut own = row.paracl.iter().flat_map(|acl| acl.0.iter()).filter(|item| item.grantee == role);
             own.any(|item| {
                 item.privileges.contains(Privileges::ALTER_SYSTEM) || PATH_PARAMETERS.contains(&&*row.parname)
             })

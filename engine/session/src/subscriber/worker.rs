@@ -105,6 +105,8 @@ fn work(
     };
     session.commit()?;
     let mut remote = subscription::connect(session.tx(), row, definition.owner_is_superuser)?;
+    // Checking the owner's privileges may have begun a transaction.
+    session.commit()?;
     if session.txns().is_origin_branched(row.oid) {
         *is_copying = Some(false);
         return branch::resume(session, &mut remote, row);

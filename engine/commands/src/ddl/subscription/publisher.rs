@@ -27,7 +27,11 @@ pub fn connect(tx: Transaction<'_>, row: &PgSubscription, owner_is_superuser: bo
     let info = connection_info(row, owner_is_superuser)?;
     if needs_password(row, owner_is_superuser)
         && info.get("sslcert").or(info.get("sslkey")).is_some()
-        && StatementScope::latest(tx)?.catalog().has_administrators()?
+        && tx
+            .ensure_transaction()
+            .and_then(|()| StatementScope::latest(tx))?
+            .catalog()
+            .has_administrators()?
     {
         return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, "sslcert and sslkey are superuser-only"));
     }
