@@ -18,6 +18,11 @@ const INTERNAL_LANGUAGE: Oid = 12;
 /// `pg_language.oid` of `c`.
 const C_LANGUAGE: Oid = 13;
 
+/// Earlier releases let any role declare an argument as `unknown`, and so take the calls that are meant for a built-in function.
+fn captures_literals(proc: &PgProc) -> bool {
+    ![INTERNAL_LANGUAGE, C_LANGUAGE].contains(&proc.prolang) && proc.proargtypes.contains(&types::UNKNOWN)
+}
+
 /// A function found, with how the actual arguments map to its parameters.
 #[derive(Clone, Debug)]
 pub(crate) struct Match {
@@ -280,7 +285,7 @@ impl Analyzer<'_> {
             {
                 continue;
             }
-            for proc in procs.iter().filter(|proc| proc.pronamespace == schema) {
+            for proc in procs.iter().filter(|proc| proc.pronamespace == schema && !captures_literals(proc)) {
                 let Some(candidate) = arrange(proc, actual.len(), names, variadic) else { continue };
                 // The same declared types earlier in the path, or without VARIADIC, win.
                 match found.iter_mut().find(|other| other.args == candidate.args) {

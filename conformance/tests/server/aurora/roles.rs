@@ -158,11 +158,14 @@ fn own_roles_of_these_names_gain_nothing_and_dumps_keep_the_difference() {
 }
 
 #[test]
-fn the_schema_of_an_administrators_extension_cannot_be_exchanged() {
+fn an_administrator_gets_no_code_into_an_extensions_script() {
     let server = start(15, &["-cmax_prepared_transactions=1"]);
     server.psql("CREATE USER admin IN ROLE rds_superuser; ALTER DATABASE postgres OWNER TO admin");
     let cases = [
         ("CREATE SCHEMA own; CREATE SCHEMA postgres; CREATE SCHEMA \"$user\"", ""),
+        ("SET check_function_bodies = off", ""),
+        ("CREATE FUNCTION strpos(text, unknown) RETURNS int LANGUAGE sql AS 'SELECT 1'", "42P13"),
+        ("CREATE FUNCTION strpos(text, unknown) RETURNS int LANGUAGE plpgsql AS ''", "0A000"),
         ("CREATE EXTENSION sslinfo SCHEMA \"$user\"", DENIED),
         ("BEGIN; CREATE EXTENSION sslinfo SCHEMA own; PREPARE TRANSACTION 'installing'", ""),
         ("SET lock_timeout = 30; ALTER SCHEMA own RENAME TO other", "55P03"),

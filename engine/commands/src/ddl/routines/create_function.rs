@@ -88,7 +88,10 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
     let mut referenced = parameters.referenced;
     referenced.extend(body.referenced);
     ddl.create_function(&NewFunction { row: row.clone(), aggregate: None, referenced }, replaced)?;
-    if (is_plpgsql || language.oid == SQL_LANGUAGE) && tx.settings.bool(Parameter::CheckFunctionBodies) {
+    // The check refuses `unknown`, by which a function would match a literal better than a built-in one does.
+    let is_checked =
+        tx.settings.bool(Parameter::CheckFunctionBodies) || row.proargtypes.contains(&types::UNKNOWN);
+    if (is_plpgsql || language.oid == SQL_LANGUAGE) && is_checked {
         let offset = options.body_begins;
         let checked = redoubt_routines::routine::with_settings_of(tx, &row, || {
             // The body may call the function itself.
