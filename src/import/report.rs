@@ -54,7 +54,7 @@ const PROPERTIES: &str = "
     SELECT rolname, concat(CASE setrole WHEN 0 THEN 'SETTING ' ELSE 'ROLE SETTING ' || rolname || ' ' END,
         lower(split_part(s, '=', 1)), CASE WHEN setdatabase <> 0 THEN ' in the database' END), substr(s, strpos(s, '=') + 1)
     FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) s, pg_database d
-    WHERE setdatabase IN (0, d.oid) AND datname = current_database() AND s !~ '^redoubt(_import)?[.]';
+    WHERE setdatabase IN (0, d.oid) AND datname = current_database() AND s !~ '^redoubt((_import)?[.]|_rds_role=)';
     SELECT '', 'the database', concat_ws(' ', 'OWNER', pg_get_userbyid(datdba), 'CONNECTION LIMIT', datconnlimit,
         'ENCODING', pg_encoding_to_char(encoding), 'COMMENT ' || shobj_description(oid, 'pg_database'))
     FROM pg_database WHERE datname = current_database();
