@@ -50,7 +50,7 @@ help:
 	@echo "make failover       failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
 	@echo "make moments        50 random moments of ten minutes of TPC-B with three kills, each restored and cloned  (MOMENTS=, LOAD_SECONDS=)"
 	@echo "make build          the binary alone: $(BIN)  (PROFILE=dev, also for run and docs, is the build of make test)"
-	@echo "make docs           renew the generated pages: docs/cli.md, docs/redoubt-settings.md  (REDOUBT_BIN= asks that binary)"
+	@echo "make docs           renew the generated pages: docs/cli.md, docs/metrics.md, docs/redoubt-settings.md  (REDOUBT_BIN= asks that binary)"
 	@echo "make optimize       the binary with profile-guided optimisation: $(BIN)-optimized"
 	@echo "make package        a Debian package, a tarball, a container's files, the operator and its chart in $(DIST)  (DIST=; PGO=0 skips make optimize; REDOUBT_BIN= and OPERATOR_BIN= pack those)"
 	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
