@@ -36,6 +36,8 @@ const REMINDER: Duration = Duration::from_secs(60);
 const LAST_CALL: Duration = Duration::from_secs(2);
 /// and for so many times [`State::answer_time`]: a look that is under way comes first, and objects take longer than listings.
 const LAST_CALL_ANSWERS: u32 = 4;
+/// The last look may have spanned a hung mount or a frozen process, which says nothing of the archive's speed.
+const LAST_CALL_LIMIT: Duration = Duration::from_secs(60);
 /// The origin is saved after so many objects however small they are, which bounds what a start has to replay.
 const OBJECTS_PER_SAVE: u64 = 4096;
 
@@ -270,7 +272,7 @@ impl Following {
         thread::Builder::new().spawn(move || drop(done.send(this.receive(may_give_up))))?;
         loop {
             let before = self.mirror.last();
-            let patience = LAST_CALL + LAST_CALL_ANSWERS * self.state.lock().answer_time;
+            let patience = last_call_patience(self.state.lock().answer_time);
             match wait.recv_timeout(patience) {
                 Ok(received) => return received,
                 Err(mpsc::RecvTimeoutError::Timeout) if !may_give_up || self.mirror.last() != before => {}
@@ -378,5 +380,21 @@ impl Cluster for Following {
         let is_reached = || matches!(goal, Goal::Visible(lsn) if self.visible() >= lsn);
         self.changed.wait_while_for(&mut self.state.lock(), |_| !is_reached(), patience);
         is_reached()
+    }
+}
+
+fn last_call_patience(answer_time: Duration) -> Duration {
+    LAST_CALL_LIMIT.min(LAST_CALL + LAST_CALL_ANSWERS * answer_time)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, last_call_patience};
+
+    #[test]
+    fn an_earlier_hang_does_not_hold_up_an_emergency_promotion() {
+        for (answer_s, patience_s) in [(0, 2), (3, 14), (3600, 60)] {
+            assert_eq!(last_call_patience(Duration::from_secs(answer_s)).as_secs(), patience_s);
+        }
     }
 }
