@@ -241,9 +241,9 @@ impl Archiver {
     }
 
     /// The same for a command. If no writer follows, nobody is waiting and nobody archives the rest, so a slow store gets
-    /// all the time that it needs.
+    /// all the time that it needs. One that is failing has had its time.
     pub fn stop_after_command(&self, stop: Stop) -> bool {
-        if stop != Stop::Final {
+        if stop != Stop::Final || self.status().error.is_some() {
             return self.stop(stop);
         }
         let (done, wait) = mpsc::channel();
