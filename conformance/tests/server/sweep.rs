@@ -43,7 +43,12 @@ fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
         if faults.contains(&function) {
             continue;
         }
-        match run_at_all_sizes(&mut subject, &statement) {
+        let outcome = match stride {
+            1 => run_at_all_sizes(&mut subject, &statement),
+            // The further runs take minutes even for a slice.
+            _ => run_once(&mut subject, &statement, SIZES[1], CANCELS[0]),
+        };
+        match outcome {
             Ok(run) if run.time >= CANCELS[1] => {
                 let statement = at_size(&statement, SIZES[1]);
                 let time = reference.as_mut().and_then(|reference| reference.time(&statement, &subject));
@@ -64,10 +69,7 @@ fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
 
 /// Returns the longest run at 10 n.
 fn run_at_all_sizes(subject: &mut Subject, statement: &str) -> Result<Run, String> {
-    let mut run = |size, cancel_after| {
-        let statement = at_size(statement, size);
-        subject.run(&statement, cancel_after).map_err(|fault| format!("{fault}\n    {statement}"))
-    };
+    let mut run = |size, cancel_after| run_once(subject, statement, size, cancel_after);
     let mut longest = run(SIZES[1], CANCELS[0])?;
     if longest.is_cancelled && longest.time >= CANCELS[0] {
         longest = run(SIZES[1], CANCELS[1])?;
@@ -82,6 +84,16 @@ fn run_at_all_sizes(subject: &mut Subject, statement: &str) -> Result<Run, Strin
         }
     }
     Ok(longest)
+}
+
+fn run_once(
+    subject: &mut Subject,
+    statement: &str,
+    size: u32,
+    cancel_after: Duration,
+) -> Result<Run, String> {
+    let statement = at_size(statement, size);
+    subject.run(&statement, cancel_after).map_err(|fault| format!("{fault}\n    {statement}"))
 }
 
 fn at_size(statement: &str, size: u32) -> String {
