@@ -41,4 +41,4 @@ SELECT crypt('a', '$6$rounds=x$b');
 SELECT gen_salt('sha256crypt', 999);
 DROP TABLE t;
 DROP EXTENSION amcheck, ltree, pg_stat_statements, postgres_fdw;
-SELECT proname FROM pg_proc WHERE proname ~ 'index_check|ltree|stat_statements|postgres_fdw';
+SELECT proname FROM pg_proc WHERE proname ~ 'index_check|ltree|pg_stat_statements|postgres_fdw';
