@@ -2,7 +2,7 @@
 //!
 //! Queries are kept in postfix order and nothing here recurses, so they may nest to any depth.
 
-use crate::calls::syntax_error;
+use crate::calls::{push, syntax_error};
 use crate::index::terms::{Need, Step, Term};
 use redoubt_error::PgResult;
 use std::fmt::Display;
@@ -28,22 +28,22 @@ impl<T> BooleanQuery<T> {
         loop {
             rest = rest.trim_ascii_start();
             match (wants_operand, rest.chars().next()) {
-                (true, Some('!')) => waiting.push(Some(Item::Not)),
-                (true, Some('(')) => waiting.push(None),
+                (true, Some('!')) => push(&mut waiting, Some(Item::Not))?,
+                (true, Some('(')) => push(&mut waiting, None)?,
                 (true, _) => {
                     let (found, after) = operand(rest)?;
-                    items.push(Item::Operand(found));
+                    push(&mut items, Item::Operand(found))?;
                     (rest, wants_operand) = (after, false);
                     continue;
                 }
                 (false, next) => {
                     let is_due = |item: &Item<T>| next != Some('&') || !matches!(item, Item::Or);
-                    while let Some(item) = waiting.pop_if(|top| top.as_ref().is_some_and(is_due)) {
-                        items.extend(item);
+                    while let Some(Some(item)) = waiting.pop_if(|top| top.as_ref().is_some_and(is_due)) {
+                        push(&mut items, item)?;
                     }
                     match next {
-                        Some('&') => waiting.push(Some(Item::And)),
-                        Some('|') => waiting.push(Some(Item::Or)),
+                        Some('&') => push(&mut waiting, Some(Item::And))?,
+                        Some('|') => push(&mut waiting, Some(Item::Or))?,
                         Some(')') if waiting.pop().is_some() => {}
                         None if waiting.is_empty() => return Ok(BooleanQuery(items)),
                         _ => return Err(syntax_error("syntax error")),

@@ -3,7 +3,8 @@
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{
-    ArrayValue, Attribute, CallContext, Datum, Oid, RecordValue, Rows, TupleDesc, builtin, types,
+    ArrayValue, Attribute, CallContext, Datum, Oid, RecordValue, Rows, TupleDesc, builtin, interrupts,
+    memory, types,
 };
 use std::sync::Arc;
 
@@ -30,14 +31,12 @@ pub fn call(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Dat
 
 /// An array of one dimension.
 pub fn array(elem_type: Oid, elems: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<ArrayValue> {
-    let elems = elems.into_iter().map(IntoDatum::into_datum).collect::<PgResult<_>>()?;
-    Ok(ArrayValue::from_elems(elem_type, elems))
+    Ok(ArrayValue::from_elems(elem_type, datums(elems)?))
 }
 
 /// The result of a set-returning function.
 pub fn rows(values: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<Rows> {
-    let values: Vec<Datum> = values.into_iter().map(IntoDatum::into_datum).collect::<PgResult<_>>()?;
-    Ok(Box::new(values.into_iter().map(Ok)))
+    Ok(Box::new(datums(values)?.into_iter().map(Ok)))
 }
 
 /// Rows of the text columns `key` and `value`.
@@ -86,4 +85,23 @@ pub fn random_bytes<const N: usize>() -> PgResult<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|_| PgError::internal("could not generate random values"))?;
     Ok(bytes)
+}
+
+/// Adds to a list that can be many times as large as the argument that it is made of.
+#[inline]
+pub(crate) fn push<T>(items: &mut Vec<T>, item: T) -> PgResult<()> {
+    interrupts::check_if_large()?;
+    if items.len() == items.capacity() {
+        memory::claim(2 * size_of_val(items.as_slice()))?;
+    }
+    items.push(item);
+    Ok(())
+}
+
+fn datums(values: impl IntoIterator<Item = impl IntoDatum>) -> PgResult<Vec<Datum>> {
+    let mut datums = Vec::new();
+    for value in values {
+        push(&mut datums, value.into_datum()?)?;
+    }
+    Ok(datums)
 }

@@ -11,6 +11,9 @@ use crate::text::bpchar_key;
 use crate::{ArrayValue, CallContext, Datum, Env, Oid, RangeValue, RecordValue, types};
 use redoubt_error::{PgError, PgResult, code};
 
+/// Elements may share one long value, so even a small array can take long to hash.
+const ELEMENTS_PER_CHECK: usize = 16;
+
 /// How to hash: to 32 bits, or to 64 bits with a seed.
 #[derive(Clone, Copy)]
 pub(crate) enum Width {
@@ -163,7 +166,10 @@ pub(crate) fn hash_numeric(value: &Numeric, width: Width) -> u64 {
 fn hash_array(array: &ArrayValue, parts: Parts<'_>, width: Width) -> PgResult<u64> {
     check_hashable(array.elem_type, parts, width)?;
     let mut result = 1_u64;
-    for elem in &array.elems {
+    for (at, elem) in array.elems.iter().enumerate() {
+        if (at + 1).is_multiple_of(ELEMENTS_PER_CHECK) {
+            crate::interrupts::check()?;
+        }
         let hash = if elem.is_null() { 0 } else { hash_value(array.elem_type, elem, parts, width)? };
         result = combine(result, hash, width);
     }

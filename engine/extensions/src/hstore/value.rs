@@ -82,7 +82,11 @@ impl<'a> FromDatum<'a> for Hstore<'a> {
 
 impl IntoDatum for Hstore<'_> {
     fn into_datum(self) -> PgResult<Datum> {
-        let (mut bytes, mut numbers) = (Vec::new(), vec![self.0.len()]);
+        // The values may share one string, and each is stored in full.
+        let size = self.strings().map(|string| string.map_or(0, str::len) + 4).sum::<usize>() + 5;
+        redoubt_functions::text::check_allocation(size)?;
+        redoubt_functions::memory::claim(2 * size)?;
+        let (mut bytes, mut numbers) = (Vec::with_capacity(size), vec![self.0.len()]);
         for string in self.strings() {
             bytes.extend(string.unwrap_or("").as_bytes());
             numbers.push(bytes.len() * 2 + usize::from(string.is_none()));

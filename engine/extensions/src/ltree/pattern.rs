@@ -2,7 +2,7 @@
 
 use super::{MAX_LEVELS, Path, check_levels, text_of};
 use crate::boolean_query::BooleanQuery;
-use crate::calls::syntax_error;
+use crate::calls::{push, syntax_error};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{FromDatum, Letters};
 use redoubt_functions::{Datum, interrupts};
@@ -63,7 +63,7 @@ impl<'a> Scanner<'a> {
     fn separated<T>(&mut self, by: char, item: fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
         let mut items = vec![item(self)?];
         while self.eat(by) {
-            items.push(item(self)?);
+            push(&mut items, item(self)?)?;
         }
         Ok(items)
     }

@@ -483,8 +483,11 @@ fn object_text(pairs: Pairs<'_>) -> PgResult<String> {
 }
 
 fn object_jsonb(pairs: Pairs<'_>) -> PgResult<Jsonb> {
-    let member =
-        |(key, value): (&str, Option<&str>)| Ok((key.into(), value.map_or(Ok(Jsonb::Null), Jsonb::string)?));
+    // The elements may share one string, and each member gets a copy.
+    let member = |(key, value): (&str, Option<&str>)| {
+        crate::limits::claim_copy(key.len() + value.map_or(0, str::len))?;
+        Ok((key.into(), value.map_or(Ok(Jsonb::Null), Jsonb::string)?))
+    };
     Jsonb::object(pairs.into_iter().map(member).collect::<PgResult<_>>()?)
 }
 

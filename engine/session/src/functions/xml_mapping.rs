@@ -5,8 +5,9 @@ mod schema;
 use super::{Family, facts, session_functions};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::xml::{escape_attribute, name_of, push_element};
-use redoubt_functions::{CallContext, Datum, Oid, io, quote_identifier, types};
+use redoubt_functions::{CallContext, Datum, Oid, io, memory, quote_identifier, types};
 use redoubt_routines::routine::read_query;
 use redoubt_sql::tree::FetchDirection;
 use redoubt_statement::client::OutputColumn;
@@ -28,6 +29,9 @@ pub(super) const BUILTINS: Family = session_functions! {
     "database_to_xmlschema": |env, context, args| map(env, context, args, database, Parts::Schema);
     "database_to_xml_and_xmlschema": |env, context, args| map(env, context, args, database, Parts::Both);
 };
+
+/// Escaping a namespace takes up to so many times its size. So does writing the escaped one into the tags.
+const NAMESPACE_COPIES: usize = 12;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Parts {
@@ -71,7 +75,9 @@ fn map(
     let [subject @ .., Datum::Bool(nulls), Datum::Bool(forest), Datum::Text(namespace)] = args else {
         return Err(PgError::internal("a mapping to XML lacks its options"));
     };
+    memory::claim(NAMESPACE_COPIES * namespace.len())?;
     let (database, namespace) = (name_part(&facts(context)?.database_name), escape_attribute(namespace));
+    memory::claim(NAMESPACE_COPIES * namespace.len())?;
     let mapping = Mapping { env, context, database, nulls: *nulls, forest: *forest, namespace };
     let (object, mut out) = (find(&mapping, subject)?, String::new());
     match parts {
@@ -79,7 +85,7 @@ fn map(
         Parts::Schema => out = mapping.schema(&object)?,
         Parts::Both => mapping.data(&object, Some(&mapping.schema(&object)?), true, &mut out)?,
     }
-    Ok(Datum::text(out))
+    out.into_datum()
 }
 
 /// Periods join the parts of a type's name.
@@ -203,7 +209,7 @@ impl Mapping<'_> {
 
     fn row(&self, object: &Object, [start, end]: [&str; 2], row: &[Datum], out: &mut String) -> PgResult<()> {
         redoubt_functions::text::check_allocation(out.len())?;
-        redoubt_functions::memory::claim_growth(out.as_bytes(), out.capacity(), start.len())?;
+        memory::claim_growth(out.as_bytes(), out.capacity(), start.len())?;
         out.extend(["<", start, ">\n"]);
         for ((name, type_oid), value) in object.columns.iter().zip(row) {
             if !value.is_null() {
