@@ -151,14 +151,15 @@ const TS_DEBUG: &str = "SELECT kind.alias, kind.description, word.token, \
      ARRAY(SELECT CAST(m.mapdict AS regdictionary) FROM pg_ts_config_map m \
            WHERE m.mapcfg = $1 AND m.maptokentype = word.tokid ORDER BY m.mapseqno), \
      first_hit.dictionary, ts_lexize(first_hit.dictionary, word.token) \
-     FROM pg_ts_config c \
-     CROSS JOIN LATERAL ts_parse(c.cfgparser, $2) WITH ORDINALITY AS word(tokid, token, place) \
-     JOIN LATERAL ts_token_type(c.cfgparser) AS kind(tokid, alias, description) ON kind.tokid = word.tokid \
+     FROM ts_parse((SELECT c.cfgparser FROM pg_ts_config c WHERE c.oid = $1), $2) \
+         WITH ORDINALITY AS word(tokid, token, place) \
+     JOIN ts_token_type((SELECT c.cfgparser FROM pg_ts_config c WHERE c.oid = $1)) \
+         AS kind(tokid, alias, description) ON kind.tokid = word.tokid \
      LEFT JOIN LATERAL (SELECT CAST(m.mapdict AS regdictionary) AS dictionary FROM pg_ts_config_map m \
          WHERE m.mapcfg = $1 AND m.maptokentype = word.tokid \
          ORDER BY ts_lexize(CAST(m.mapdict AS regdictionary), word.token) IS NULL, m.mapseqno \
          LIMIT 1) AS first_hit ON true \
-     WHERE c.oid = $1 ORDER BY word.place";
+     ORDER BY word.place";
 
 #[cfg(test)]
 mod tests {

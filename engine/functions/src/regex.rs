@@ -87,11 +87,11 @@ pub(crate) fn too_complex() -> redoubt_error::PgError {
     invalid("regular expression is too complex")
 }
 
-/// Compiles an expression, or takes it from this thread's cache.
+/// Compiles an expression, or takes it from this thread's cache or from that of `env`'s statement.
 ///
 /// # Errors
 /// `2201B` for malformed or too large expressions, `0A000` for syntax that is not supported.
-pub(crate) fn compile(pattern: &str, flags: Flags) -> PgResult<Rc<Regex>> {
+pub(crate) fn compile(pattern: &str, flags: Flags, env: Option<&dyn crate::Env>) -> PgResult<Rc<Regex>> {
     thread_local! {
         static CACHE: RefCell<Vec<(String, Flags, Rc<Regex>)>> = const { RefCell::new(Vec::new()) };
     }
@@ -101,7 +101,10 @@ pub(crate) fn compile(pattern: &str, flags: Flags) -> PgResult<Rc<Regex>> {
             cache[..=at].rotate_right(1);
             return Ok(cache[0].2.clone());
         }
-        let regex = Rc::new(Regex::new(pattern, flags)?);
+        let regex = match env.filter(|_| pattern.len() > MAX_CACHED_PATTERN_BYTES / MAX_CACHED) {
+            Some(env) => long_patterns::compile(pattern, flags, env)?,
+            None => Rc::new(Regex::new(pattern, flags)?),
+        };
         let mut pattern_bytes = 0;
         cache.truncate(MAX_CACHED - 1);
         cache.retain(|(known, ..)| {

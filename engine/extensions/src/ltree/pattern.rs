@@ -169,6 +169,9 @@ impl<'a> Lquery<'a> {
                 }
                 taken.extend(taken.last().map_or(0, |last| last + 1).max(start + least)..=end);
             }
+            if taken.is_empty() {
+                break;
+            }
         }
         Ok(taken.last() == Some(&path.0.len()))
     }

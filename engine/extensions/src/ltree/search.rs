@@ -2,7 +2,7 @@
 
 use super::pattern::{Level, Lquery, TextQuery};
 use super::{Path, sort_key, text_of};
-use crate::calls::{scalar, without_nulls};
+use crate::calls::{push, scalar, without_nulls};
 use crate::definition::{COMPARISONS, Definition};
 use crate::index::bounds::{Bounds, Search};
 use crate::index::terms::{Need, Term, Terms};
@@ -97,22 +97,50 @@ pub(super) fn elements(value: &Datum) -> PgResult<&[Datum]> {
     }
 }
 
-/// The first path that passes the test with any of the queries.
+/// What a path is tested against.
+enum Query<'a> {
+    AncestorOf(Path<'a>),
+    DescendantOf(Path<'a>),
+    Words(TextQuery<'a>),
+    Pattern(Lquery<'a>),
+}
+
+impl<'a> Query<'a> {
+    fn read(test: i16, query: &'a Datum) -> PgResult<Self> {
+        match test {
+            ANCESTOR => Path::from_datum(query).map(Query::AncestorOf),
+            DESCENDANT => Path::from_datum(query).map(Query::DescendantOf),
+            WORDS => TextQuery::from_datum(query).map(Query::Words),
+            _ => Lquery::from_datum(query).map(Query::Pattern),
+        }
+    }
+
+    fn admits(&self, path: &Path) -> PgResult<bool> {
+        match self {
+            Query::AncestorOf(other) => Ok(other.0.starts_with(&path.0)),
+            Query::DescendantOf(other) => Ok(path.0.starts_with(&other.0)),
+            Query::Words(words) => words
+                .holds(|word| interrupts::check().map(|()| path.0.iter().any(|label| word.matches(label)))),
+            Query::Pattern(pattern) => pattern.matches(path),
+        }
+    }
+}
+
+/// The first path that passes the test with any of the queries. Each path and each query is parsed once.
 fn first<'a>(test: i16, paths: &'a Datum, queries: &Datum) -> PgResult<Option<&'a Datum>> {
-    let queries = elements(queries)?;
-    for value in elements(paths)? {
+    let (mut unread, paths, mut read) = (elements(queries)?.iter(), elements(paths)?, Vec::<Query>::new());
+    for value in paths {
         let path = Path::from_datum(value)?;
-        for query in queries {
-            let passes = match test {
-                ANCESTOR => Path::from_datum(query)?.0.starts_with(&path.0),
-                DESCENDANT => path.0.starts_with(&Path::from_datum(query)?.0),
-                WORDS => TextQuery::from_datum(query)?.holds(|word| {
-                    interrupts::check().map(|()| path.0.iter().any(|label| word.matches(label)))
-                })?,
-                _ => Lquery::from_datum(query)?.matches(&path)?,
-            };
-            if passes {
+        if interrupts::any(&read, |query| query.admits(&path))? {
+            return Ok(Some(value));
+        }
+        for query in unread.by_ref() {
+            let query = Query::read(test, query)?;
+            if query.admits(&path)? {
                 return Ok(Some(value));
+            }
+            if paths.len() > 1 {
+                push(&mut read, query)?;
             }
         }
         interrupts::check()?;

@@ -348,7 +348,7 @@ fn numeric(value: &Numeric, text: &str) -> PgResult<Datum> {
     let mut value = value.clone();
     let mut pre = picture.pre;
     if picture.shift {
-        value = value.times(&power_of_ten(picture.multi))?;
+        value = value.times(&power_of_ten(picture.multi)?)?;
         pre += picture.multi;
     }
     let rounded = if value.is_finite() { value.rounded(picture.post as i32) } else { value };
@@ -357,9 +357,9 @@ fn numeric(value: &Numeric, text: &str) -> PgResult<Datum> {
     Ok(place(&picture, pre, &text, negative))
 }
 
-fn power_of_ten(exponent: usize) -> Numeric {
+fn power_of_ten(exponent: usize) -> PgResult<Numeric> {
     let digits = format!("1{}", "0".repeat(exponent));
-    crate::numeric::io::parse(&digits).expect("a one and zeros are a number")
+    crate::numeric::io::parse(&digits)
 }
 
 fn int4(value: i32, text: &str) -> PgResult<Datum> {

@@ -100,7 +100,8 @@ impl NumberPicture {
         let mut rest = picture;
         while let Some(first) = rest.chars().next() {
             super::picture::check_interrupts(rest)?;
-            if let Some((word, item)) = KEYS.iter().find(|(word, _)| rest.starts_with(word)) {
+            let begins = |word: &str| word.as_bytes()[0] == rest.as_bytes()[0] && rest.starts_with(word);
+            if let Some((word, item)) = KEYS.iter().find(|(word, _)| begins(word)) {
                 rest = &rest[word.len()..];
                 parsed.note(*item)?;
                 parsed.items.push(*item);

@@ -240,7 +240,7 @@ impl Parser<'_> {
                 }
             }
         }
-        crate::jsonpath::regex::compile(&pattern, flags, crate::text::unicode::Letters::Ascii)?;
+        crate::jsonpath::regex::compile(&pattern, flags, None)?;
         Ok(predicate(Step::LikeRegex { expr: left.chain, pattern, flags }))
     }
 

@@ -4,7 +4,6 @@ use crate::Jsonb;
 use crate::jsonpath::exec::{Evaluation, Fault, Outcome};
 use crate::jsonpath::item::Item;
 use crate::jsonpath::{Binary, Chain, Step, Unary};
-use crate::text::unicode::Letters;
 use redoubt_error::PgError;
 
 /// SQL's three truth values; `None` is unknown.
@@ -50,8 +49,7 @@ impl<'a> Evaluation<'a, '_> {
             }
             Step::LikeRegex { expr, pattern, flags } => {
                 let Some(values) = suppressed(self.operand(expr, item, true))? else { return Ok(None) };
-                let regex =
-                    crate::jsonpath::regex::compile(pattern, *flags, Letters::of_database(self.ctx.env))?;
+                let regex = crate::jsonpath::regex::compile(pattern, *flags, Some(self.ctx.env))?;
                 self.any_of(values.iter().map(|value| match value.value() {
                     Jsonb::String(text) if value.datetime().is_none() => {
                         regex.is_match(text).map(Some).map_err(Fault::Hard)

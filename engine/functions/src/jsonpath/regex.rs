@@ -7,11 +7,11 @@ use crate::text::unicode::Letters;
 use redoubt_error::{PgError, PgResult, code};
 use std::rc::Rc;
 
-/// Compiles a pattern, or takes it from the cache.
+/// Compiles a pattern, or takes it from the cache. Without `env`, only ASCII has letters.
 ///
 /// # Errors
 /// `2201B` for a malformed pattern, `0A000` for the flag `x`.
-pub(crate) fn compile(pattern: &str, flags: RegexFlags, letters: Letters) -> PgResult<Rc<Regex>> {
+pub(crate) fn compile(pattern: &str, flags: RegexFlags, env: Option<&dyn crate::Env>) -> PgResult<Rc<Regex>> {
     if flags.white_space && !flags.quote {
         let message = "XQuery \"x\" flag (expanded regular expressions) is not implemented";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -21,8 +21,8 @@ pub(crate) fn compile(pattern: &str, flags: RegexFlags, letters: Letters) -> PgR
         flavor: if flags.quote { Flavor::Literal } else { Flavor::Advanced },
         newline_stops: !flags.quote && !flags.dot_all,
         newline_anchors: !flags.quote && flags.multi_line,
-        letters,
+        letters: env.map_or(Letters::Ascii, Letters::of_database),
         ..Flags::DEFAULT
     };
-    compile_regex(pattern, flags)
+    compile_regex(pattern, flags, env)
 }

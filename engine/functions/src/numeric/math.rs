@@ -15,6 +15,12 @@ use std::f64::consts::{LN_10, LOG10_2, LOG10_E};
 /// Spare digits in intermediate results.
 const GUARD_DIGITS: i32 = 10;
 
+/// The digits of a square root that a double gives.
+const ESTIMATED_DIGITS: i32 = 11;
+
+/// From so many digits of a square root on, several products are quicker than a quotient.
+const LONG_ROOT_DIGITS: i32 = 2000;
+
 /// Exponentials beyond this argument overflow or vanish (three times `NUMERIC_MAX_RESULT_SCALE`).
 const MAX_EXP_ARGUMENT: f64 = 6000.0;
 
@@ -77,16 +83,10 @@ impl Numeric {
         let leading = (10f64.powf(estimate - f64::from(whole)) * 1e12).round() as i64;
         let mut root = Numeric::from(leading).mul_finite(&unit(12 - whole)).with_dscale(0);
         let target = scale_needed + whole + 2;
-        let mut correct = 11;
-        loop {
-            correct = (correct * 2 - 2).min(target.max(4));
-            let step_scale = correct - whole + 3;
-            let quotient = self.div_finite(&root, step_scale, true)?;
-            root = root.add_finite(&quotient).mul_finite(&half()).rounded(step_scale);
-            if correct >= target {
-                break;
-            }
-        }
+        root = match target {
+            ..LONG_ROOT_DIGITS => self.root_by_quotients(root, whole, target)?,
+            _ => self.root_by_products(&root, whole, target)?,
+        };
         // The exact root truncated there decides the rounding.
         let ulp = unit(scale_needed);
         root = root.truncated(scale_needed);
@@ -101,6 +101,35 @@ impl Numeric {
             root = next;
         }
         Ok(root.rounded(scale))
+    }
+
+    /// Brings an estimate of the square root, which is near `10^whole`, to `target` digits.
+    fn root_by_quotients(&self, mut root: Self, whole: i32, target: i32) -> PgResult<Self> {
+        let mut correct = ESTIMATED_DIGITS;
+        loop {
+            correct = (correct * 2 - 2).min(target.max(4));
+            let step_scale = correct - whole + 3;
+            let quotient = self.div_finite(&root, step_scale, true)?;
+            root = root.add_finite(&quotient).mul_finite(&half()).rounded(step_scale);
+            if correct >= target {
+                return Ok(root);
+            }
+        }
+    }
+
+    /// The same by way of the root's inverse `y`, whose step `y + y * (1 - self * y * y) / 2` needs no long division.
+    fn root_by_products(&self, root: &Self, whole: i32, target: i32) -> PgResult<Self> {
+        let before = |correct: &i32| Some(correct / 2 + 2).filter(|fewer| *fewer >= ESTIMATED_DIGITS);
+        let steps = Vec::from_iter(std::iter::successors(Some(target), before));
+        let leading = |digits: i32| self.clone().rounded(digits - 2 * whole);
+        let mut inverse = Self::one().div_finite(root, whole + ESTIMATED_DIGITS + GUARD_DIGITS, true)?;
+        for digits in steps.into_iter().rev().map(|correct| correct + GUARD_DIGITS) {
+            crate::interrupts::check()?;
+            let near_one = leading(digits).mul_finite(&inverse.mul_finite(&inverse));
+            let error = Self::one().sub_finite(&near_one).mul_finite(&half()).rounded(digits);
+            inverse = inverse.add_finite(&inverse.mul_finite(&error)).rounded(digits + whole);
+        }
+        Ok(leading(target + GUARD_DIGITS).mul_finite(&inverse).rounded(target - whole))
     }
 
     /// `e` to the power of this number.

@@ -61,7 +61,7 @@ fn compile_for(ctx: &CallContext<'_>, text: &str, pattern: &str, flags: Flags) -
     } else {
         Collation::of_call(ctx, "regular expression")?.letters
     };
-    compile(pattern, Flags { letters, ..flags })
+    compile(pattern, Flags { letters, ..flags }, Some(ctx.env))
 }
 
 fn matches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {

@@ -1,12 +1,45 @@
-//! What ends the parsing of a long pattern early.
+//! Long patterns: what ends their parsing early, and keeping them for a statement.
 
+use crate::Env;
+use crate::extension::cached;
 use crate::interrupts::check_if_large;
-use crate::regex::parse::Parser;
+use crate::regex::Regex;
+use crate::regex::parse::{Flags, Parser};
 use crate::regex::syntax_tree::MAX_NODES;
 use redoubt_error::PgResult;
+use rustc_hash::{FxBuildHasher, FxHashSet};
+use std::cell::RefCell;
+use std::hash::BuildHasher;
+use std::rc::Rc;
 
 /// Parsing a longer pattern looks for interrupts.
 pub(crate) const LONG_PATTERN_BYTES: usize = 64 << 10;
+
+/// A statement keeps so many long patterns.
+const MAX_KEPT: usize = 8;
+
+/// A thread keeps few long patterns, since it outlives its statements. A statement keeps those that it had to compile twice.
+#[derive(Default)]
+struct Recurring {
+    seen_hashes: FxHashSet<u64>,
+    kept: Vec<(String, Flags, Rc<Regex>)>,
+}
+
+/// For a pattern that the thread does not have.
+pub(super) fn compile(pattern: &str, flags: Flags, env: &dyn Env) -> PgResult<Rc<Regex>> {
+    let shared = cached::<RefCell<Recurring>>(env);
+    let mut recurring = shared.borrow_mut();
+    if let Some((.., regex)) =
+        recurring.kept.iter().find(|(known, with, _)| known == pattern && *with == flags)
+    {
+        return Ok(regex.clone());
+    }
+    let regex = Rc::new(Regex::new(pattern, flags)?);
+    if recurring.kept.len() < MAX_KEPT && !recurring.seen_hashes.insert(FxBuildHasher.hash_one(pattern)) {
+        recurring.kept.push((pattern.to_owned(), flags, regex.clone()));
+    }
+    Ok(regex)
+}
 
 impl Parser {
     /// For each atom that is read.
