@@ -300,3 +300,15 @@ fn abandoned_connection_attempts_leave_nothing() {
     let after = ["task", "fd"].map(count);
     assert!(after[0] < before[0] + 10 && after[1] < before[1] + 10, "{before:?} {after:?}");
 }
+
+#[test]
+fn a_jsonpath_filter_does_not_take_a_cancel_for_false() {
+    let server = start("filter");
+    let mut session = Watched::connect(&server);
+    session.ask("CREATE TABLE t AS SELECT jsonb_agg(1e130000) AS v FROM generate_series(1, 100)");
+    session.ask("SET statement_timeout = '500ms'");
+    // Nearly all of the time goes to the divisions, whose other errors the filter ignores.
+    let divisor = "jsonb_build_object('d', repeat('7', 60000)::numeric)";
+    let filter = format!("SELECT jsonb_path_exists(v, '$[*] ? (@ / $d < 0)', {divisor}) FROM t");
+    assert_eq!(session.ask(&filter), "57014");
+}

@@ -197,10 +197,12 @@ impl<'a> Table<'a> {
         let mut list = self.list(columns);
         list.extend(["tableoid", "ctid"].map(String::from).into_iter().filter(|_| read.target_of.is_some()));
         let mut sql = format!("SELECT {} FROM {}", list.join(", "), self.name()?);
-        for (at, condition) in
-            read.conditions.iter().filter_map(|condition| conditions::text(self, read, condition)).enumerate()
-        {
-            sql += &format!(" {} {condition}", if at == 0 { "WHERE" } else { "AND" });
+        let sent = read
+            .conditions
+            .iter()
+            .filter_map(|condition| conditions::text(self, read, condition).transpose());
+        for (at, condition) in sent.enumerate() {
+            sql += &format!(" {} {}", if at == 0 { "WHERE" } else { "AND" }, condition?);
         }
         let Some((strength, wait)) = read.lock else { return Ok(sql) };
         sql += if matches!(strength, LockStrength::KeyShare | LockStrength::Share) {

@@ -7,7 +7,7 @@ use crate::facts::PartitionFacts;
 use crate::partition::{HASH_SEED, PartitionStrategy, combine_hashes};
 use crate::planner::conditions::implied::order_of_datums;
 use crate::program::Value;
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, types};
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -123,37 +123,45 @@ impl Search<'_> {
             let found = table.find(&[], combine_hashes(0, code as u64));
             return Ok(Some(found.map(|partition| table.place_of(partition)).into_iter().collect()));
         }
-        let comparable = Cell::new(true);
+        let (comparable, failure) = (Cell::new(true), Cell::new(None));
         let locate = |bound: &Datum, just_below: bool| {
             let mut place = Ordering::Equal;
             for (test, value) in comparisons {
                 match self.locate(test, value, bound, just_below) {
-                    Some(Ordering::Less) => return Ordering::Less,
-                    Some(found) => place = place.max(found),
-                    None => comparable.set(false),
+                    Ok(Some(Ordering::Less)) => return Ordering::Less,
+                    Ok(Some(found)) => place = place.max(found),
+                    Ok(None) => comparable.set(false),
+                    Err(error) => failure.set(Some(error)),
                 }
             }
             place
         };
         let found = table.candidates(&locate, comparisons.iter().any(|(test, _)| test.strategy == EQUAL));
-        Ok(comparable.get().then(|| found.into_iter().collect()))
+        failure.take().map_or_else(|| Ok(comparable.get().then(|| found.into_iter().collect())), Err)
     }
 
     /// Whether a bound, or what lies just below it, is below, among or above the keys that pass the test.
-    fn locate(&self, test: &Comparison, value: &Datum, bound: &Datum, just_below: bool) -> Option<Ordering> {
+    fn locate(
+        &self,
+        test: &Comparison,
+        value: &Datum,
+        bound: &Datum,
+        just_below: bool,
+    ) -> PgResult<Option<Ordering>> {
         let Some(order) = order_of_datums(self.facts.key.columns[0].order(), bound, value) else {
             let mut args = [bound.clone(), value.clone()];
             args.rotate_left(usize::from(test.commuted));
-            return match self.call(test, args, types::BOOL).ok().filter(|_| test.strategy != EQUAL)? {
-                Datum::Bool(true) => Some(Ordering::Equal),
-                _ => Some(EQUAL.cmp(&test.strategy)),
-            };
+            let passes = unless_transient(self.call(test, args, types::BOOL))?.ok();
+            return Ok(passes.filter(|_| test.strategy != EQUAL).map(|passes| match passes {
+                Datum::Bool(true) => Ordering::Equal,
+                _ => EQUAL.cmp(&test.strategy),
+            }));
         };
-        Some(match (if just_below { order.then(Ordering::Less) } else { order }, test.strategy) {
+        Ok(Some(match (if just_below { order.then(Ordering::Less) } else { order }, test.strategy) {
             (Ordering::Less, EQUAL..) | (Ordering::Equal, GREATER) => Ordering::Less,
             (Ordering::Greater, ..=EQUAL) | (Ordering::Equal, LESS) => Ordering::Greater,
             _ => Ordering::Equal,
-        })
+        }))
     }
 
     fn call(&self, test: &Comparison, args: [Datum; 2], result_type: Oid) -> PgResult<Datum> {

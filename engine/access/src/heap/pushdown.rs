@@ -185,8 +185,7 @@ fn emit(condition: &Condition, on_pass: u8, on_fail: u8, tests: &mut Vec<Test>) 
             terms.iter().try_rfold(on_fail, |next, term| emit(term, on_pass, next, tests))
         }
         &Condition::Compare { column: field, passing, ref value, is_padded } => {
-            let mut stored = Vec::new();
-            value::encode(value, &mut stored).ok()?;
+            let stored = value::encode_short(value, MAX_OPERAND_BYTES)?;
             let (tag, body) = LAYOUT.take_field(&mut stored.as_slice())?;
             let (tags, comparison) = match value {
                 Datum::Null => (0..=u8::MAX, Comparison::Tag),
@@ -194,7 +193,7 @@ fn emit(condition: &Condition, on_pass: u8, on_fail: u8, tests: &mut Vec<Test>) 
             };
             let operand = if comparison == Comparison::Tag { vec![tag] } else { body.to_vec() };
             let comparison = if is_padded { Comparison::Padded } else { comparison };
-            (tests.len() < MAX_TESTS && stored.len() <= MAX_OPERAND_BYTES).then(|| {
+            (tests.len() < MAX_TESTS).then(|| {
                 tests.push(Test { field, tags, comparison, operand, passing, on_pass, on_fail });
                 tests.len() as u8 - 1
             })

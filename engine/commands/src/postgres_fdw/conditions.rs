@@ -4,6 +4,7 @@
 use super::{Table, literal};
 use redoubt_analyze::properties::Volatility;
 use redoubt_analyze::query::{Call, CallForm, Expr};
+use redoubt_error::{PgError, PgResult};
 use redoubt_exec::ForeignRead;
 use redoubt_functions::types::{
     BOOL, BPCHAR, BYTEA, DATE, FLOAT4, FLOAT8, INT2, INT4, INT8, INTERVAL, NUMERIC, TEXT, TIME, TIMESTAMP,
@@ -11,6 +12,7 @@ use redoubt_functions::types::{
 };
 use redoubt_functions::{Oid, builtin_type};
 use redoubt_version::FIRST_NORMAL_OID;
+use std::cell::OnceCell;
 
 const TYPES: &[Oid] = &[
     BOOL,
@@ -34,33 +36,56 @@ const TYPES: &[Oid] = &[
 const DEFAULT_COLLATION: Oid = 100;
 
 /// A condition in the other server's SQL, if it may be sent.
-pub(super) fn text(table: &Table<'_>, read: &ForeignRead<'_>, condition: &Expr) -> Option<String> {
+pub(super) fn text(table: &Table<'_>, read: &ForeignRead<'_>, condition: &Expr) -> PgResult<Option<String>> {
+    let failure = OnceCell::new();
+    let sql = predicate(table, read, &failure, condition);
+    failure.into_inner().filter(PgError::is_transient).map_or(Ok(sql), Err)
+}
+
+/// `failure` takes the error of a value that cannot be printed.
+fn predicate(
+    table: &Table<'_>,
+    read: &ForeignRead<'_>,
+    failure: &OnceCell<PgError>,
+    condition: &Expr,
+) -> Option<String> {
     let all = |args: &[Expr], word| {
-        Some(args.iter().map(|arg| text(table, read, arg)).collect::<Option<Vec<_>>>()?.join(word))
+        Some(
+            args.iter()
+                .map(|arg| predicate(table, read, failure, arg))
+                .collect::<Option<Vec<_>>>()?
+                .join(word),
+        )
     };
     let sql = match condition {
         Expr::And(args) => all(args, " AND ")?,
         Expr::Or(args) => all(args, " OR ")?,
-        Expr::Not(arg) => format!("NOT {}", text(table, read, arg)?),
+        Expr::Not(arg) => format!("NOT {}", predicate(table, read, failure, arg)?),
         Expr::IsNull { arg, negated, row: false } => {
-            format!("{} IS {}NULL", operand(table, read, arg)?, if *negated { "NOT " } else { "" })
+            format!("{} IS {}NULL", operand(table, read, failure, arg)?, if *negated { "NOT " } else { "" })
         }
-        Expr::Call(call) => comparison(table, read, call, "")?,
+        Expr::Call(call) => comparison(table, read, failure, call, "")?,
         Expr::ScalarArrayOp { call, any } => {
-            comparison(table, read, call, if *any { "ANY " } else { "ALL " })?
+            comparison(table, read, failure, call, if *any { "ANY " } else { "ALL " })?
         }
-        other => operand(table, read, other)?,
+        other => operand(table, read, failure, other)?,
     };
     Some(format!("({sql})"))
 }
 
-fn comparison(table: &Table<'_>, read: &ForeignRead<'_>, call: &Call, quantifier: &str) -> Option<String> {
+fn comparison(
+    table: &Table<'_>,
+    read: &ForeignRead<'_>,
+    failure: &OnceCell<PgError>,
+    call: &Call,
+    quantifier: &str,
+) -> Option<String> {
     let (CallForm::Operator { symbol, oid: ..FIRST_NORMAL_OID }, [left, right], Volatility::Immutable) =
         (&call.form, &call.args[..], call.properties.volatility)
     else {
         return None;
     };
-    let (left, right) = (operand(table, read, left)?, operand(table, read, right)?);
+    let (left, right) = (operand(table, read, failure, left)?, operand(table, read, failure, right)?);
     let is_safe = match &**symbol {
         "=" | "<>" => matches!(call.input_collation, 0 | DEFAULT_COLLATION),
         "<" | "<=" | ">" | ">=" => call.input_collation == 0,
@@ -71,11 +96,18 @@ fn comparison(table: &Table<'_>, read: &ForeignRead<'_>, call: &Call, quantifier
     is_safe.then(|| format!("{left} {symbol} {quantifier}({right})"))
 }
 
-fn operand(table: &Table<'_>, read: &ForeignRead<'_>, expr: &Expr) -> Option<String> {
+fn operand(
+    table: &Table<'_>,
+    read: &ForeignRead<'_>,
+    failure: &OnceCell<PgError>,
+    expr: &Expr,
+) -> Option<String> {
     let info = builtin_type(expr.ty().type_oid)
         .filter(|info| TYPES.contains(if info.is_array() { &info.elem } else { &info.oid }))?;
     let cast = |sql: String| format!("{sql}::{}", info.name);
-    let value = |value| literal(table.scope, value, info.oid).ok().map(cast);
+    let value = |value| {
+        literal(table.scope, value, info.oid).map_err(|error| failure.get_or_init(|| error)).ok().map(cast)
+    };
     match expr {
         Expr::Var(var) if var.rt == read.range && var.attno > 0 => {
             let name = table.column_name(var.attno as usize - 1);
@@ -84,10 +116,12 @@ fn operand(table: &Table<'_>, read: &ForeignRead<'_>, expr: &Expr) -> Option<Str
         }
         Expr::Const { value: constant, .. } => value(constant),
         Expr::Param { number, .. } => value(read.params.get(number.checked_sub(1)?)?.as_ref()?),
-        Expr::Relabel { arg, .. } => operand(table, read, arg).map(cast),
+        Expr::Relabel { arg, .. } => operand(table, read, failure, arg).map(cast),
         Expr::Array { elements, multidim: false, .. } => {
-            let elements =
-                elements.iter().map(|element| operand(table, read, element)).collect::<Option<Vec<_>>>()?;
+            let elements = elements
+                .iter()
+                .map(|element| operand(table, read, failure, element))
+                .collect::<Option<Vec<_>>>()?;
             Some(cast(format!("ARRAY[{}]", elements.join(", "))))
         }
         Expr::Call(call)
@@ -96,7 +130,7 @@ fn operand(table: &Table<'_>, read: &ForeignRead<'_>, expr: &Expr) -> Option<Str
                 (CallForm::ImplicitCast, [Expr::Param { .. }], Volatility::Immutable, ..FIRST_NORMAL_OID)
             ) =>
         {
-            operand(table, read, &call.args[0]).map(cast)
+            operand(table, read, failure, &call.args[0]).map(cast)
         }
         _ => None,
     }

@@ -211,8 +211,7 @@ fn most_common(
 }
 
 pub(super) fn is_narrow(value: &Datum) -> bool {
-    let mut bytes = Vec::new();
-    redoubt_access::value::encode(value, &mut bytes).is_ok() && bytes.len() <= WIDE_BYTES
+    redoubt_access::value::encode_short(value, WIDE_BYTES).is_some()
 }
 
 /// A set of columns, and what is said about it.

@@ -61,10 +61,10 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) 
                 // The check of the version before may still be waiting, and will pass because that version is gone.
                 let unchecked =
                     matches!(change, Change::Updated { old_xmin, .. } if storage.txn.is_own(old_xmin));
-                referencing(key, old.filter(|_| !unchecked), new)
+                referencing(key, old.filter(|_| !unchecked), new)?
             }
             (Some(_), Change::MovedAway(_)) if trigger.tgparentid != 0 => None,
-            (Some(key), _) => referenced(key, old, new),
+            (Some(key), _) => referenced(key, old, new)?,
         };
         note(x, &node.rules, trigger, places, values)?;
     }
@@ -89,8 +89,8 @@ pub(crate) fn row_moved(
     for trigger in root.rules.relation.triggers.iter().filter(|trigger| trigger.acts_for_foreign_key()) {
         if trigger.is_for(event) && x.ctx.storage.relations.is_enabled(trigger) {
             let new = x.rows_of(root, TriggerEvent::Insert)?.1.filter(|_| arrived);
-            let values =
-                key_of(&root.rules, trigger).and_then(|key| referenced(key, old.as_deref(), new.as_deref()));
+            let Some(key) = key_of(&root.rules, trigger) else { continue };
+            let values = referenced(key, old.as_deref(), new.as_deref())?;
             note(x, &root.rules, trigger, RowPlaces::NONE, values)?;
         }
     }
@@ -131,35 +131,35 @@ fn note(
 }
 
 /// The key that a referencing row has to find, unless it had it before or is exempt by its NULLs.
-fn referencing(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) -> Option<Values> {
-    let (new, columns) = (new?, &key.columns);
+fn referencing(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<Option<Values>> {
+    let (Some(new), columns) = (new, &key.columns) else { return Ok(None) };
     let nulls = pick(new, columns).filter(|value| value.is_null()).count();
     let exempt = if key.match_full { nulls == columns.len() } else { nulls > 0 };
-    // Values that are equal in their own type may differ in the referenced one.
-    let is_unchanged = |old: &[Datum]| {
-        same_values(&key.definition.desc, columns, old, new)
-            && (key.referenced_condition.is_none()
-                || pick(old, columns).zip(pick(new, columns)).all(look_alike))
-    };
-    if exempt || old.is_some_and(is_unchanged) {
-        return None;
+    if exempt {
+        return Ok(None);
     }
-    Some((None, Some(pick(new, columns).cloned().collect())))
+    // Values that are equal in their own type may differ in the referenced one.
+    if let Some(old) = old
+        && same_values(&key.definition.desc, columns, old, new)
+        && (key.referenced_condition.is_none() || look_alike(columns, old, new)?)
+    {
+        return Ok(None);
+    }
+    Ok(Some((None, Some(pick(new, columns).cloned().collect()))))
 }
 
 /// The key that a referenced row has given up, if it has. Nothing refers to a key with a NULL.
-fn referenced(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) -> Option<Values> {
-    let (old, columns) = (old?, &key.referenced_columns);
-    if pick(old, columns).any(Datum::is_null)
-        || new.is_some_and(|new| {
-            same_values(&key.referenced_definition.desc, columns, old, new)
-                && pick(old, columns).zip(pick(new, columns)).all(look_alike)
-        })
+fn referenced(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<Option<Values>> {
+    let columns = &key.referenced_columns;
+    let Some(old) = old.filter(|old| !pick(old, columns).any(Datum::is_null)) else { return Ok(None) };
+    if let Some(new) = new
+        && same_values(&key.referenced_definition.desc, columns, old, new)
+        && look_alike(columns, old, new)?
     {
-        return None;
+        return Ok(None);
     }
     let values = |row| pick(row, columns).cloned().collect();
-    Some((Some(values(old)), new.map(values)))
+    Ok(Some((Some(values(old)), new.map(values))))
 }
 
 fn pick<'r>(row: &'r [Datum], columns: &'r [i16]) -> impl Iterator<Item = &'r Datum> {
@@ -175,15 +175,21 @@ fn same_values(desc: &TupleDesc, columns: &[i16], old: &[Datum], new: &[Datum]) 
     })
 }
 
-/// Whether two equal values are also written alike: a change from 1.0 to 1.00 cascades.
-fn look_alike((old, new): (&Datum, &Datum)) -> bool {
-    let stored = |datum| {
+/// Whether equal columns are also written alike: a change from 1.0 to 1.00 cascades.
+fn look_alike(columns: &[i16], old: &[Datum], new: &[Datum]) -> PgResult<bool> {
+    let stored = |datum: &Datum| {
         let mut bytes = Vec::new();
-        value::encode(datum, &mut bytes).ok().map(|()| bytes)
+        redoubt_error::unless_transient(value::encode(datum, &mut bytes).map(|()| bytes)).map(Result::ok)
     };
-    match (old, new) {
-        (Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) | Datum::Uuid(_), _) => true,
-        (Datum::Text(old), Datum::Text(new)) => old == new,
-        _ => stored(old) == stored(new),
+    for pair in pick(old, columns).zip(pick(new, columns)) {
+        let is_alike = match pair {
+            (Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) | Datum::Uuid(_), _) => true,
+            (Datum::Text(old), Datum::Text(new)) => old == new,
+            (old, new) => stored(old)? == stored(new)?,
+        };
+        if !is_alike {
+            return Ok(false);
+        }
     }
+    Ok(true)
 }

@@ -55,7 +55,7 @@ pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement)
     }
     steps.tx().ensure_transaction()?;
     let scope = StatementScope::current(steps.tx())?;
-    let found = match find_object(&scope, statement.object, target) {
+    let found = match redoubt_error::unless_transient(find_object(&scope, statement.object, target))? {
         Ok(address) => scope.catalog().index_by_oid(address.object)?,
         Err(_) => None,
     };
