@@ -41,6 +41,31 @@ pub(crate) fn raise_open_file_limit() {
     let _keeps_the_old_limit = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
+/// The bytes that `ulimit -d` and `ulimit -v` allow.
+pub(crate) fn mapping_limits() -> [Option<u64>; 2] {
+    [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current)
+}
+
+/// Keeps statements within the [`mapping_limits`], if there are any.
+///
+/// jemalloc keeps freed memory mapped, and the C library maps 64 MB for each of many threads. Both read their options before
+/// `main`, so the process replaces itself once.
+pub(crate) fn heed_mapping_limits() {
+    const OPTIONS: &str = "_RJEM_MALLOC_CONF";
+    const UNMAP: &str = "retain:false";
+    let (limits, options) = (mapping_limits(), std::env::var(OPTIONS).unwrap_or_default());
+    if options.contains(UNMAP) {
+        redoubt_functions::memory::set_mapping_limits(limits);
+    } else if limits != [None; 2]
+        && let Ok(binary) = binary()
+    {
+        let (mut next_run, mut arguments) = (Command::new(binary), std::env::args_os());
+        next_run.arg0(arguments.next().unwrap_or_default()).args(arguments).env("MALLOC_ARENA_MAX", "1");
+        let error = next_run.env(OPTIONS, format!("{options},{UNMAP}").trim_start_matches(',')).exec();
+        eprintln!("warning: statements may exceed ulimit -d or -v: could not start again: {error}");
+    }
+}
+
 /// Whether this run has come from [`start_again`].
 pub(crate) fn is_restarted() -> bool {
     std::env::var_os(RESTARTED).is_some()

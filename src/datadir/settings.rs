@@ -63,7 +63,7 @@ fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules)> {
 
 pub(crate) fn load_settings(start: &Start, made: bool) -> Result<Settings> {
     let mut settings = Settings::default();
-    let share_kib = memory_share_bytes(start) / 1024;
+    let share_kib = memory_ceiling_bytes(start) as u64 / 1024;
     set(&mut settings, "shared_buffers", &default_shared_buffers(share_kib), Source::Default, "")?;
     // The rest is for what is allocated between two measurements, and for nodes that are processes of their own.
     let limit_kib =
@@ -102,14 +102,10 @@ fn default_shared_buffers(share_kib: u64) -> String {
     format!("{}MB", (share_kib / 4 / 1024).max(LEAST_MIB))
 }
 
-fn memory_share_bytes(start: &Start) -> u64 {
-    available_memory_bytes() / u64::from(start.readers + 1)
-}
-
-/// The most that an instance can have: its share of the machine, or less under `ulimit -d`.
+/// The most that an instance can have: its share of the machine, or less under `ulimit -d` or `-v`.
 pub(crate) fn memory_ceiling_bytes(start: &Start) -> usize {
-    let data_limit = rustix::process::getrlimit(rustix::process::Resource::Data).current;
-    memory_share_bytes(start).min(data_limit.unwrap_or(u64::MAX)) as usize
+    let share = available_memory_bytes() / u64::from(start.readers + 1);
+    crate::program::mapping_limits().into_iter().flatten().fold(share, u64::min) as usize
 }
 
 /// The machine's memory, or less if a container's or this process's own cgroup says so; 0 where the system does not tell.

@@ -15,6 +15,15 @@ fn start(name: &str) -> Server {
     Server::start_with(&scratch_dir(name).join("data"), unused_port(), &settings)
 }
 
+/// With default settings, and 1,100 MB of a resource of `prlimit`.
+fn start_under_ulimit(name: &str, resource: &str) -> Server {
+    let (dir, port) = (scratch_dir(name).join("data"), unused_port());
+    let start = Server::command(&dir, port, &["--copies=1"]);
+    let mut capped = Command::new("prlimit");
+    capped.arg(format!("--{resource}={}", 1100 * MB)).arg(start.get_program()).args(start.get_args());
+    Server::start_by(capped, &dir, port)
+}
+
 /// The first error's SQLSTATE, or else the last row's first value.
 fn outcome(answer: &[Message]) -> String {
     let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
@@ -181,12 +190,7 @@ fn beyond_the_limit_small_statements_run_and_large_ones_lose_no_row() {
 
 #[test]
 fn a_long_argument_needs_room_on_the_machine_for_its_copies() {
-    let (dir, port) = (scratch_dir("headroom").join("data"), unused_port());
-    let start =
-        Server::command(&dir, port, &["--copies=1", "-cshared_buffers=16MB", "-credoubt.memory_limit=800MB"]);
-    let mut capped = Command::new("prlimit");
-    capped.arg(format!("--data={}", 1000 * MB)).arg(start.get_program()).args(start.get_args());
-    let server = Server::start_by(capped, &dir, port);
+    let server = start_under_ulimit("headroom", "data");
     let [mut first, mut second] = [(); 2].map(|()| Watched::connect(&server));
     let of = |megabytes, call: &str| {
         format!("SELECT {}", call.replace('$', &format!("repeat(repeat('x', {MB}), {megabytes})")))
@@ -201,6 +205,32 @@ fn a_long_argument_needs_room_on_the_machine_for_its_copies() {
     wait_until(|| server.psql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
     assert_eq!(second.ask(&of(70, "ascii($), pg_advisory_unlock(1)")), "120");
     assert_eq!(outcome(&first.client.until_ready()), "120");
+}
+
+#[test]
+fn statements_and_their_stacks_stay_within_ulimit() {
+    for resource in ["data", "as"] {
+        let server = start_under_ulimit(&format!("ulimit_{resource}"), resource);
+        let mut sessions = [(); 70].map(|()| RawClient::session(server.port));
+        let mut at_once = |count: usize, statement: &str, expect: &[&str]| {
+            for session in &mut sessions[..count] {
+                session.send(b'Q', format!("{statement}\0").as_bytes());
+            }
+            for session in &mut sessions[..count] {
+                let found = outcome(&session.until_ready());
+                assert!(expect.contains(&&*found), "{resource}: {statement}: {found} {}", server.log_tail());
+            }
+        };
+        for greedy in [
+            "SELECT length(repeat('x', 900000000))",
+            "DO $$ DECLARE s text[]; BEGIN LOOP s := s || repeat('x', 1000000 + (random() * 9)::int); END LOOP; END $$",
+            "SELECT length(string_agg(repeat('x', 100000), '')) FROM generate_series(1, 9000)",
+        ] {
+            at_once(3, greedy, &["53200"]);
+        }
+        at_once(1, "SELECT length(repeat(repeat('x', 1000), 50000))", &["50000000"]);
+        at_once(70, "SELECT length(x), pg_sleep(0.3) FROM repeat('x', 1000000) x", &["1000000", "53000"]);
+    }
 }
 
 #[test]

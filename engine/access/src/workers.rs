@@ -50,7 +50,9 @@ impl Workers {
         };
         std::thread::scope(|scope| {
             let (running, ended) = channel::<()>();
-            for running in std::iter::repeat_n(running, threads) {
+            for running in std::iter::repeat_n(running, threads)
+                .filter(|_| interrupts::memory::has_room_for_stack(STACK_BYTES))
+            {
                 let thread = std::thread::Builder::new().name("maintenance".into()).stack_size(STACK_BYTES);
                 // The others do the work of a thread that cannot be started.
                 let _ = thread.spawn_scoped(scope, || {
@@ -59,6 +61,7 @@ impl Workers {
                 });
             }
             run();
+            interrupts::memory::pause();
             while ended.recv_timeout(INTERRUPT_CHECK) == Err(RecvTimeoutError::Timeout) {
                 if let Err(error) = failure.check().and_then(|()| interrupts::check()) {
                     failure.set(error);

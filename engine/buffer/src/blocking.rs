@@ -23,6 +23,7 @@ pub fn set_blocking_hook(hook: BlockingHook) -> bool {
 /// (README, rule 2).
 pub fn blocking<R>(wait: impl FnOnce() -> R) -> R {
     crate::latch::assert_no_latch_held("a blocking wait");
+    redoubt_interrupts::memory::pause();
     if let Some(hook) = HOOK.get() {
         hook();
     }

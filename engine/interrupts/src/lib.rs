@@ -115,10 +115,12 @@ impl Delegation {
             Some(source) => heeding(source.clone(), run),
             None => run(),
         };
-        match &self.account {
+        let result = match &self.account {
             Some(account) => account.charge(heeded),
             None => heeded(),
-        }
+        };
+        memory::pause();
+        result
     }
 
     /// A task that is polled and dropped for the statement.

@@ -11,10 +11,12 @@ mod account;
 mod allocator;
 mod budget;
 mod headroom;
+mod mappings;
 
 pub use account::{Account, AccountUsage, Owner};
 pub use budget::{out_of_memory, set_limit, set_wait_hook};
-pub use headroom::set_ceiling;
+pub use headroom::{pause, set_ceiling};
+pub use mappings::{has_room_for_stack, set_mapping_limits};
 
 use allocator::Counters;
 use redoubt_error::PgResult;
@@ -239,7 +241,7 @@ mod tests {
 
     const MB: usize = 1 << 20;
 
-    struct Nobody;
+    pub(super) struct Nobody;
 
     impl Owner for Nobody {
         fn interrupt(&self) {}

@@ -23,7 +23,7 @@ pub use sql::{argument_names, body_to_inline};
 
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{CallContext, Datum, Oid};
+use redoubt_functions::{CallContext, Datum, Oid, memory};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -55,7 +55,11 @@ pub fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> Pg
         )));
     }
     depth.set(depth.get() + 1);
-    let result = stacker::maybe_grow(STACK_LEFT_BYTES, STACK_GROWTH_BYTES, run);
+    let result = match stacker::remaining_stack() {
+        Some(STACK_LEFT_BYTES..) => run(),
+        _ if memory::has_room_for_stack(STACK_GROWTH_BYTES) => stacker::grow(STACK_GROWTH_BYTES, run),
+        _ => Err(memory::out_of_memory()),
+    };
     depth.set(depth.get() - 1);
     result
 }

@@ -112,10 +112,16 @@ impl Pool {
         let worker = Arc::new(Worker { seat: NO_SEAT.into(), turn: Mutex::new(None) });
         self.give_seat(&mut state, &worker);
         state.workers.push(worker.clone());
+        // One thread for each seat, and one more to take a cancel, may use the last memory.
+        let is_essential = state.workers.len() <= state.holders.len() + 1;
         drop(state);
         let (pool, started) = (self.clone(), worker.clone());
         let thread = std::thread::Builder::new().name("redoubt-session".into()).stack_size(STACK_BYTES);
-        if let Err(error) = thread.spawn(move || pool.work(&started)) {
+        let spawned = match is_essential || redoubt_functions::memory::has_room_for_stack(STACK_BYTES) {
+            true => thread.spawn(move || pool.work(&started)),
+            false => Err(std::io::ErrorKind::OutOfMemory.into()),
+        };
+        if let Err(error) = spawned {
             let mut state = self.state.lock();
             state.shortage.note_refusal(&error);
             self.unseat(&mut state, &worker);

@@ -155,6 +155,9 @@ struct Worker {
 
 impl Worker {
     fn start(former: Arc<Former>) -> Option<Worker> {
+        if !redoubt_functions::memory::has_room_for_stack(STACK_BYTES) {
+            return None;
+        }
         FREE_WORKERS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1)).ok()?;
         let ((chunks, given), (done, formed)) = (channel::<Chunk>(), channel());
         let worker = Worker { chunks, formed };

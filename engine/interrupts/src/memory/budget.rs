@@ -2,7 +2,7 @@
 //!
 //! The limit is on resident memory, so caches and fragmentation count too. Accounts only say who holds most.
 
-use super::{Account, STEP_BYTES, allocator};
+use super::{Account, STEP_BYTES, allocator, mappings};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_error::{PgError, code};
 use std::cell::Cell;
@@ -93,6 +93,10 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
         (entries[own].wanted_bytes, entries[own].grant) = (0, None);
         let Some(room) = limit.checked_sub(wanted_bytes).filter(|_| !account.is_chosen()) else { break };
         let Some(resident) = resident_bytes_within(room) else { return Some(false) };
+        let resident = match lacking_mapped_bytes(&entries, own, wanted_bytes) {
+            0 => resident,
+            lacking => resident.max(room + lacking),
+        };
         let grants = entries.iter().filter_map(|entry| entry.grant);
         let granted: usize = grants.filter(|(at, _)| at.elapsed() < GRANT_LIFE).map(|(_, bytes)| bytes).sum();
         if resident + granted <= room {
@@ -148,6 +152,17 @@ pub(super) fn remove(account: &Account) {
 pub(super) fn resident_beyond_limit() -> Option<usize> {
     let limit = Some(limit_bytes()).filter(|limit| *limit > 0)?;
     resident_bytes_within(limit).filter(|resident| *resident > limit)
+}
+
+/// What statements have to free under a limit on mappings. All that one holds or claims may be a single buffer, which grows by
+/// mapping twice its size.
+fn lacking_mapped_bytes(entries: &[Entry], own: usize, wanted_bytes: usize) -> usize {
+    let buffers = entries.iter().enumerate().map(|(place, entry)| {
+        let granted = entry.grant.filter(|(at, _)| at.elapsed() < GRANT_LIFE).map_or(0, |(_, bytes)| bytes);
+        let held = entry.account.upgrade().map_or(0, |account| account.statement_bytes());
+        held.max(if place == own { wanted_bytes } else { granted })
+    });
+    mappings::lacking_bytes(2 * buffers.sum::<usize>()).div_ceil(3)
 }
 
 /// Who gives way when the process lacks `lacking_bytes` for the contender at `own`.
@@ -206,8 +221,7 @@ pub(super) fn resident_bytes_within(bytes: usize) -> Option<usize> {
 /// Without pages of files, which the kernel can take back.
 fn resident_bytes() -> Option<usize> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kib: usize = status.split_once("RssAnon:")?.1.split_whitespace().next()?.parse().ok()?;
-    Some(kib << 10)
+    Some(mappings::status_field(&status, "RssAnon:")? << 10)
 }
 
 #[cfg(test)]

@@ -1,0 +1,55 @@
+//! Room under `ulimit -d` and `ulimit -v`.
+//!
+//! These count mapped memory, used or not: whole stacks, and the spare capacity of buffers. An allocation beyond them would
+//! end the process.
+
+use super::{STEP_BYTES, allocator};
+use std::sync::OnceLock;
+
+/// Fields of the process's status, with their limits in bytes.
+static LIMITS: OnceLock<Vec<(&str, usize)>> = OnceLock::new();
+
+/// Statements leave one part in so many of a limit to storage and the like.
+const STATEMENTS_LEAVE: usize = 16;
+/// Stacks leave more. They last, and the buffer pool may not have grown to its quarter yet.
+const STACKS_LEAVE: usize = 4;
+
+/// Sets the limits on the process's data and on its address space, once. The allocator must unmap what it returns to the system.
+pub fn set_mapping_limits([data, address_space]: [Option<u64>; 2]) {
+    let limits = [("VmData:", data), ("VmSize:", address_space)].into_iter();
+    LIMITS.get_or_init(|| limits.filter_map(|(field, bytes)| Some((field, bytes? as usize))).collect());
+}
+
+/// Whether a statement may have a further stack of this size.
+pub fn has_room_for_stack(bytes: usize) -> bool {
+    lacking(bytes, STACKS_LEAVE) == 0
+}
+
+/// What the process lacks to map so much more for statements.
+pub(super) fn lacking_bytes(wanted_bytes: usize) -> usize {
+    lacking(wanted_bytes, STATEMENTS_LEAVE)
+}
+
+/// A number in the text of `/proc/self/status`.
+pub(super) fn status_field(status: &str, field: &str) -> Option<usize> {
+    status.split_once(field)?.1.split_whitespace().next()?.parse().ok()
+}
+
+fn lacking(wanted_bytes: usize, parts: usize) -> usize {
+    let Some(limits) = LIMITS.get().filter(|limits| !limits.is_empty()) else { return 0 };
+    let measure = || {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let number = |field: &str| status_field(&status, field).unwrap_or(0);
+        // Each thread may grow by a step before it measures.
+        let growth = wanted_bytes + number("Threads:") * STEP_BYTES;
+        let each = limits
+            .iter()
+            .map(|&(field, limit)| ((number(field) << 10) + growth).saturating_sub(limit - limit / parts));
+        each.max().unwrap_or(0)
+    };
+    if measure() == 0 {
+        return 0;
+    }
+    allocator::purge();
+    measure()
+}
