@@ -93,11 +93,11 @@ pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
     encode_nested(datum, out, 0)
 }
 
-/// The stored form, if there is one of at most `max_bytes`, a few thousand. It claims no memory, and so meets no interrupt.
+/// The stored form, if there is one of at most `max_bytes`, a few thousand. Only a longer value can lack memory.
 pub fn encode_short(datum: &Datum, max_bytes: usize) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
-    let is_small = datum.payload_bytes() < redoubt_functions::memory::STEP_BYTES / 8;
-    (is_small && encode(datum, &mut bytes).is_ok() && bytes.len() <= max_bytes).then_some(bytes)
+    redoubt_functions::interrupts::deferring(|| encode(datum, &mut bytes)).ok()?;
+    (bytes.len() <= max_bytes).then_some(bytes)
 }
 
 fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgResult<()> {

@@ -30,13 +30,23 @@ thread_local! {
 
 /// Runs something whose long computations `source` may end.
 pub fn heeding<T>(source: Arc<dyn Interruptible>, run: impl FnOnce() -> T) -> T {
+    with_source(Some(source), run)
+}
+
+/// Runs a short attempt whose errors are ignored. An interrupt stays pending for the next check.
+pub fn deferring<T>(run: impl FnOnce() -> T) -> T {
+    with_source(None, run)
+}
+
+#[inline]
+fn with_source<T>(source: Option<Arc<dyn Interruptible>>, run: impl FnOnce() -> T) -> T {
     struct Restore(Option<Arc<dyn Interruptible>>);
     impl Drop for Restore {
         fn drop(&mut self) {
             CURRENT.set(self.0.take());
         }
     }
-    let _restore = Restore(CURRENT.replace(Some(source)));
+    let _restore = Restore(CURRENT.replace(source));
     run()
 }
 

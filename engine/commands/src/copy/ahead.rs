@@ -85,7 +85,10 @@ impl Ahead {
             Some(worker) => {
                 redoubt_buffer::blocking(|| self.workers[worker].formed.recv()).map_err(|_| failed())
             }
-            None => Ok(self.read(lines)?.formed(&self.former)),
+            None => {
+                let chunk = self.read(lines)?;
+                Ok(redoubt_functions::interrupts::deferring(|| chunk.formed(&self.former)))
+            }
         }
     }
 

@@ -125,8 +125,6 @@ fn store(attribute: &Attribute, text: &str, env: &PlainEnv, out: &mut Vec<u8>) -
         types::NUMERIC if let Some((units, scale)) = decimal_units(text, declared) => {
             value::put_numeric_units(units.into(), scale, out);
         }
-        // Its input may have to wait for memory, and be interrupted.
-        _ if text.len() >= redoubt_functions::memory::STEP_BYTES => return None,
         _ => value::encode(&io::input(type_oid, typmod, text, env).ok()?, out).ok()?,
     }
     Some(())
