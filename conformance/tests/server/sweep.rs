@@ -38,8 +38,11 @@ fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
     assert!(!cases.is_empty(), "no function matches");
     let mut subject = Subject::start_with_room(dir);
     let mut faults = BTreeSet::new();
-    println!("{} statements", cases.len());
-    for (function, statement) in cases {
+    let count = cases.len();
+    for (done, (function, statement)) in cases.into_iter().enumerate() {
+        if done.is_multiple_of(500) {
+            println!("{done} of {count} statements, at {function}");
+        }
         if faults.contains(&function) {
             continue;
         }

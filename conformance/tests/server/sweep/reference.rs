@@ -48,13 +48,20 @@ impl Reference {
         let mut client = log_in(&socket);
         let pid = backend_pid(&mut client);
         client.send(b'Q', format!("BEGIN; {statement}\0").as_bytes());
+        let signal =
+            |name: &str| Command::new("kill").args([name, &pid.to_string()]).status().expect("kill runs");
+        let mut is_cancelled = false;
         while !has_answer(&socket) {
-            if processor_time(pid) >= CANCELS[0] {
+            let time = processor_time(pid);
+            if time >= 2 * CANCELS[0] {
                 // Many of its functions ignore a cancel. This signal ends the backend as a crash does.
-                Command::new("kill").args(["-QUIT", &pid.to_string()]).status().expect("kill runs");
+                signal("-QUIT");
                 client.until_closed();
                 self.wait_for_recovery();
                 return None;
+            }
+            if time >= CANCELS[0] && !std::mem::replace(&mut is_cancelled, true) {
+                signal("-INT");
             }
         }
         let answer = client.until_ready();
@@ -62,7 +69,7 @@ impl Reference {
             self.wait_for_recovery();
             return None;
         }
-        first_error(&answer).is_none().then(|| processor_time(pid))
+        (!is_cancelled && first_error(&answer).is_none()).then(|| processor_time(pid))
     }
 
     fn wait_for_recovery(&mut self) {
