@@ -76,7 +76,9 @@ pub fn report(error: VolumeError) -> PgError {
     let (severity, state) = match &error {
         VolumeError::Fenced { .. } => (Severity::Fatal, code::ADMIN_SHUTDOWN),
         VolumeError::Unavailable(_) => (Severity::Fatal, code::CANNOT_CONNECT_NOW),
-        VolumeError::Corrupt { .. } => (Severity::Error, code::DATA_CORRUPTED),
+        VolumeError::Corrupt { .. } | VolumeError::OriginDamaged(_) => {
+            (Severity::Error, code::DATA_CORRUPTED)
+        }
         VolumeError::ReadPointTooOld { .. } => (Severity::Error, code::SNAPSHOT_TOO_OLD),
         VolumeError::DiskFullInDoubt => (Severity::Fatal, code::DISK_FULL),
         VolumeError::DiskFull | VolumeError::OutOfSpace | VolumeError::ZoneTooSmall(_) => {

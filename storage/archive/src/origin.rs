@@ -352,7 +352,9 @@ impl Inherited for Origin {
         self.page(page).map_err(|error| {
             tracing::error!(origin = %self.store.location, %error, "an inherited page cannot be read");
             match error {
-                crate::ArchiveError::Damaged { .. } => VolumeError::Corrupt { page, at: self.lsn() },
+                crate::ArchiveError::Damaged { .. } => {
+                    VolumeError::OriginDamaged(format!("could not read page {page} from the origin: {error}"))
+                }
                 _ => VolumeError::Unavailable(error.to_string()),
             }
         })

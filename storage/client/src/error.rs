@@ -24,6 +24,9 @@ pub enum VolumeError {
         /// The read point.
         at: Lsn,
     },
+    /// An object that holds an inherited page is damaged or missing. The text names it.
+    #[error("{0}")]
+    OriginDamaged(String),
     /// The read point is below what is still kept.
     #[error("page {page} is no longer kept as of {at}; the read floor is {floor}")]
     ReadPointTooOld {
