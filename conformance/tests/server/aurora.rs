@@ -88,3 +88,30 @@ fn monitors_get_figures_or_null_and_own_functions_come_first() {
         check(&server, "postgres", OWN_FUNCTIONS);
     }
 }
+
+#[rustfmt::skip]
+const RELEASED_COLUMNS: &[(&str, &str)] = &[
+    ("CREATE TABLE seen AS SELECT *, cpu FROM aurora_replica_status()", ""),
+    ("SELECT (r::text::seen).server_id FROM aurora_replica_status() r", "instance-1"),
+    ("SELECT count(*) FROM (SELECT json_object_keys(to_json(aurora_replica_status()))) keys", "11"),
+    ("SELECT l FROM (aurora_replica_status() CROSS JOIN abs(7)) x (a, b, c, d, e, f, g, h, i, j, k, l)", "7"),
+    ("SELECT pending_read_ios FROM aurora_replica_status(), abs(7) pending_read_ios", "7"),
+    ("SELECT count(*) FROM aurora_replica_status() NATURAL JOIN abs(7) highest_lsn_rcvd", "1"),
+    ("CREATE FUNCTION own(current_read_lsn int8) RETURNS int8 RETURN (SELECT current_read_lsn FROM aurora_replica_status()); SELECT own(7)", "7"),
+];
+
+#[rustfmt::skip]
+const IMPLIED_COLUMNS: &[(&str, &str)] = &[
+    ("CREATE VIEW lags AS SELECT durable_lsn, r.current_read_lsn, highest_lsn_rcvd, max(cur_replay_latency_in_usec)
+      FROM abs(7) LEFT JOIN aurora_replica_status() r ON true GROUP BY 1, current_read_lsn, highest_lsn_rcvd", ""),
+    ("DO $$ BEGIN EXECUTE 'CREATE VIEW dumped AS ' || pg_get_viewdef('lags'); END $$", ""),
+    ("SELECT current_read_lsn = durable_lsn, highest_lsn_rcvd, max FROM dumped", "t||"),
+    ("SELECT (SELECT current_read_lsn) = durable_lsn FROM aurora_replica_status()", "t"),
+    ("SELECT current_read_lsn FROM aurora_replica_status() a, aurora_replica_status() b", "42703"),
+    ("SELECT seen.current_read_lsn FROM aurora_replica_status(), seen", "42703"),
+];
+
+#[test]
+fn the_replica_status_keeps_the_row_of_release_0_4_0() {
+    check(&start(15, &[]), "postgres", &[RELEASED_COLUMNS, IMPLIED_COLUMNS].concat());
+}

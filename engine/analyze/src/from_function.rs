@@ -4,6 +4,7 @@
 use crate::analyzer::{Analyzer, Place};
 use crate::group::contains;
 use crate::query::{ColumnType, Expr, RangeFunction, RteKind};
+use crate::replica_status::is_in_star;
 use crate::scope::NsItem;
 use crate::target::column_name;
 use crate::visit;
@@ -228,14 +229,6 @@ impl Analyzer<'_> {
         }
         Ok(Yield { names, columns, row_type: types::RECORD })
     }
-}
-
-/// Whether `*` includes a column of a call's result. `aurora_replica_status()` was released with ten columns. Later ones
-/// must be named, like system columns, so that `INSERT ... SELECT *` and functions that return `*` keep working.
-pub(crate) fn is_in_star(call: &Expr, index: usize) -> bool {
-    const AURORA_REPLICA_STATUS: Oid = 8901;
-    const RELEASED_COLUMNS: usize = 10;
-    index < RELEASED_COLUMNS || !matches!(call, Expr::Call(call) if call.proc_oid == AURORA_REPLICA_STATUS)
 }
 
 /// A function in FROM may return a set, its arguments may not.

@@ -48,6 +48,7 @@ mod query_expr;
 mod record;
 mod references;
 mod relation;
+mod replica_status;
 mod returning;
 mod rewrite;
 mod routine;

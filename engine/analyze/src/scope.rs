@@ -146,9 +146,13 @@ impl Analyzer<'_> {
 
     /// The value of a column reference (`transformColumnRef`); `*` after a name is the whole row.
     pub(crate) fn resolve_column(&mut self, column: &ast::ColumnRef) -> PgResult<Expr> {
-        match self.params.names() {
+        let value = match self.params.names() {
             None => self.plain_column(column),
             Some(names) => self.column_or_variable(column, &names),
+        };
+        match value {
+            Err(error) if error.code() == code::UNDEFINED_COLUMN => self.implied_column(column)?.ok_or(error),
+            other => other,
         }
     }
 

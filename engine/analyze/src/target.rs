@@ -2,8 +2,8 @@
 //! (PostgreSQL's src/backend/parser/parse_target.c).
 
 use crate::analyzer::{Analyzer, Place};
-use crate::from_function::is_in_star;
 use crate::query::{Expr, Position, RteKind, SubLinkKind, TargetEntry};
+use crate::replica_status::is_in_star;
 use crate::returning::Returned;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};

@@ -81,7 +81,8 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
     (8960, "SELECT split_part(current_setting('server_version'), ' ', 1) || '.0'"),
     (
         8961,
-        "SELECT r.server_id, r.session_id, NULL::text, r.durable_lsn, r.highest_lsn_rcvd, NULL::int4, \
+        "SELECT r.server_id, r.session_id, NULL::text, r.durable_lsn, CASE WHEN pg_is_in_recovery() AND r.server_id = \
+         aurora_db_instance_identifier() THEN (pg_last_wal_receive_lsn() - '0/0'::pg_lsn)::int8 END, NULL::int4, \
          r.feedback_xmin, NULL::int8, r.replica_lag_in_msec::int8 FROM aurora_replica_status() r",
     ),
     (

@@ -169,7 +169,6 @@ fn replica_status(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows>
     let status = status(env);
     let rows = status.members.iter().filter(|member| member.role != Role::Starting).map(|member| {
         let sender = status.senders.get(&member.run).filter(|sender| sender.applied_lsn > 0);
-        let receiver = status.receiver.filter(|_| member.id == status.own.id);
         let (session_id, lag) = match member.role {
             Role::Writer => ("MASTER_SESSION_ID".to_owned(), Datum::Null),
             _ => (member.run.to_string(), Datum::Float4(member.checked_lag_us() as f32 / 1000.0)),
@@ -190,14 +189,6 @@ fn replica_status(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows>
             ("port", INT4, Datum::Int4(member.port.into())),
             ("connections", INT4, Datum::Int4(member.connections as i32)),
             ("cpu", FLOAT4, member.cpu_percent.map_or(Datum::Null, Datum::Float4)),
-            (
-                "highest_lsn_rcvd",
-                INT8,
-                receiver.map_or(Datum::Null, |at| Datum::Int8(at.received_lsn as i64)),
-            ),
-            ("current_read_lsn", INT8, Datum::Int8(member.lsn as i64)),
-            ("cur_replay_latency_in_usec", INT8, Datum::Null),
-            ("pending_read_ios", INT8, Datum::Null),
         ])
     });
     Ok(all_rows(rows.collect()))
