@@ -115,3 +115,41 @@ const IMPLIED_COLUMNS: &[(&str, &str)] = &[
 fn the_replica_status_keeps_the_row_of_release_0_4_0() {
     check(&start(15, &[]), "postgres", &[RELEASED_COLUMNS, IMPLIED_COLUMNS].concat());
 }
+
+#[test]
+fn a_session_sets_the_parameters_of_rds_without_effect() {
+    let server = start(15, &["-crds.restrict_password_commands=on"]);
+    server.psql("CREATE USER app IN ROLE rds_replication");
+    let show = "SHOW rds.logical_replication; SHOW rds.restrict_password_commands";
+    let unchanged = [
+        ("ALTER ROLE app PASSWORD 'new'", "42501"),
+        ("SELECT pg_create_logical_replication_slot('s', 'pgoutput')", "55000"),
+        ("SELECT setting FROM pg_settings WHERE name ~ '^rds.(log|res)' ORDER BY name", "off\non"),
+    ];
+    let set = [
+        ("BEGIN; SET LOCAL rds.logical_replication = anything; COMMIT", ""),
+        (show, "off\non"),
+        (
+            "CREATE PROCEDURE pg_temp.p() SET rds.restrict_password_commands = 0 LANGUAGE sql AS 'ALTER ROLE app PASSWORD NULL'",
+            "",
+        ),
+        ("CALL pg_temp.p()", "42501"),
+        (
+            "SET rds.logical_replication = 1; SELECT set_config('rds.restrict_password_commands', '0', false)",
+            "0",
+        ),
+        (show, "1\n0"),
+        (
+            "ALTER ROLE app SET rds.logical_replication = yes; ALTER ROLE app SET rds.restrict_password_commands = no",
+            "",
+        ),
+    ];
+    check(&server, "app", &[&set[..], &unchanged, &[("RESET ALL", ""), (show, "off\non")]].concat());
+    check(&server, "app", &[&[(show, "yes\nno")], &unchanged[..]].concat());
+    let mut psql = server.psql_command();
+    psql.env("PGOPTIONS", "-crds.restrict_password_commands=off").args(["-Uapp", "-c", unchanged[0].0]);
+    assert!(
+        String::from_utf8_lossy(&psql.output().expect("it starts").stderr).contains("member of rds_password")
+    );
+    check(&server, "postgres", &[("ALTER SYSTEM SET rds.logical_replication = anything", "22023")]);
+}

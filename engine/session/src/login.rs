@@ -40,6 +40,7 @@ impl Found {
                 // An earlier release may have stored a parameter of the whole server as a custom one.
                 let is_the_servers = Parameter::by_name(name).is_some_and(|known| {
                     matches!(known.definition().context, Context::Postmaster | Context::Sighup)
+                        && !known.is_custom_in_sessions()
                 });
                 if !is_the_servers
                     && !roles.take(name, value, *source)

@@ -100,7 +100,12 @@ impl Session {
             return Err(PgError::new(code::CANT_CHANGE_RUNTIME_PARAM, message));
         }
         let Some(value) = value else { return instance.alter_system(&SystemChange::Reset(name)) };
-        self.settings.borrow().clone().set_base(name, &value, Source::Global)?;
+        // A file may have values of another version, so its check is used only where a session's would take anything.
+        let source = match Parameter::by_name(name) {
+            Some(parameter) if parameter.is_custom_in_sessions() => Source::ConfigurationFile,
+            _ => Source::Global,
+        };
+        self.settings.borrow().clone().set_base(name, &value, source)?;
         if value.contains('\n') {
             let message = "parameter value for ALTER SYSTEM must not contain a newline";
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));

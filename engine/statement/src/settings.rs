@@ -144,12 +144,16 @@ impl Settings {
     /// Sets a value below the session: configuration file, command line, startup packet. It
     /// becomes what RESET returns to.
     pub fn set_base(&mut self, name: &str, text: &str, source: Source) -> PgResult<()> {
-        if is_custom(name) && self.defined(name).is_none() {
+        let is_the_servers = matches!(source, Source::ConfigurationFile | Source::CommandLine);
+        let known = if is_the_servers { Self::defined } else { Self::assignable };
+        if is_custom(name) && known(self, name).is_none() {
             let value = (Value::Text(text.to_string()), source);
             self.custom_reset.insert(name.to_ascii_lowercase(), value.clone());
             self.custom.insert(name.to_ascii_lowercase(), value);
             // A library's parameter gets the value too: a file that no longer preloads it may be read while it is loaded.
-            if Parameter::by_name(name).is_none_or(|parameter| self.check(parameter, text).is_err()) {
+            if Parameter::by_name(name).is_none_or(|parameter| {
+                parameter.is_custom_in_sessions() || self.check(parameter, text).is_err()
+            }) {
                 return Ok(());
             }
         }
@@ -159,7 +163,6 @@ impl Settings {
             }
             Ok((parameter, self.check(parameter, text)?))
         });
-        let is_the_servers = matches!(source, Source::ConfigurationFile | Source::CommandLine);
         if checked.is_err() && is_the_servers && self.suits_another_version(name, text) {
             self.ignored.push(format!("{name} = '{text}'"));
             return Ok(());
@@ -176,7 +179,7 @@ impl Settings {
     /// # Errors
     /// `42501`, `55P02` for parameters that are not the client's; `42704`, `22023`.
     pub fn set_startup(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<()> {
-        if let Some(parameter) = self.defined(name) {
+        if let Some(parameter) = self.assignable(name) {
             match parameter.definition().context {
                 Context::Backend => {}
                 Context::SuperuserBackend if superuser => {}
@@ -238,7 +241,7 @@ impl Settings {
         level: u32,
         superuser: bool,
     ) -> PgResult<()> {
-        let Some(parameter) = self.defined(name) else {
+        let Some(parameter) = self.assignable(name) else {
             return self.set_custom(name, text, local, level);
         };
         check_context(parameter, superuser)?;
@@ -273,7 +276,7 @@ impl Settings {
     /// # Errors
     /// `42704` for a name nobody knows, those of a parameter that cannot be set now or by this user.
     pub fn check_may_set(&self, name: &str, superuser: bool) -> PgResult<()> {
-        match Parameter::by_name(name) {
+        match Parameter::by_name(name).filter(|parameter| !parameter.is_custom_in_sessions()) {
             Some(parameter) => check_context(parameter, superuser),
             None if is_custom(name) => Ok(()),
             None => Err(unrecognized(name)),
@@ -360,7 +363,7 @@ impl Settings {
 
     /// The text `SHOW` prints; an error for a name nobody knows.
     pub fn show(&self, name: &str) -> PgResult<String> {
-        match self.defined(name) {
+        match self.shown(name) {
             Some(parameter) => Ok(self.show_parameter(parameter)),
             None => match self.custom.get(&name.to_ascii_lowercase()) {
                 Some((value, _)) => Ok(value::show_raw(value)),
@@ -443,7 +446,7 @@ impl Settings {
 
     /// The names with a dot that have been given values and are no parameters of the server's.
     pub fn custom_names(&self) -> impl Iterator<Item = &str> {
-        self.custom.keys().map(String::as_str).filter(|name| self.defined(name).is_none())
+        self.custom.keys().map(String::as_str).filter(|name| self.shown(name).is_none())
     }
 
     /// Rebuilds what is derived from the values.

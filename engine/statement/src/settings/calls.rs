@@ -38,7 +38,7 @@ impl Settings {
     /// As [`Settings::set`].
     pub fn set_for_call(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<BeforeCall> {
         let (undo, before) = (self.undo.len(), self.derived());
-        let Some(parameter) = self.defined(name) else {
+        let Some(parameter) = self.assignable(name) else {
             self.set_custom(name, Some(text), true, 0)?;
             // The call's end undoes it, not the transaction's.
             let Some(Undo { target, previous, .. }) = self.undo.pop() else {

@@ -14,7 +14,7 @@ impl Settings {
     /// Checks what was assigned to libraries' parameters before they were preloaded.
     pub(super) fn check_placeholders(&self) -> PgResult<()> {
         for (name, (value, _)) in &self.custom_reset {
-            if let Some(parameter) = self.defined(name) {
+            if let Some(parameter) = self.assignable(name) {
                 self.check(parameter, &show_raw(value))?;
             }
         }

@@ -1,6 +1,6 @@
 //! What Amazon RDS changes about parameters (`docs/aurora.md`).
 
-use super::{Parameter, Settings, Source};
+use super::{Parameter, Settings, UNSET};
 
 /// Beginnings of names. No parameter of superusers that has one names a file or a library, or turns off a check of privileges.
 const FOR_ADMINISTRATORS: [&str; 12] = [
@@ -24,14 +24,31 @@ pub(crate) fn is_for_administrators(name: &str) -> bool {
     FOR_ADMINISTRATORS.iter().any(|start| name.starts_with(start))
 }
 
+impl Parameter {
+    /// Whether only the server's configuration gives it its effect, while any session or role may still set the name as a
+    /// custom one, as in release 0.4.0.
+    pub fn is_custom_in_sessions(self) -> bool {
+        matches!(self, Parameter::RdsLogicalReplication | Parameter::RdsRestrictPasswordCommands)
+    }
+}
+
 impl Settings {
     /// Whether replication slots can be made and read.
     pub fn has_logical_wal(&self) -> bool {
-        // Earlier releases took the name for a custom one, which any role could store for itself.
-        let (_, source) = self.values[Parameter::RdsLogicalReplication as usize];
-        self.text(Parameter::WalLevel) == "logical"
-            || self.bool(Parameter::RdsLogicalReplication)
-                && matches!(source, Source::ConfigurationFile | Source::CommandLine)
+        self.text(Parameter::WalLevel) == "logical" || self.bool(Parameter::RdsLogicalReplication)
+    }
+
+    /// The parameter that a session's or a role's value of this name is for, unless that is a custom one.
+    pub(super) fn assignable(&self, name: &str) -> Option<Parameter> {
+        self.defined(name).filter(|parameter| !parameter.is_custom_in_sessions())
+    }
+
+    /// The parameter that SHOW means, unless that is a custom one.
+    pub(super) fn shown(&self, name: &str) -> Option<Parameter> {
+        self.defined(name).filter(|parameter| {
+            !parameter.is_custom_in_sessions()
+                || self.custom.get(parameter.definition().name).is_none_or(|(value, _)| *value == UNSET.0)
+        })
     }
 
     /// `wal_level` and `rds.logical_replication` show the same fact, whichever has set it.
