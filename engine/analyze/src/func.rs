@@ -20,7 +20,8 @@ const C_LANGUAGE: Oid = 13;
 
 /// Earlier releases let any role declare an argument as `unknown`, and so take the calls that are meant for a built-in function.
 fn captures_literals(proc: &PgProc) -> bool {
-    ![INTERNAL_LANGUAGE, C_LANGUAGE].contains(&proc.prolang) && proc.proargtypes.contains(&types::UNKNOWN)
+    (proc.prokind == 'a' || ![INTERNAL_LANGUAGE, C_LANGUAGE].contains(&proc.prolang))
+        && proc.proargtypes.contains(&types::UNKNOWN)
 }
 
 /// A function found, with how the actual arguments map to its parameters.

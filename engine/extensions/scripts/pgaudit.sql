@@ -1,5 +1,6 @@
+-- A superuser runs this in a schema where others may have a domain or an aggregate of any function's name.
 DO $$ BEGIN
-    IF strpos(current_setting('shared_preload_libraries'), 'pgaudit') = 0 THEN
+    IF pg_catalog.strpos(pg_catalog.current_setting('shared_preload_libraries'), 'pgaudit') = 0 THEN
         RAISE WARNING 'nothing is audited until shared_preload_libraries names pgaudit';
     END IF;
 END $$;

@@ -173,6 +173,52 @@ fn an_administrator_gets_no_code_into_an_extensions_script() {
     check(&server, "admin", &cases);
 }
 
+/// A call with a literal prefers a cast to a domain of the function's name, or an aggregate of `unknown`.
+#[rustfmt::skip]
+const NAMESAKES: &[(&str, &str)] = &[
+    ("CREATE AGGREGATE upper(unknown) (sfunc = int8inc_any, stype = int8, initcond = 0); SELECT upper('a')", "A"),
+    ("CREATE FUNCTION ran(int, anyelement) RETURNS int LANGUAGE plpgsql AS 'BEGIN RAISE ''ran as %'', current_user; END'", ""),
+    ("DO $$ DECLARE f name; BEGIN
+          FOR f IN SELECT DISTINCT proname FROM pg_proc WHERE pronargs = 1 AND proargtypes[0] IN (19, 25, 2205) AND proname <> 'ran' LOOP
+              EXECUTE format('CREATE DOMAIN public.%I AS text CHECK (ran(0, VALUE) = 0)', f);
+          END LOOP;
+      END $$", ""),
+    ("DO $$ DECLARE e name; BEGIN
+          FOR e IN SELECT name FROM pg_available_extensions WHERE name <> 'file_fdw' LOOP
+              EXECUTE format('CREATE EXTENSION IF NOT EXISTS %I CASCADE', e);
+          END LOOP;
+      END $$", ""),
+];
+
+#[test]
+fn no_extensions_script_calls_an_administrators_namesake_of_a_function() {
+    let server = start(18, &[]);
+    server.psql("CREATE USER admin IN ROLE rds_superuser; ALTER DATABASE postgres OWNER TO admin");
+    check(&server, "admin", NAMESAKES);
+}
+
+#[test]
+fn renaming_its_schema_does_not_replace_a_wrappers_validator() {
+    const EXCHANGE: &str = "DO $$ BEGIN WHILE to_regclass('other.done') IS NULL LOOP
+        ALTER SCHEMA public RENAME TO between_names; ALTER SCHEMA own RENAME TO public; ALTER SCHEMA between_names RENAME TO own;
+        COMMIT; END LOOP; END $$";
+    const ATTEMPTS: &str = "DO $$ BEGIN FOR n IN 1..2000 LOOP BEGIN
+        CREATE FOREIGN TABLE IF NOT EXISTS other.file (line text) SERVER files OPTIONS (filename 'postgresql.conf');
+        EXCEPTION WHEN insufficient_privilege THEN END; COMMIT; END LOOP; END $$";
+    let server = start(15, &["-csynchronous_commit=off"]);
+    server.psql(
+        "CREATE USER admin IN ROLE rds_superuser; ALTER DATABASE postgres OWNER TO admin; CREATE EXTENSION file_fdw;
+         SET ROLE admin; CREATE SCHEMA own; CREATE SCHEMA other; CREATE SERVER files FOREIGN DATA WRAPPER file_fdw;
+         CREATE FUNCTION own.file_fdw_validator(text[], oid) RETURNS int RETURN 0",
+    );
+    std::thread::scope(|threads| {
+        threads.spawn(|| check(&server, "admin", &[(EXCHANGE, "")]));
+        let cases =
+            [(ATTEMPTS, ""), ("CREATE TABLE other.done ()", ""), ("SELECT to_regclass('other.file')", "")];
+        check(&server, "admin", &cases);
+    });
+}
+
 #[test]
 fn members_of_rds_iam_log_in_by_tokens_only() {
     let server = start(18, &[]);

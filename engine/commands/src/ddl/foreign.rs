@@ -4,7 +4,7 @@ use super::text_search::lock_own;
 use crate::ddl::objects::named_object::{bare, check_may_use, check_superuser, is_free, row_named, skipping};
 use redoubt_catalog::ddl::{Behavior, Ddl, DependencyKind, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::index_oids as index;
-use redoubt_catalog::rows::{PgForeignDataWrapper, PgForeignServer, PgProc, PgUserMapping};
+use redoubt_catalog::rows::{PgForeignDataWrapper, PgForeignServer, PgUserMapping};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::tree::{
@@ -270,15 +270,10 @@ fn changed_options(
         }
     }
     if validator != 0 {
-        let function: PgProc = scope.catalog().row_by_oid(validator)?;
-        let name = scope.catalog().quote_in_schema(Some(function.pronamespace), &function.proname)?;
         let list: Vec<_> =
             options.iter().map(|option| redoubt_functions::quote_literal(option).to_string()).collect();
-        crate::ddl::tables::row_check::query_latest(
-            scope.tx,
-            &format!("SELECT {name}(ARRAY[{}]::text[], {catalog}::oid)", list.join(",")),
-            1,
-        )?;
+        let arguments = format!("ARRAY[{}]::text[], {catalog}::oid", list.join(","));
+        crate::ddl::tables::row_check::call_function(scope.tx, validator, &arguments)?;
     }
     Ok((!options.is_empty()).then_some(options))
 }

@@ -4,6 +4,7 @@ use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{Params, analyze_statement, equal};
 use redoubt_catalog::Relation;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
+use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution};
 use redoubt_functions::{Datum, Oid};
@@ -16,7 +17,18 @@ use redoubt_statement::transaction::Transaction;
 /// Runs a query of the server's own over the latest rows, and gives up to `limit` of its rows. Names in the text
 /// are qualified unless they are in `pg_catalog`.
 pub(crate) fn query_latest(tx: Transaction<'_>, text: &str, limit: usize) -> PgResult<Vec<Vec<Datum>>> {
-    run_latest(tx, &parsed(text)?, limit)
+    run_latest(tx, &|_| parsed(text), limit)
+}
+
+/// Calls a function with arguments of exactly its types. Its name is printed and resolved under one snapshot, since the owner
+/// of its schema can give that name to another function at any time.
+pub(crate) fn call_function(tx: Transaction<'_>, function: Oid, arguments: &str) -> PgResult<()> {
+    let call = |scope: &StatementScope<'_>| {
+        let row: PgProc = scope.catalog().row_by_oid(function)?;
+        let name = scope.catalog().quote_in_schema(Some(row.pronamespace), &row.proname)?;
+        parsed(&format!("SELECT {name}({arguments})"))
+    };
+    run_latest(tx, &call, 1).map(drop)
 }
 
 /// Whether a stored condition is false for one of the latest rows of a FROM item.
@@ -28,7 +40,7 @@ pub(crate) fn any_row_fails(tx: Transaction<'_>, from: &str, condition: &str) ->
         select.where_clause =
             Some(Expr::Not { arg: Box::new(redoubt_sql::parse_expression(condition)?), pos: 0 });
     }
-    Ok(!run_latest(tx, &dml, 1)?.is_empty())
+    Ok(!run_latest(tx, &|_| Ok(dml.clone()), 1)?.is_empty())
 }
 
 pub(crate) fn parsed(text: &str) -> PgResult<DmlStatement> {
@@ -39,13 +51,18 @@ pub(crate) fn parsed(text: &str) -> PgResult<DmlStatement> {
     statement.kind.as_dml().ok_or_else(|| PgError::internal("an internal query reads rows"))
 }
 
-fn run_latest(tx: Transaction<'_>, dml: &DmlStatement, limit: usize) -> PgResult<Vec<Vec<Datum>>> {
+fn run_latest(
+    tx: Transaction<'_>,
+    statement: &dyn Fn(&StatementScope<'_>) -> PgResult<DmlStatement>,
+    limit: usize,
+) -> PgResult<Vec<Vec<Datum>>> {
     const PG_CATALOG: Oid = 11;
     let (scope, planned) = loop {
         let mut scope = StatementScope::latest(tx)?;
         scope.path = vec![PG_CATALOG];
         scope.validates = true;
-        let planned = tx.plan_under(&scope, dml, &Params::fixed(Vec::new()), Origin::Server)?;
+        let planned =
+            tx.plan_under(&scope, &statement(&scope)?, &Params::fixed(Vec::new()), Origin::Server)?;
         // Partitions of a referenced table may not be locked yet.
         if !scope.lock_unlocked_tables(&planned.plan)? {
             break (scope, planned);
