@@ -229,3 +229,17 @@ fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
     assert!(upgrade.wait().expect("it ends").success());
     open.check(WHO, "instance-2|f");
 }
+
+#[test]
+fn custom_settings_move_but_lift_no_restriction() {
+    let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into(), "-cpgaudit.log=ddl".into()]);
+    cluster.server.psql("CREATE USER app");
+    let mut session = OpenSession::start_by(cluster.server.psql_command().arg("-Uapp"));
+    ask(&mut session, "SET pgaudit.log = none; SET rds.logical_replication = yes;");
+    cluster.server.psql("ALTER SYSTEM SET shared_preload_libraries = pgaudit");
+    assert!(cluster.command("ctl upgrade").status().expect("it starts").success());
+    assert_eq!(
+        ask(&mut session, "SHOW pgaudit.log; SHOW rds.logical_replication; SHOW wal_level;"),
+        "ddl yes replica"
+    );
+}

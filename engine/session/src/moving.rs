@@ -33,6 +33,9 @@ pub struct MovedSession {
     /// The same for our own and extensions' parameters that nobody has set. Another release need not know them.
     #[serde(default)]
     defaults: Vec<(String, String, bool)>,
+    /// The custom ones among `settings`. Anybody could set them, but a library of the next instance may define them.
+    #[serde(default)]
+    custom_names: Vec<String>,
     session_user: String,
     role: String,
     statements: Vec<MovedStatement>,
@@ -226,6 +229,7 @@ impl Session {
             identity: self.identity(),
             settings: known.into_iter().map(describe).chain(custom).collect(),
             defaults: defaults.into_iter().map(describe).collect(),
+            custom_names: settings.custom_names().map(String::from).collect(),
             session_user: settings.text(Parameter::SessionAuthorization).to_owned(),
             role: settings.text(Parameter::Role).to_owned(),
             statements: self
@@ -269,7 +273,10 @@ impl Session {
         session.notices = Default::default();
         let defaults = moved.defaults.iter().filter(|(name, ..)| session.settings.show(name).is_ok());
         for (name, value, was_set) in defaults.chain(&moved.settings) {
-            if *was_set || session.settings.show(name)? != *value {
+            if moved.custom_names.contains(name) {
+                // As in PostgreSQL when a library is loaded, a value that the session may not set is dropped.
+                let _refused = session.settings.set(name, Some(value), false, 0, session.facts.superuser());
+            } else if *was_set || session.settings.show(name)? != *value {
                 session.settings.set(name, Some(value), false, 0, true)?;
             }
         }
