@@ -286,7 +286,7 @@ impl Run {
                         .into_iter()
                         .flat_map(|(socket, session)| orders::give_client(&self.state, socket, &session));
                     let sessions_moved = moved.count();
-                    manifests::leave(&self.start.directory, &self.state.status().own, manifest);
+                    manifests::leave(&self.start.directory, &self.state, manifest);
                     tracing::info!(sessions_moved, "stepping down");
                 }
             }

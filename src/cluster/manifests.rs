@@ -7,7 +7,7 @@ use super::Overview;
 use super::state::State;
 use crate::datadir::metadata;
 use crate::error::Result;
-use redoubt_client::MetadataStore;
+use redoubt_client::{MetadataStore, newest_epoch};
 use redoubt_session::cluster::{Cluster as _, Goal, Member, Role};
 use redoubt_session::settings::Parameter;
 use redoubt_wire::{Manifest, MoveReport};
@@ -24,7 +24,12 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 enum Entry {
-    Left(Manifest),
+    /// It is good in one volume epoch: the next for a writer, the same for a reader. After that, a run that did not take it may
+    /// have granted its locks.
+    Left {
+        for_epoch: u64,
+        manifest: Manifest,
+    },
     /// Only one run may take a manifest: a second could not know which locks the first has granted.
     Taken {
         run: u64,
@@ -36,11 +41,8 @@ enum Entry {
 }
 
 /// For an instance that has given its sessions to the router.
-pub(super) fn leave(dir: &Path, own: &Member, manifest: Manifest) {
-    let (key, entry) = (key(own.role, own.id), Entry::Left(manifest));
-    let left = metadata::open(dir)
-        .and_then(|store| write(&store, &key, store.read(&key)?.map(|stored| stored.revision), &entry));
-    if let Err(error) = left {
+pub(super) fn leave(dir: &Path, state: &State, manifest: Manifest) {
+    if let Err(error) = try_leave(dir, state, manifest) {
         tracing::warn!(%error, "the next instance is not told of the sessions; those with advisory locks end");
     }
 }
@@ -66,9 +68,20 @@ pub(crate) fn report(dir: &Path, next: &Member) -> Option<MoveReport> {
     None
 }
 
+fn try_leave(dir: &Path, state: &State, manifest: Manifest) -> Result<()> {
+    let (store, own) = (metadata::open(dir)?, state.status().own);
+    let (key, for_epoch) =
+        (key(own.role, own.id), epoch(&store, state)? + u64::from(own.role == Role::Writer));
+    let revision = store.read(&key)?.map(|stored| stored.revision);
+    write(&store, &key, revision, &Entry::Left { for_epoch, manifest }).map(drop)
+}
+
 fn try_take(dir: &Path, state: &Arc<State>, role: Role) -> Result<()> {
     let (store, key, run) = (metadata::open(dir)?, key(role, state.admission.id), state.admission.run);
-    let Some((revision, Entry::Left(manifest))) = read(&store, &key)? else { return Ok(()) };
+    let Some((revision, Entry::Left { for_epoch, manifest })) = read(&store, &key)? else { return Ok(()) };
+    if for_epoch != epoch(&store, state)? {
+        return Ok(());
+    }
     let (instance, host) = state.server.get().cloned().ok_or("the instance has no server")?;
     let revision = write(&store, &key, Some(revision), &Entry::Taken { run })?;
     host.expect_sessions(&manifest);
@@ -86,6 +99,14 @@ fn try_take(dir: &Path, state: &Arc<State>, role: Role) -> Result<()> {
         Ok(())
     });
     Ok(())
+}
+
+/// A writer's own, even if it has been deposed.
+fn epoch(store: &dyn MetadataStore, state: &State) -> Result<u64> {
+    Ok(match state.written.get() {
+        Some(volume) => volume.volume_epoch().get(),
+        None => newest_epoch(store)?.ok_or("the metadata store has no volume")?.get(),
+    })
 }
 
 /// A writer's sessions go to the next writer, a reader's to its own next run.

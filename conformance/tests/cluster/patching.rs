@@ -3,7 +3,7 @@
 mod openssl_client;
 
 use crate::network::output;
-use crate::{Client, Cluster, WHO, reserve_ports, wait};
+use crate::{Client, Cluster, Paused, WHO, reserve_ports, wait};
 use openssl_client::OpensslClient;
 use redoubt_conformance::{OpenSession, Server, openssl, pgbench, redoubt_binary, scratch_dir};
 use std::fs;
@@ -214,6 +214,39 @@ fn a_lock_is_kept_when_the_successor_dies_in_a_switchover() {
         holder.run("COMMIT");
     });
     cluster.writer().check("SELECT pg_try_advisory_lock(1), pg_try_advisory_lock(2)", "f|t");
+    holder.check("SELECT pg_advisory_unlock(1)", "t");
+}
+
+/// A writer of release 0.4.0 takes no manifest, nor does one whose metadata store fails just then.
+#[test]
+fn a_manifest_that_a_writer_did_not_take_binds_no_later_one() {
+    let cluster =
+        Cluster::start_with(1, |_| vec!["--copies=1".into(), "-credoubt.failover_wait_s=600".into()]);
+    let stored = cluster.server.dir.join("meta/metadata/instances/sessions-writer");
+    let mut holder = cluster.writer().after("SELECT pg_advisory_lock(1)").after("BEGIN");
+    let mut tied = cluster.writer().after("CREATE TEMP TABLE t ()");
+    let untaken = std::thread::scope(|scope| {
+        scope.spawn(|| cluster.run("ctl failover"));
+        assert!(tied.answer().is_err(), "the writer has begun to step down");
+        let router = Paused(cluster.server.pid().to_string());
+        output(Command::new("kill").args(["-STOP", &router.0])).expect("stopped");
+        holder.run("COMMIT");
+        wait("the manifest is stored", || stored.exists());
+        fs::read(&stored).expect("read")
+    });
+    holder.check(WHO, "instance-2|f");
+    cluster.wait_until_whole();
+    fs::write(&stored, untaken).expect("written");
+    cluster.kill("instance-2");
+    cluster.writer().after("SET statement_timeout = '30s'").check("SELECT pg_try_advisory_lock(1)", "t");
+}
+
+#[test]
+fn a_readers_session_keeps_its_lock_in_an_upgrade() {
+    let cluster = Cluster::start_with(1, |_| vec!["--copies=1".into()]);
+    let mut holder = cluster.reader().after("SELECT pg_advisory_lock(1)");
+    let said = cluster.run_in_full("ctl upgrade");
+    assert!(said.contains("sessions of instance-2: 1 moved, 0 ended"), "{said}");
     holder.check("SELECT pg_advisory_unlock(1)", "t");
 }
 

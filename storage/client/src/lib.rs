@@ -32,7 +32,7 @@ pub use disk_full::FreeingSpace;
 pub use error::{MetadataError, OpenError, VolumeError};
 pub use following::{Follower, STRETCH_BYTES, Stretch};
 pub use inheriting::{Inherited, OpenOrigin};
-pub use metadata::{MemoryMetadata, MetadataStore, Revised};
+pub use metadata::{MemoryMetadata, MetadataStore, Revised, newest_epoch};
 pub use mirrored::{MIRRORED_KEYS, MirroredMetadata, without_version};
 pub use opening::{OpenOptions, Receiver, VolumeShape, WriterOptions};
 pub use placement::Placement;

@@ -65,6 +65,14 @@ impl MetadataStore for MemoryMetadata {
     }
 }
 
+/// The epoch of the newest writer, if there is a volume.
+///
+/// # Errors
+/// As [`MetadataStore::read`].
+pub fn newest_epoch(store: &dyn MetadataStore) -> Result<Option<VolumeEpoch>, MetadataError> {
+    store.read(VOLUME_KEY)?.map(|stored| Ok(VolumeRecord::decode(&stored.value)?.volume_epoch)).transpose()
+}
+
 /// The volume's key.
 pub(crate) const VOLUME_KEY: &str = "volume";
 const VERSION: u8 = 1;
