@@ -4,10 +4,11 @@ use super::feed::{Event, Events};
 use super::link::{Order, Request};
 use super::state::{End, State};
 use crate::error::Result;
-use redoubt_wire::Ends;
-use std::io::{self, Read, Seek, Write};
+use redoubt_wire::{Ends, SecretBytes};
+use std::io::{self, Write};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
@@ -128,7 +129,7 @@ fn take_client(state: &State, files: Vec<OwnedFd>, ends: Option<Ends>) {
     let mut files = files.into_iter();
     let (Some((_, host)), Some(socket)) = (state.server.get(), files.next()) else { return };
     let Some(file) = files.next() else { return host.receive(Ok(socket), ends) };
-    if let Err(error) = contents_of(&file).and_then(|session| host.resume(socket, &session)) {
+    if let Err(error) = take_contents(file).and_then(|session| host.resume(socket, &session)) {
         tracing::warn!(%error, "a session of the writer before could not be continued");
     }
 }
@@ -145,8 +146,14 @@ pub(crate) fn file_of(session: &[u8]) -> io::Result<OwnedFd> {
     Ok(file.into())
 }
 
-pub(crate) fn contents_of(file: &OwnedFd) -> io::Result<Vec<u8>> {
-    let (mut file, mut session) = (std::fs::File::from(file.try_clone()?), Vec::new());
-    file.rewind()?;
-    file.read_to_end(&mut session).map(|_| session)
+pub(crate) fn contents_of(file: &OwnedFd) -> io::Result<SecretBytes> {
+    let file = std::fs::File::from(file.try_clone()?);
+    let mut session = SecretBytes::from(vec![0; file.metadata()?.len() as usize]);
+    file.read_exact_at(&mut session, 0).map(|()| session)
+}
+
+/// For the last reader. The file is zeroed, so its keys can be neither found nor used again.
+pub(crate) fn take_contents(file: OwnedFd) -> io::Result<SecretBytes> {
+    let session = contents_of(&file)?;
+    std::fs::File::from(file).write_all_at(&vec![0; session.len()], 0).map(|()| session)
 }

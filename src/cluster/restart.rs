@@ -3,12 +3,12 @@
 //! Its sockets and a description of them cross `exec` as files in flight on a socket, which is the new program's standard
 //! input. New clients wait in the listeners' backlog meanwhile.
 
-use super::orders::{contents_of, file_of};
+use super::orders::{file_of, take_contents};
 use crate::datadir::requests::{self, Call};
 use crate::error::Result;
 use crate::{program, signals};
 use redoubt_session::settings::Parameter;
-use redoubt_wire::{Departure, Host, Listeners, Manifest, MoveReport};
+use redoubt_wire::{Departure, Host, Listeners, Manifest, MoveReport, SecretBytes};
 use rustix::net::{
     self, AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketFlags, SocketType,
@@ -30,7 +30,7 @@ const REPORT_SOCKET: &str = "sessions";
 /// The sessions of the program before.
 #[derive(Default)]
 pub(crate) struct Inherited {
-    sessions: Vec<(OwnedFd, Vec<u8>)>,
+    sessions: Vec<(OwnedFd, SecretBytes)>,
     manifest: Option<Manifest>,
     report: Arc<OnceLock<Option<MoveReport>>>,
 }
@@ -69,8 +69,12 @@ impl Files {
     }
 
     /// Returns only if that fails.
-    pub(crate) fn start_again(self, description: &impl Serialize) -> Result<()> {
-        let head = [signals::standard_input()?, file_of(&serde_json::to_vec(description)?)?];
+    pub(crate) fn start_again(self, description: impl Serialize) -> Result<()> {
+        let mut json = SecretBytes::default();
+        serde_json::to_writer(&mut json, &description)?;
+        let head = [signals::standard_input()?, file_of(&json)?];
+        // `exec` runs no destructor.
+        drop((json, description));
         program::start_again_reading(send(head.iter().chain(self.0.iter().flatten()))?.into())
     }
 
@@ -82,7 +86,7 @@ impl Files {
         let mut files = receive(io::stdin())?.into_iter();
         let (Some(input), Some(description)) = (files.next(), files.next()) else { return Ok(None) };
         signals::replace_standard_input(input);
-        Ok(Some((serde_json::from_slice(&contents_of(&description)?)?, Self(files.map(Some).collect()))))
+        Ok(Some((serde_json::from_slice(&take_contents(description)?)?, Self(files.map(Some).collect()))))
     }
 }
 
@@ -90,7 +94,7 @@ impl Files {
 #[derive(Serialize, Deserialize)]
 struct Clients {
     listeners: Vec<FileNumber>,
-    sessions: Vec<(FileNumber, Vec<u8>)>,
+    sessions: Vec<(FileNumber, SecretBytes)>,
     manifest: Option<Manifest>,
 }
 
@@ -102,7 +106,7 @@ pub(crate) fn start_again_with(
     let mut files = Files::default();
     let sessions = sessions.into_iter().map(|(socket, session)| (files.put(socket), session)).collect();
     let listeners = files.put_all(listeners);
-    files.start_again(&Clients { listeners, sessions, manifest: Some(manifest) })
+    files.start_again(Clients { listeners, sessions, manifest: Some(manifest) })
 }
 
 /// The next program's side of that. Called before any port is bound.

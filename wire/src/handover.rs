@@ -6,6 +6,7 @@ mod luggage;
 pub use arrival::{EndedSessions, Manifest, MoveReport};
 pub(crate) use luggage::Luggage;
 
+use crate::SecretBytes;
 use crate::socket::Socket;
 use crate::tls::MovedTls;
 use arrival::Arrival;
@@ -44,7 +45,7 @@ impl Transport for Socket {
 pub struct Departure {
     /// Sockets and descriptions, in the order to resume them. A description may hold keys of TLS. It must stay off disks, and
     /// reach at most one instance.
-    pub sessions: Vec<(OwnedFd, Vec<u8>)>,
+    pub sessions: Vec<(OwnedFd, SecretBytes)>,
     /// For [`crate::Host::expect_sessions`].
     pub manifest: Manifest,
 }

@@ -12,6 +12,7 @@ use crate::error::{Error, Failure, Result};
 use parking_lot::Mutex;
 use redoubt_protocol::heartbeat_interval_ms;
 use redoubt_quic::{Admitted, MemberName, tls};
+use redoubt_wire::SecretBytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -78,19 +79,23 @@ async fn suspension(mut busy: Busy) -> Duration {
 }
 
 async fn send(connection: &mut Connection, message: &impl Serialize, more: &[u8]) -> io::Result<()> {
-    connection.write_all(&stream::encode(message, more)).await?;
+    connection.write_all(&SecretBytes::from(stream::encode(message, more))).await?;
     connection.flush().await
 }
 
-async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, Vec<u8>)> {
+async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, SecretBytes)> {
     timeout(PATIENCE, read(connection)).await?
 }
 
-async fn read<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, Vec<u8>)> {
+async fn read<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, SecretBytes)> {
     let lengths = [connection.read_u32_le().await?, connection.read_u32_le().await?];
-    let mut bytes = lengths.map(u32::to_le_bytes).concat();
-    connection.take(lengths.map(u64::from).iter().sum()).read_to_end(&mut bytes).await?;
-    stream::read(&mut &bytes[..])
+    let mut bytes = SecretBytes::from(lengths.map(u32::to_le_bytes).concat());
+    let (mut rest, mut piece) =
+        (connection.take(lengths.map(u64::from).iter().sum()), SecretBytes::from(vec![0; 1024]));
+    while let length @ 1.. = rest.read(&mut piece).await? {
+        bytes.append(&piece[..length]);
+    }
+    stream::read(&mut &bytes[..]).map(|(message, more)| (message, more.into()))
 }
 
 impl Peers {
@@ -346,6 +351,7 @@ impl Peers {
                 ours
             }
         };
+        drop(session);
         send(&mut connection, &(), &[]).await?;
         self.carry(ours.into(), connection, other, busy).await
     }

@@ -1,5 +1,6 @@
 //! The description of a connection that moves. It may hold keys of TLS: it stays in memory, and no part of it is logged.
 
+use crate::SecretBytes;
 use crate::tls::MovedTls;
 use redoubt_session::MovedSession;
 use serde::{Deserialize, Serialize};
@@ -23,9 +24,13 @@ pub(crate) struct Luggage {
 
 impl Luggage {
     /// A line of JSON, then the input.
-    pub(super) fn encode(self) -> Vec<u8> {
+    pub(super) fn encode(self) -> SecretBytes {
         let mark = if self.tls.is_some() || self.session.holds_locks() { NEEDS_ALL_FIELDS } else { b"" };
-        [mark, &serde_json::to_vec(&self).expect("a session is JSON"), b"\n", &self.input].concat()
+        let mut bytes = SecretBytes::from(mark.to_vec());
+        serde_json::to_writer(&mut bytes, &self).expect("a session is JSON");
+        bytes.append(b"\n");
+        bytes.append(&self.input);
+        bytes
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> io::Result<Self> {
@@ -49,7 +54,7 @@ mod tests {
             let line = format!("{{{old}{more}}}").replace('\n', "") + "\n";
             let encoded = Luggage::decode(line.as_bytes()).expect("read").encode();
             assert_eq!(serde_json::from_slice::<MovedSession>(&encoded).is_ok(), is_json, "{more}");
-            assert_eq!(Luggage::decode(&encoded).expect("read again").encode(), encoded);
+            assert_eq!(*Luggage::decode(&encoded).expect("read again").encode(), *encoded);
         };
         check("", true);
         check(

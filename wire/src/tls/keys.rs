@@ -2,6 +2,7 @@
 //!
 //! Nothing that holds a key is `Clone` or prints it: two copies of a key would use the same nonces.
 
+use crate::SecretBytes;
 use parking_lot::Mutex;
 use rustls::crypto::cipher::{AeadKey, MessageDecrypter, MessageEncrypter, NONCE_LEN};
 use rustls::crypto::ring::ALL_CIPHER_SUITES;
@@ -13,10 +14,10 @@ use std::fmt;
 /// Those of one direction.
 #[derive(Serialize, Deserialize)]
 pub(super) struct TrafficKeys {
-    key: Vec<u8>,
+    key: SecretBytes,
     iv: [u8; NONCE_LEN],
     /// What a key update derives the next keys from. Empty in TLS 1.2.
-    secret: Vec<u8>,
+    secret: SecretBytes,
     /// The number of the next record.
     sequence: u64,
 }
@@ -24,17 +25,20 @@ pub(super) struct TrafficKeys {
 /// Collects the traffic secrets of one handshake, in memory. rustls gives them out in no other way.
 #[derive(Default)]
 pub(super) struct TrafficSecrets {
-    pub(super) client: Mutex<Vec<u8>>,
-    pub(super) server: Mutex<Vec<u8>>,
+    pub(super) client: Mutex<SecretBytes>,
+    pub(super) server: Mutex<SecretBytes>,
 }
 
 impl TrafficKeys {
-    pub(super) fn new((sequence, keys): (u64, ConnectionTrafficSecrets), secret: Vec<u8>) -> Option<Self> {
+    pub(super) fn new(
+        (sequence, keys): (u64, ConnectionTrafficSecrets),
+        secret: SecretBytes,
+    ) -> Option<Self> {
         use ConnectionTrafficSecrets::{Aes128Gcm, Aes256Gcm, Chacha20Poly1305};
         let (Aes128Gcm { key, iv } | Aes256Gcm { key, iv } | Chacha20Poly1305 { key, iv }) = keys else {
             return None;
         };
-        Some(Self { key: key.as_ref().into(), iv: iv.as_ref().try_into().ok()?, secret, sequence })
+        Some(Self { key: key.as_ref().to_vec().into(), iv: iv.as_ref().try_into().ok()?, secret, sequence })
     }
 
     /// Whether the lengths are the suite's. The other methods rely on that.
@@ -97,7 +101,7 @@ impl TrafficKeys {
         let mut ciphers = ALL_CIPHER_SUITES.iter().filter_map(|suite| Some(suite.tls13()?.aead_alg));
         let cipher = ciphers.find(|cipher| cipher.key_len() == self.key.len()).expect("the key fits a suite");
         let key = rustls::internal::derive_traffic_key(&KnownKey(&self.key), cipher);
-        assert!(key.as_ref() == self.key, "rustls takes the key as it is");
+        assert!(*key.as_ref() == *self.key, "rustls takes the key as it is");
         key
     }
 }
@@ -127,8 +131,8 @@ impl HkdfExpander for KnownKey<'_> {
 impl KeyLog for TrafficSecrets {
     fn log(&self, label: &str, _client_random: &[u8], secret: &[u8]) {
         match label {
-            "CLIENT_TRAFFIC_SECRET_0" => *self.client.lock() = secret.into(),
-            "SERVER_TRAFFIC_SECRET_0" => *self.server.lock() = secret.into(),
+            "CLIENT_TRAFFIC_SECRET_0" => *self.client.lock() = secret.to_vec().into(),
+            "SERVER_TRAFFIC_SECRET_0" => *self.server.lock() = secret.to_vec().into(),
             _ => {}
         }
     }
