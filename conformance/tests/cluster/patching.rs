@@ -1,5 +1,6 @@
 //! Sessions with TLS and advisory locks, through switchovers and upgrades.
 
+mod drivers;
 mod openssl_client;
 
 use crate::network::output;
