@@ -1,4 +1,4 @@
-//! Seven days of a cluster's load, in bounded space (decision 80).
+//! Seven days of a cluster's load, in bounded space (decision 77).
 //!
 //! Each instance has the last minutes of all instances in memory, second by second: readers exchange them with the
 //! writer. The writer adds them to summaries in the volume, which all instances read. So the next writer saves what the
