@@ -30,10 +30,15 @@ pub(crate) fn pass_on(next_run: &mut Command) -> std::io::Result<()> {
     for number in [SIGINT, SIGTERM] {
         flag::register_conditional_default(number, Arc::new(AtomicBool::new(true)))?;
     }
-    if IS_SIGNALLED.load(Ordering::SeqCst) {
+    if is_signalled() {
         next_run.env(STOPPING_PID, process::id().to_string());
     }
     Ok(())
+}
+
+/// Whether SIGINT or SIGTERM has come, and not only [`stop`].
+pub(crate) fn is_signalled() -> bool {
+    IS_SIGNALLED.load(Ordering::SeqCst)
 }
 
 /// The standard input that the process was first started with.

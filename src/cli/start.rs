@@ -13,6 +13,7 @@ use redoubt_quic::MemberName;
 use redoubt_version::PostgresVersion;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Arguments of `redoubt start`.
 #[derive(Args)]
@@ -55,6 +56,9 @@ pub(crate) struct StartArguments {
     /// With --readers or --join: a further port, which leads to these instances; may be given several times.
     #[arg(long, value_name = "NAME:PORT=INSTANCE,...")]
     endpoint: Vec<CustomEndpoint>,
+    /// With --join: before it stops, the sessions on or through this machine get so long to end between transactions.
+    #[arg(long, value_name = "N", env = "REDOUBT_DRAIN_SECONDS")]
+    drain_seconds: Option<u64>,
     /// With --processes: starts this storage node again, in the foreground.
     #[arg(long, value_name = "N", requires = "processes", conflicts_with = "writer")]
     node: Option<u16>,
@@ -142,6 +146,7 @@ impl StartArguments {
             readers: self.readers,
             endpoint: self.endpoint.clone(),
             init_archive: self.init_archive,
+            drain: self.drain_seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs),
         }
     }
 }
@@ -186,7 +191,7 @@ pub(super) fn reader(ReaderArguments { directory, id, settings, owned }: ReaderA
 fn hide_unless_for_writer(argument: clap::Arg) -> clap::Arg {
     match argument.get_id().as_str() {
         "processes" | "readers" | "endpoint" | "node" | "writer" | "print" | "init_archive" | "join"
-        | "advertise" => argument.hide(true),
+        | "advertise" | "drain_seconds" => argument.hide(true),
         "directory" => argument.help("The cluster's directory"),
         _ => argument,
     }

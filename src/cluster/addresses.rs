@@ -166,6 +166,15 @@ impl Address {
         }
     }
 
+    /// Sends away the clients that have no session yet.
+    pub(super) fn refuse_new(&mut self) {
+        let (new, moving) = self.waiting.drain(..).partition(|client| client.files.len() == 1);
+        self.waiting = moving;
+        for client in new {
+            self.refuse(&client.files[0]);
+        }
+    }
+
     pub(super) fn refuse(&self, socket: &OwnedFd) {
         let refusal = match self.name.as_str() {
             DATA_API => redoubt_data_api::UNAVAILABLE.into(),

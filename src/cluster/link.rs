@@ -34,6 +34,8 @@ pub(super) enum Request {
     Heartbeat(Heartbeat),
     /// The answer to [`Order::Offer`].
     Ready,
+    /// The answer to [`Order::Drain`] of all connections, if there are none.
+    Drained,
     /// From the writer: it gives a reader up.
     Evict {
         reader: u64,
@@ -116,6 +118,12 @@ pub(super) enum Order {
     /// With a client's socket, and the description of its session if it has one.
     Client {
         ends: Option<redoubt_wire::Ends>,
+        /// The one that carries it from another machine.
+        router: Option<u16>,
+    },
+    /// End the connections that pass through another router, or all, between transactions.
+    Drain {
+        router: Option<u16>,
     },
     Cancel {
         pid: i32,

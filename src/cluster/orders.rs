@@ -29,6 +29,13 @@ pub(super) struct Lead {
     pub(super) events: Events,
 }
 
+/// [`Order::Client`] with its files.
+struct Client {
+    files: Vec<OwnedFd>,
+    ends: Option<Ends>,
+    router: Option<u16>,
+}
+
 /// Obeys the router from now on. The assignments end when the link does.
 pub(super) fn obey(state: &Arc<State>) -> mpsc::Receiver<Assignment> {
     let ((assign, assignments), (admit, clients)) = (mpsc::channel(), mpsc::channel());
@@ -47,18 +54,14 @@ pub(super) fn obey(state: &Arc<State>) -> mpsc::Receiver<Assignment> {
         std::process::exit(1)
     });
     state.spawn("redoubt-clients", move || {
-        clients.into_iter().for_each(|(files, ends)| take_client(&admitting, files, ends));
+        clients.into_iter().for_each(|client| take_client(&admitting, client));
         Ok(())
     });
     state.spawn("redoubt-orders", move || listen(&listening, &assign, &admit));
     assignments
 }
 
-fn listen(
-    state: &Arc<State>,
-    assign: &mpsc::Sender<Assignment>,
-    admit: &mpsc::Sender<(Vec<OwnedFd>, Option<Ends>)>,
-) -> Result<()> {
+fn listen(state: &Arc<State>, assign: &mpsc::Sender<Assignment>, admit: &mpsc::Sender<Client>) -> Result<()> {
     let (feed, events) = mpsc::channel();
     let mut events = Some((feed.clone(), events));
     let mut followed = Followed(None);
@@ -92,7 +95,8 @@ fn listen(
             Order::Warm => stream().into_iter().for_each(|asker| super::warming::obey(state, asker)),
             Order::StepDown => state.finish(End::StepDown),
             Order::Offer => state.tell_router(&Request::Ready),
-            Order::Client { ends } => drop(admit.send((files, ends))),
+            Order::Client { ends, router } => drop(admit.send(Client { files, ends, router })),
+            Order::Drain { router } => drain(state, router),
             Order::Cancel { pid, secret } => {
                 instance.into_iter().for_each(|instance| instance.cancel_here(pid, secret))
             }
@@ -125,9 +129,17 @@ impl Drop for Followed {
     }
 }
 
-fn take_client(state: &State, files: Vec<OwnedFd>, ends: Option<Ends>) {
+fn drain(state: &State, router: Option<u16>) {
+    let is_any_left = state.server.get().is_some_and(|(_, host)| host.drain(router));
+    if router.is_none() && !is_any_left {
+        state.tell_router(&Request::Drained);
+    }
+}
+
+fn take_client(state: &State, Client { files, ends, router }: Client) {
     let mut files = files.into_iter();
     let (Some((_, host)), Some(socket)) = (state.server.get(), files.next()) else { return };
+    let host = host.through(router);
     let Some(file) = files.next() else { return host.receive(Ok(socket), ends) };
     if let Err(error) = take_contents(file).and_then(|session| host.resume(socket, &session)) {
         tracing::warn!(%error, "a session of the writer before could not be continued");

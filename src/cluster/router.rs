@@ -2,6 +2,7 @@
 //! socket to an instance. It never waits for an instance, the metadata store or another machine.
 
 mod delivery;
+mod draining;
 mod events;
 pub(super) mod handover;
 mod peers;
@@ -61,12 +62,23 @@ struct Local {
     switchover: Option<(u64, u64)>,
     is_expelled: bool,
     prevents_pause: bool,
+    is_drained: bool,
 }
 
 impl Local {
     fn new(link: Link) -> Self {
         let (member, follows, has_offer, returns_at, switchover, is_expelled) = Default::default();
-        Self { link, member, follows, has_offer, returns_at, switchover, is_expelled, prevents_pause: false }
+        Self {
+            link,
+            member,
+            follows,
+            has_offer,
+            returns_at,
+            switchover,
+            is_expelled,
+            prevents_pause: false,
+            is_drained: false,
+        }
     }
 }
 
@@ -74,6 +86,8 @@ impl Local {
 struct Signals {
     reload: AtomicBool,
     wind_down: AtomicBool,
+    drain: AtomicBool,
+    is_drained: AtomicBool,
     end: AtomicBool,
     /// See [`RouterHandle::begin_handover`].
     hand_over: Mutex<Option<Duration>>,
@@ -102,6 +116,8 @@ struct Router {
     pending_changes: usize,
     /// It takes no new clients, and is about to hand over.
     is_suspending: bool,
+    /// While its machine is drained: when its instance was last told so.
+    drain_ordered_ms: Option<u64>,
     /// Its last failure, until the log has said that it works again.
     store_failed_ms: Option<u64>,
     /// Readers that this machine's writer was told to expect.
@@ -201,6 +217,7 @@ impl BoundRouter {
             is_store_down: false,
             pending_changes: 0,
             is_suspending: false,
+            drain_ordered_ms: None,
             store_failed_ms: None,
             inherited: Vec::new(),
             evicted: VecDeque::new(),
@@ -234,6 +251,7 @@ impl Router {
         loop {
             self.listen(&door, inbox);
             self.direct();
+            self.drain();
             // A session may begin and end between two heartbeats, so it counts before it is handed over.
             let clients_wait = self.addresses.iter().any(|address| !address.waiting.is_empty());
             if !self.is_suspending {
@@ -325,6 +343,7 @@ impl Router {
             Request::Join { id } => self.admit(key, id).map_or_else(Order::refusal, Order::Admitted),
             Request::Heartbeat(heartbeat) => return self.on_heartbeat(key, heartbeat),
             Request::Ready => return self.hand_over(key),
+            Request::Drained => return self.on_drained(key),
             Request::Evict { reader } => return self.evict(key, reader),
             Request::Session => {
                 if let Some(at) = self.locals[&key].returns_at.filter(|_| files.len() == 2) {

@@ -7,6 +7,7 @@ use redoubt_version::PostgresVersion;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::time::Duration;
 
 /// The options of a server. They override the settings of its directory.
 #[derive(Clone, Default)]
@@ -28,6 +29,8 @@ pub(crate) struct Start {
     pub(crate) endpoint: Vec<CustomEndpoint>,
     /// A directory that is still to be made gets `archive_mode = on`.
     pub(crate) init_archive: bool,
+    /// On one of several machines: how long a stop waits for sessions to end between transactions.
+    pub(crate) drain: Option<Duration>,
 }
 
 /// `NAME:PORT=INSTANCE,...`: a port that leads to chosen instances, whatever their roles.

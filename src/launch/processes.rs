@@ -213,6 +213,12 @@ impl Members<'_> {
             self.spawn_due();
             self.upgrade_when_due()?;
         }
+        // A backtrack or an upgrade of PostgreSQL is about to fence the writer, so it does not wait.
+        if let Some((router, limit)) = self.router.as_ref().zip(self.start.drain)
+            && signals::is_signalled()
+        {
+            router.drain(limit);
+        }
         tracing::info!("stopping the cluster");
         Ok(())
     }

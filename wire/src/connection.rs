@@ -168,7 +168,7 @@ enum Next {
     /// The client waits for the answers so far, whatever it has sent behind.
     Answer,
     Close,
-    /// The writer steps down.
+    /// The instance steps down, or the connection is drained.
     Move,
 }
 

@@ -2,6 +2,7 @@
 
 mod arrival;
 mod luggage;
+mod route;
 
 pub use arrival::{EndedSessions, Manifest, MoveReport};
 pub(crate) use luggage::Luggage;
@@ -13,7 +14,8 @@ use arrival::Arrival;
 use parking_lot::Mutex;
 use redoubt_error::{PgError, code};
 use redoubt_session::{Instance, Session};
-use std::collections::BTreeMap;
+use route::Route;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::mem::take;
@@ -65,6 +67,8 @@ pub(crate) struct Handover {
     /// By process id: a session's name, and why it has ended unless it is among `left`.
     reasons: Mutex<BTreeMap<i32, (String, &'static str)>>,
     connections: AtomicUsize,
+    /// Those of all tickets, by their addresses.
+    routes: Mutex<BTreeMap<usize, Arc<Route>>>,
     stopped: AtomicUsize,
     may_leave: watch::Sender<bool>,
     left: Mutex<Vec<(OwnedFd, Luggage)>>,
@@ -73,12 +77,14 @@ pub(crate) struct Handover {
 }
 
 /// One connection's part in it, from when its socket is accepted.
-pub(crate) struct Ticket(Arc<Handover>);
+pub(crate) struct Ticket(Arc<Handover>, Arc<Route>);
 
 impl Handover {
-    pub(crate) fn ticket(self: &Arc<Self>) -> Ticket {
+    pub(crate) fn ticket(self: &Arc<Self>, routers: BTreeSet<u16>) -> Ticket {
         self.connections.fetch_add(1, Ordering::SeqCst);
-        Ticket(self.clone())
+        let route = Arc::new(Route { routers, is_drained: AtomicBool::new(false) });
+        self.routes.lock().insert(Arc::as_ptr(&route).addr(), route.clone());
+        Ticket(self.clone(), route)
     }
 
     /// Gives running transactions `patience` to end. Returns the sessions that can move, listeners first; all others are over.
@@ -155,6 +161,7 @@ impl Ticket {
     pub(crate) fn is_called(&self, session: &Session) -> bool {
         self.0.has_begun.load(Ordering::SeqCst)
             && (self.0.calls_lock_holders.load(Ordering::SeqCst) || !session.has_session_locks())
+            || self.is_drained()
     }
 
     /// What is reported if the session does not leave.
@@ -179,6 +186,7 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
+        self.0.routes.lock().remove(&Arc::as_ptr(&self.1).addr());
         self.0.connections.fetch_sub(1, Ordering::SeqCst);
         self.0.changed.notify_one();
     }

@@ -73,6 +73,7 @@ impl Listeners {
             diverted: Vec::new(),
             spawner: self.workers.spawner(),
             handover: Arc::default(),
+            router: None,
         }
     }
 
@@ -104,6 +105,8 @@ pub struct Host {
     diverted: Vec<(u16, Diversion)>,
     spawner: Spawner,
     handover: Arc<Handover>,
+    /// See [`Host::through`].
+    router: Option<u16>,
 }
 
 type Diversion = Arc<dyn Fn(OwnedFd, Ends) + Send + Sync>;
@@ -122,6 +125,21 @@ impl Host {
     /// Gives the connections that were accepted on a port to somebody else.
     pub(crate) fn divert(&mut self, port: u16, serve: impl Fn(OwnedFd, Ends) + Send + Sync + 'static) {
         self.diverted.push((port, Arc::new(serve)));
+    }
+
+    /// The same host, for a socket that the router of another machine carries.
+    pub fn through(&self, router: Option<u16>) -> Host {
+        Host { router, ..self.clone() }
+    }
+
+    /// Has the present connections end between transactions: those that pass through a router, or all. Returns whether there
+    /// are any.
+    pub fn drain(&self, router: Option<u16>) -> bool {
+        let is_any = self.handover.drain(router);
+        if is_any {
+            self.instance.wake_all();
+        }
+        is_any
     }
 
     /// Ends all sessions, and returns those that can go on elsewhere.
@@ -155,7 +173,8 @@ impl Host {
     }
 
     fn resume_over(&self, mut stream: impl Transport, socket: &Socket, luggage: Luggage) -> io::Result<()> {
-        let (ticket, instance) = (self.handover.ticket(), self.instance.clone());
+        let routers = luggage.routers.iter().copied().chain(self.router).collect();
+        let (ticket, instance) = (self.handover.ticket(routers), self.instance.clone());
         let session = match self.handover.arrival.admit(&instance, luggage.manifest, luggage.session) {
             Ok(session) => session,
             Err(error) => {
@@ -187,11 +206,10 @@ impl Host {
         }
         match accepted.and_then(|socket| self.register(socket, carried)) {
             Ok((socket, visitor)) => {
-                let lookout = socket.lookout();
-                self.spawner.spawn(
-                    serve(socket, visitor, self.instance.clone(), self.door.clone(), self.handover.ticket()),
-                    lookout,
-                );
+                let (lookout, ticket) =
+                    (socket.lookout(), self.handover.ticket(self.router.into_iter().collect()));
+                self.spawner
+                    .spawn(serve(socket, visitor, self.instance.clone(), self.door.clone(), ticket), lookout);
             }
             // The client has gone already.
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {}

@@ -4,6 +4,7 @@
 mod commands;
 mod copies;
 mod declared;
+mod draining;
 mod duplicates;
 mod joining;
 mod loopback;

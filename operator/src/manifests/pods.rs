@@ -15,6 +15,10 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The image's user and group `redoubt`.
 const USER_ID: u32 = 999;
+/// How long the sessions of an instance's pod get to end between transactions.
+const DRAIN_S: u32 = 30;
+/// For a switchover, the drain and the stop.
+const INSTANCE_GRACE_S: u32 = DRAIN_S + 60;
 /// What a task requests, and the most that it needs unless it is an import.
 const TASK_RESOURCES: [(&str, &str, &str); 2] = [("cpu", "50m", "500m"), ("memory", "128Mi", "512Mi")];
 
@@ -124,6 +128,9 @@ impl Manifests<'_> {
             json!(ports.map(|(name, port)| json!({ "name": name, "containerPort": port })));
         let hand_over = ["redoubt", "ctl", "failover", "-D", DATA, "--if-writer"];
         instance.container["lifecycle"] = json!({ "preStop": { "exec": { "command": hand_over } } });
+        // Release 0.4.0 would refuse the option.
+        instance.variable("REDOUBT_DRAIN_SECONDS", json!({ "value": DRAIN_S.to_string() }));
+        instance.pod["terminationGracePeriodSeconds"] = json!(INSTANCE_GRACE_S);
         // There is no liveness probe: the router replaces an instance that hangs.
         instance.container["readinessProbe"] = json!({ "httpGet": { "path": "/readyz", "port": "metrics" }, "periodSeconds": 2, "timeoutSeconds": 5 });
         if let Some(secret) = &spec.tls_secret {

@@ -35,6 +35,8 @@ pub(super) enum Call {
     Client {
         run: u64,
         ends: Option<Ends>,
+        /// The caller. Release 0.4.0 does not say.
+        router: Option<u16>,
     },
     Cancel {
         run: u64,
@@ -79,8 +81,8 @@ impl Router {
             Call::Feed { writer, reader } => self.tell(writer, &Order::Feed { reader }, files),
             Call::Tasks(run) => self.tell(run, &Order::Tasks, files),
             Call::Warm(run) => self.tell(run, &Order::Warm, files),
-            Call::Client { run, ends } => {
-                self.is_serving(run) && self.tell(run, &Order::Client { ends }, files)
+            Call::Client { run, ends, router } => {
+                self.is_serving(run) && self.tell(run, &Order::Client { ends, router }, files)
             }
             Call::Cancel { run, pid, secret } => self.tell(run, &Order::Cancel { pid, secret }, &[]),
             Call::StepDown { run, successor } => self.step_down(run, successor),
@@ -130,6 +132,9 @@ impl Router {
         serving.sort_by_key(|member| member.id);
         for address in &mut self.addresses {
             address.accept(self.now_ms);
+            if self.drain_ordered_ms.is_some() {
+                address.refuse_new();
+            }
             address.assign(&Vec::from_iter(&serving));
             address.refuse_before(self.now_ms.saturating_sub(self.failover_wait_ms));
         }
@@ -163,7 +168,8 @@ impl Router {
                     tracing::warn!(%error, "TCP keepalives were refused");
                 }
                 let sender = Sender::Client { address: at, since_ms };
-                let parcel = Parcel { call: Call::Client { run: to.run, ends }, files, sender };
+                let parcel =
+                    Parcel { call: Call::Client { run: to.run, ends, router: Some(self.id) }, files, sender };
                 if is_new { peers.deliver(other, vec![parcel]) } else { sessions.push(parcel) }
             }
         }
@@ -179,7 +185,7 @@ impl Router {
             address.waiting.retain(|client| {
                 let is_taken = room > 0
                     && client.instance == id
-                    && local.link.send(&Order::Client { ends: None }, &client.files).is_ok();
+                    && local.link.send(&Order::Client { ends: None, router: None }, &client.files).is_ok();
                 room -= usize::from(is_taken);
                 !is_taken
             });

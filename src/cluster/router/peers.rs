@@ -71,6 +71,8 @@ pub(super) struct Peers {
     pub(super) suspended: Mutex<Vec<Suspended>>,
     /// The sockets that other routers have suspended, and when.
     parked: Mutex<BTreeMap<u64, (OwnedFd, Instant)>>,
+    /// See [`Peers::count_client`].
+    clients: Arc<()>,
 }
 
 /// Completes when the router suspends, with the time that is left then.
@@ -125,6 +127,7 @@ impl Peers {
             suspension: watch::Sender::new(None),
             suspended: Mutex::default(),
             parked: Mutex::default(),
+            clients: Arc::default(),
         });
         Ok((peers, runtime))
     }
@@ -149,8 +152,9 @@ impl Peers {
             let (peers, busy) = (self.clone(), self.suspension.subscribe());
             self.introduce(other);
             self.runtime.spawn(async move {
-                let connection = peers.call(other, &Call::Resume(number)).await?;
-                peers.carry(socket, connection, other, busy).await
+                let call = Call::Resume(number);
+                let (client, connection) = (peers.count_client(&call), peers.call(other, &call).await?);
+                peers.carry(socket, connection, other, busy, client).await
             });
         }
     }
@@ -168,6 +172,16 @@ impl Peers {
     /// Whether another router is starting again.
     pub(super) fn has_parked(&self) -> bool {
         !self.parked.lock().is_empty()
+    }
+
+    /// Whether a client's connection passes through that neither side has closed.
+    pub(super) fn carries_clients(&self) -> bool {
+        Arc::strong_count(&self.clients) > 1
+    }
+
+    /// Counts a client for as long as the result lives. Nothing says what a resumed connection is for, so it is taken for one.
+    fn count_client(&self, call: &Call) -> Option<Arc<()>> {
+        matches!(call, Call::Client { .. } | Call::Resume(_)).then(|| self.clients.clone())
     }
 
     /// Closes the sockets of a router that has not come back.
@@ -205,6 +219,7 @@ impl Peers {
         self.runtime.spawn(async move {
             let mut failed = Vec::new();
             for parcel in parcels {
+                let client = peers.count_client(&parcel.call);
                 let called = match parcel.files.get(1) {
                     _ if !failed.is_empty() => Ok(None),
                     Some(session) => peers.call_with_session(to, &parcel.call, session).await,
@@ -213,7 +228,7 @@ impl Peers {
                 match called {
                     Ok(Some(connection)) => {
                         if let Some(socket) = parcel.files.into_iter().next() {
-                            tokio::spawn(peers.clone().carry(socket, connection, to, busy.clone()));
+                            tokio::spawn(peers.clone().carry(socket, connection, to, busy.clone(), client));
                         }
                     }
                     Ok(None) => failed.push(parcel),
@@ -319,6 +334,7 @@ impl Peers {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         self.introduce(other);
+        let client = self.count_client(&call);
         let ours = match call {
             Call::Gossip => {
                 drop(busy);
@@ -353,7 +369,7 @@ impl Peers {
         };
         drop(session);
         send(&mut connection, &(), &[]).await?;
-        self.carry(ours.into(), connection, other, busy).await
+        self.carry(ours.into(), connection, other, busy, client).await
     }
 
     /// Carries bytes both ways until they end or are suspended, or the other machine is lost.
@@ -363,6 +379,7 @@ impl Peers {
         mut connection: Connection,
         other: SocketAddr,
         busy: Busy,
+        client: Option<Arc<()>>,
     ) -> io::Result<()> {
         let _not_tcp = rustix::net::sockopt::set_tcp_nodelay(&socket, true);
         // A machine may be back from a power cut before it is missed, and know nothing of an idle connection.
@@ -371,11 +388,12 @@ impl Peers {
         let socket = UnixStream::from(socket);
         socket.set_nonblocking(true)?;
         let mut socket = tokio::net::UnixStream::from_std(socket)?;
+        let client = Mutex::new(client);
         let carried = async {
             let suspend = async {
                 suspension(busy.clone()).await;
             };
-            match relay::run(&mut socket, &mut connection, suspend).await? {
+            match relay::run(&mut socket, &mut connection, suspend, || *client.lock() = None).await? {
                 Outcome::Ended => {}
                 Outcome::SuspendedThere(number) => {
                     self.parked.lock().insert(number, (socket.into_std()?.into(), Instant::now()));

@@ -24,11 +24,13 @@ pub(super) enum Outcome {
     SuspendedThere(u64),
 }
 
-/// Carries until both directions have ended, or either side's `suspend` completes.
+/// Carries until both directions have ended, or either side's `suspend` completes. Each direction calls `on_end` when its
+/// last byte is written.
 pub(super) async fn run(
     socket: &mut UnixStream,
     connection: impl AsyncRead + AsyncWrite,
     suspend: impl Future<Output = ()>,
+    on_end: impl Fn(),
 ) -> io::Result<Outcome> {
     let ((from_socket, to_socket), (from_peer, to_peer)) = (socket.split(), tokio::io::split(connection));
     let asked = Notify::new();
@@ -40,10 +42,12 @@ pub(super) async fn run(
     };
     let received = async {
         let number = receive(from_peer, to_socket).await?;
+        on_end();
         number.inspect(|_| asked.notify_one());
         Ok(number)
     };
-    Ok(match tokio::try_join!(send(from_socket, to_peer, stop), received)? {
+    let sent = async { send(from_socket, to_peer, stop).await.inspect(|_| on_end()) };
+    Ok(match tokio::try_join!(sent, received)? {
         (Some(0), Some(number)) => Outcome::SuspendedThere(number),
         (Some(number), Some(0)) => Outcome::SuspendedHere(number),
         _ => Outcome::Ended,

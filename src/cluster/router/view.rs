@@ -31,6 +31,9 @@ pub(super) struct Gossip {
     instances: Vec<Seen>,
     /// Readers that its writer has given up.
     evicted: Vec<u64>,
+    /// Its machine is about to stop. Release 0.4.0 does not say.
+    #[serde(default)]
+    is_draining: bool,
 }
 
 impl Gossip {
@@ -58,6 +61,7 @@ impl Router {
             candidate: candidate.map(|candidate| candidate.run),
             instances: self.own_instances().collect(),
             evicted: self.evicted.iter().copied().collect(),
+            is_draining: self.drain_ordered_ms.is_some(),
         });
     }
 
@@ -73,6 +77,9 @@ impl Router {
         if has_writer && appointment == self.election.appointment() {
             said.evicted.iter().for_each(|reader| self.expel(*reader));
         }
+        if said.is_draining {
+            self.tell_all(&Order::Drain { router: Some(router) });
+        }
         let is_news = self.others.get(&router).is_none_or(|(before, _)| said.is_news_after(before));
         self.others.insert(router, (said, self.now_ms));
         if is_news {
@@ -84,6 +91,7 @@ impl Router {
         self.locals.iter().filter_map(|(key, local)| {
             let member = local.member.clone()?;
             let is_available = local.returns_at.is_none()
+                && self.drain_ordered_ms.is_none()
                 && self.election.is_alive(*key, self.now_ms)
                 && self.scaler.as_ref().is_none_or(|scaler| scaler.takes_clients(&member));
             Some(Seen { member, is_available, has_followed: local.follows.is_some() })

@@ -1,11 +1,36 @@
-//! A connection's last steps on an instance that steps down.
+//! A connection's last steps on an instance that steps down, or when it is drained.
 
 use super::Connection;
 use crate::handover::{Luggage, Transport, switchover_error};
+use redoubt_error::{PgError, code};
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+
+/// How long a drained connection still takes bytes. Refusing them would reset it, and routers would drop its last answers.
+const LINGER: Duration = Duration::from_secs(5);
 
 impl<S: Transport> Connection<S> {
+    /// Tells the client that nothing after its last transaction was carried out.
+    async fn end_drained(mut self) {
+        let error = PgError::new(code::ADMIN_SHUTDOWN, "terminating connection because a server is stopping")
+            .detail("The session was between transactions.");
+        self.farewell(&error).await;
+        self.session.log_disconnection();
+        drop(self.session);
+        drop(self.ticket);
+        let (mut outgoing, mut incoming) = self.output.into_parts();
+        let closed = async {
+            outgoing.half.shutdown().await?;
+            tokio::io::copy(&mut incoming.half, &mut tokio::io::sink()).await
+        };
+        let _closed_here = tokio::time::timeout(LINGER, closed).await;
+    }
+
     /// Leaves for the next instance, or tells the client that it cannot.
     pub(super) async fn leave(mut self) {
+        if self.ticket.is_drained() {
+            return self.end_drained().await;
+        }
         let mut session = match self.session.describe_for_move() {
             Ok(session) => session,
             Err(reason) => {
@@ -24,8 +49,9 @@ impl<S: Transport> Connection<S> {
         // The stream is used up here, so this process cannot encrypt another record.
         let (outgoing, incoming) = self.output.into_parts();
         let detached = incoming.half.unsplit(outgoing.half).detach().ok().filter(|_| is_ready);
-        let input = incoming.bytes.into();
-        self.ticket
-            .leave(detached.map(|(socket, tls)| (socket, Luggage { session, tls, manifest: None, input })));
+        let (input, routers) = (incoming.bytes.into(), self.ticket.routers());
+        self.ticket.leave(
+            detached.map(|(socket, tls)| (socket, Luggage { session, tls, manifest: None, routers, input })),
+        );
     }
 }

@@ -4,6 +4,7 @@ use crate::SecretBytes;
 use crate::tls::MovedTls;
 use redoubt_session::MovedSession;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::io;
 
 /// Begins a description with TLS or advisory locks. Release 0.4.0 ignores fields that it does not know, and would go on in
@@ -17,6 +18,9 @@ pub(crate) struct Luggage {
     pub(crate) tls: Option<MovedTls>,
     /// The number of its [`super::Manifest`]. Release 0.4.0 has none.
     pub(crate) manifest: Option<u64>,
+    /// Those that have carried it so far. Release 0.4.0 names none.
+    #[serde(default)]
+    pub(crate) routers: BTreeSet<u16>,
     /// What the client has sent that was not carried out.
     #[serde(skip)]
     pub(crate) input: Vec<u8>,

@@ -119,9 +119,13 @@ impl Site {
 
     pub fn stop(&mut self, names: &str) {
         for name in names.split(' ') {
-            self.shell(&format!("kill {}", self.running[name].id())).expect("signalled");
+            self.begin_stop(name);
             self.wait_for_end(name);
         }
+    }
+
+    pub fn begin_stop(&self, name: &str) {
+        self.shell(&format!("kill {}", self.running[name].id())).expect("signalled");
     }
 
     pub fn wait_for_end(&mut self, name: &str) {

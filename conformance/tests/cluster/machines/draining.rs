@@ -1,0 +1,72 @@
+//! A machine that stops ends the sessions on it and through it between their transactions.
+
+use super::loopback::{Site, refused};
+use crate::{Client, WHO, local, wait};
+
+const DRAINED: &str = "57P01 terminating connection because a server is stopping";
+const OPEN: &str = "BEGIN; INSERT INTO t DEFAULT VALUES";
+
+/// Instance 1 is the writer, and instance 2 its reader.
+fn two_machines(drain_s: u32) -> Site {
+    let mut site = Site::new();
+    site.start("etcd");
+    let token = site.run(&format!("cluster init --copies 1 --metadata etcd://{}", local(site.etcd_port())));
+    site.environment.insert("REDOUBT_JOIN", token.expect("a token"));
+    site.environment.insert("REDOUBT_DRAIN_SECONDS", drain_s.to_string());
+    site.start("n1");
+    site.arguments = "-credoubt.writer_lease_ms=10s -credoubt.switchover_wait_ms=60s".into();
+    site.start("i1");
+    site.sql("CREATE TABLE t ()");
+    site.start("i2");
+    wait_for_reader(&site, "instance-2|t");
+    site
+}
+
+fn wait_for_reader(site: &Site, who: &str) {
+    for id in [1, 2] {
+        wait(who, || {
+            let client = Client::connect_at(local(site.port(id) + 1), "postgres");
+            client.and_then(|mut client| client.attempt(WHO)).as_deref() == Ok(who)
+        });
+    }
+}
+
+#[test]
+fn transactions_end_before_their_machine_stops() {
+    let mut site = two_machines(600);
+    // The second comes to pass from machine 2 through machine 1 and back.
+    let [moved, returned] = [1, 2].map(|id| Client::connect(site.port(id)));
+    site.run("ctl failover -D i1").expect("switched");
+    wait_for_reader(&site, "instance-1|t");
+    let writing = [moved, returned, Client::connect(site.port(1))].map(|client| client.after(OPEN));
+    let reading = [2, 1].map(|id| Client::connect(site.port(id) + 1).after("BEGIN; TABLE t"));
+    let mut idle = [site.port(1), site.port(1) + 1].map(Client::connect);
+    let mut elsewhere = Client::connect(site.port(2));
+
+    site.begin_stop("i1");
+    for client in &mut idle {
+        assert_eq!(client.answer(), Err(DRAINED.into()));
+    }
+    assert!(site.attempt(1, "SELECT").is_err(), "it takes no new clients");
+    for mut client in writing.into_iter().chain(reading) {
+        client.run("COMMIT");
+        client.check("INSERT INTO t DEFAULT VALUES", DRAINED);
+    }
+    // The idle clients have not closed their sockets.
+    site.wait_for_end("i1");
+    elsewhere.check("SELECT count(*) FROM t", "3");
+    site.start("i1");
+    assert_eq!(site.sql("SELECT count(*) FROM t"), "3");
+}
+
+#[test]
+fn a_transaction_holds_up_a_stop_only_so_long() {
+    let mut site = two_machines(1);
+    let mut open = Client::connect(site.port(2)).after(OPEN);
+    site.stop("i2");
+    assert!(site.log("i2").contains("still open after --drain-seconds"));
+    open.check("COMMIT", "closed");
+    assert_eq!(site.sql("SELECT count(*) FROM t"), "0");
+    site.environment.remove("REDOUBT_JOIN");
+    refused(site.run(&format!("start -D alone -p {}", site.port(3))), "need --join");
+}

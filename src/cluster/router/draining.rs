@@ -1,0 +1,49 @@
+//! Before one of several machines stops, the sessions that run on it or pass through it end between transactions.
+//!
+//! Only an instance can tell when that is. The others learn by gossip which router is draining. Orders mark the connections
+//! that are there, and are repeated for those that were on their way, so nothing has to be taken back when the machine returns.
+
+use super::{Router, RouterHandle};
+use crate::cluster::link::Order;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+const ORDER_INTERVAL_MS: u64 = 100;
+const LOOK: Duration = Duration::from_millis(20);
+
+impl RouterHandle {
+    /// Refuses new clients from now on, and waits for the others to have ended.
+    pub(crate) fn drain(&self, limit: Duration) {
+        tracing::info!("draining sessions");
+        self.wind_down();
+        self.0.drain.store(true, Ordering::SeqCst);
+        let begun = Instant::now();
+        while !self.0.is_drained.load(Ordering::SeqCst) {
+            if begun.elapsed() >= limit {
+                tracing::warn!("connections that are still open after --drain-seconds are cut");
+                break;
+            }
+            std::thread::park_timeout(LOOK);
+        }
+    }
+}
+
+impl Router {
+    pub(super) fn drain(&mut self) {
+        if !self.signals.drain.load(Ordering::SeqCst) {
+            return;
+        }
+        if self.drain_ordered_ms.is_none_or(|at_ms| self.now_ms >= at_ms + ORDER_INTERVAL_MS) {
+            self.drain_ordered_ms = Some(self.now_ms);
+            self.tell_all(&Order::Drain { router: None });
+        }
+        let is_drained = self.locals.values().all(|local| local.member.is_none() || local.is_drained)
+            && self.addresses.iter().all(|address| address.waiting.is_empty())
+            && self.peers.as_ref().is_none_or(|peers| !peers.carries_clients());
+        self.signals.is_drained.store(is_drained, Ordering::SeqCst);
+    }
+
+    pub(super) fn on_drained(&mut self, key: u64) {
+        self.locals.entry(key).and_modify(|local| local.is_drained = true);
+    }
+}

@@ -1,0 +1,37 @@
+//! The machines that a connection's bytes pass through. When one of them is about to stop, the connection is drained: it ends
+//! between two transactions.
+
+use super::{Handover, Ticket};
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+pub(super) struct Route {
+    /// The routers that have carried it away from their machines. Each move of the session can add one.
+    pub(super) routers: BTreeSet<u16>,
+    pub(super) is_drained: AtomicBool,
+}
+
+impl Handover {
+    /// Marks the present connections that pass through a router, or all. Returns whether there are any.
+    pub(crate) fn drain(&self, router: Option<u16>) -> bool {
+        let mut is_any = false;
+        for route in self.routes.lock().values() {
+            if router.is_none_or(|router| route.routers.contains(&router)) {
+                route.is_drained.store(true, Ordering::SeqCst);
+                is_any = true;
+            }
+        }
+        is_any
+    }
+}
+
+impl Ticket {
+    #[inline]
+    pub(crate) fn is_drained(&self) -> bool {
+        self.1.is_drained.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn routers(&self) -> BTreeSet<u16> {
+        self.1.routers.clone()
+    }
+}
