@@ -15,6 +15,7 @@ pub(crate) mod standby;
 mod state;
 mod stream;
 mod volume;
+pub(crate) mod waiting;
 mod waking;
 mod warming;
 pub(crate) mod writing;

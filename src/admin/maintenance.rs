@@ -6,6 +6,7 @@ use crate::backup::backtrack::{self, Backtracked};
 use crate::backup::reservation::{self, Purpose, Reservation};
 use crate::backup::restore::RecoveryTarget;
 use crate::backup::{archiving, branch};
+use crate::cluster::waiting::{self, LOOK};
 use crate::cluster::{Awake, Overview, Recipient, standby};
 use crate::datadir::members::Cluster;
 use crate::datadir::owner::{self, Description, MAINTENANCE_FILE, Request};
@@ -19,11 +20,8 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::Duration;
 
-const LOOK: Duration = Duration::from_millis(20);
 /// For one of several machines, which may hang and is not needed.
 const REHEARSAL_LIMIT: Duration = Duration::from_secs(60);
-/// A supervisor may live on while its instance fails again and again.
-const START_LIMIT: Duration = Duration::from_secs(600);
 
 /// Takes a cluster back, or forward again. `overrides` are settings for the storage nodes.
 pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[String]) -> Result<Backtracked> {
@@ -148,21 +146,24 @@ fn while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
 fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
     let lives =
         |pid| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
-    let (has_ended, begun) = (|| !pid.is_none_or(lives), std::time::Instant::now());
     let has_writer = |_awake| Status::of(directory).is_ok_and(|status| status.writer.is_some());
-    while !Awake::keep(directory, None).is_ok_and(has_writer) {
-        let had_ended = has_ended();
-        std::thread::park_timeout(LOOK);
-        if had_ended && has_ended() {
-            return Err("the server did not start again; its log says why".into());
+    // Twice: a process seems dead for a moment when it starts itself again.
+    let has_ended = |pid| {
+        !lives(pid) && {
+            std::thread::park_timeout(LOOK);
+            !lives(pid)
         }
-        if begun.elapsed() > START_LIMIT {
-            let waited_s = START_LIMIT.as_secs();
-            return Err(format!(
-                "the server has no writer after {waited_s} s, and goes on trying; see its log"
-            )
-            .into());
+    };
+    let outcome = || match Awake::keep(directory, None).is_ok_and(has_writer) {
+        true => Some(Ok(())),
+        false => {
+            pid.is_some_and(has_ended).then(|| Err("the server did not start again; its log says why".into()))
         }
-    }
-    Ok(())
+    };
+    // A supervisor may live on while its instance fails again and again, so it counts only until it has a router.
+    let sign = || match Overview::of(directory).ok().and_then(|overview| overview.instances) {
+        Some(members) => waiting::starting(&members),
+        None => waiting::processor_time(pid?),
+    };
+    waiting::wait("the server to start a writer", sign, outcome)?
 }

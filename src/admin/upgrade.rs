@@ -1,8 +1,8 @@
 //! `redoubt ctl upgrade`: the members of a running cluster start again from the binary that is installed now, one at a time.
 
 pub(crate) mod nodes;
-mod waiting;
 
+use crate::cluster::waiting::{LOOK, Sign, heartbeat, poll, processor_time, starting, wait};
 use crate::cluster::{Awake, Overview, Recipient, manifests, restart, standby};
 use crate::datadir::members::Cluster;
 use crate::datadir::owner::{Description, Request};
@@ -21,15 +21,11 @@ use redoubt_wire::MoveReport;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use waiting::{Sign, processor_time};
 
 /// In the directory of a server without a router: a request here has it start again.
 pub(crate) const RESTART_SOCKET: &str = "restart";
 /// How long a running member may take to answer what needs no work.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How long one member that is waited for may show no sign of work.
-const LIMIT: Duration = Duration::from_secs(120);
-const LOOK: Duration = Duration::from_millis(20);
 
 /// The outcome of an upgrade.
 pub(crate) struct Upgraded {
@@ -43,7 +39,6 @@ pub(crate) enum Event<'a> {
     Upgraded(&'a str),
     /// Members of release 0.4.0 do not count theirs.
     Sessions(&'a str, Option<MoveReport>),
-    Waiting(&'a str),
 }
 
 struct Upgrade<'a> {
@@ -75,6 +70,7 @@ pub(crate) fn check_server() -> Result<String> {
 }
 
 /// Nodes, then readers, then the writer, each before its supervisor. It stops at the first member that does not come back.
+/// Members finish by themselves what they are asked, so this can be killed anywhere and repeated.
 pub(crate) fn run(dir: &Path, tell: &dyn Fn(Event<'_>) -> Result<()>) -> Result<Upgraded> {
     let (topology, upgrade) = (Topology::of(dir)?, Upgrade { dir, tell });
     if matches!(topology, Topology::Standby(_)) {
@@ -107,7 +103,7 @@ pub(crate) fn run(dir: &Path, tell: &dyn Fn(Event<'_>) -> Result<()>) -> Result<
         upgrade.supervisor(None)?;
     }
     // A paused cluster has not shown yet that the new binary opens it.
-    upgrade.wait("the writer", || upgrade.next_writer_sign(), || Awake::keep(dir, Some(PATIENCE)).ok())?;
+    wait("a writer to start", || upgrade.next_writer_sign(), || Awake::keep(dir, Some(PATIENCE)).ok())?;
     Ok(Upgraded { version, silent })
 }
 
@@ -143,9 +139,17 @@ impl Upgrade<'_> {
         let (dir, name) = (self.dir, "the standby");
         let (pid, old, version) =
             (standby::status(dir)?.pid, standby::current_run(dir)?, standby::upgrade(dir)?);
-        self.wait(name, || processor_time(pid), || standby::current_run(dir).ok().filter(|new| *new != old))?;
+        wait(
+            "the standby to start again",
+            || processor_time(pid),
+            || standby::current_run(dir).ok().filter(|new| *new != old),
+        )?;
         // It answers that before it has an engine.
-        self.wait(name, || processor_time(pid), || Call::to(dir, crate::instance::checks::SOCKET).ok())?;
+        wait(
+            "the standby to serve",
+            || processor_time(pid),
+            || Call::to(dir, crate::instance::checks::SOCKET).ok(),
+        )?;
         (self.tell)(Event::Sessions(name, restart::report(dir))).map(|()| version)
     }
 
@@ -153,24 +157,31 @@ impl Upgrade<'_> {
     fn server(&self, home: &Path) -> Result<()> {
         let (name, status) = ("the writer", || control::ask::<WriterStatus>(home));
         // As in `installed_version`.
-        let old = self.poll(PATIENCE, name, || None, status)?;
+        let old = poll(PATIENCE, "the writer to answer", || None, status);
         let pid = old.ok_or_else(|| Error::Unavailable("the writer does not answer".into()))?.pid;
         let call = Call::to(home, RESTART_SOCKET).context("the writer does not answer")?;
         let epoch: u64 = call.ask(&(), None)?;
-        self.wait(name, || processor_time(pid), || status().filter(|now| now.volume_epoch > epoch))?;
+        wait(
+            "the writer to start again",
+            || processor_time(pid),
+            || status().filter(|now| now.volume_epoch > epoch),
+        )?;
         (self.tell)(Event::Sessions(name, restart::report(home)))
     }
 
     /// A `redoubt start` that owns other processes, with its router.
     fn supervisor(&self, instance: Option<u16>) -> Result<()> {
-        let (name, current) = ("redoubt start", || Some(describe(self.dir, instance).ok()?.run));
-        let run = self.wait(name, || None, current)?;
+        let name =
+            instance.map_or_else(|| "redoubt start".into(), |id| format!("redoubt start of instance-{id}"));
+        let current = || Some(describe(self.dir, instance).ok()?.run);
+        let run = wait(&format!("{name} to answer"), || None, current)?;
         match Recipient::Owner(instance).ask::<()>(self.dir, &Request::Upgrade { run }, None) {
             // The answer may be lost when the router that passes it on starts again.
             Err(error) if error.class() != Class::Unavailable => Err(error),
             // Its router waits for instances that are starting. That the old run still answers is no progress.
             _ => {
-                self.wait(name, || self.next_writer_sign(), || current().filter(|new| *new != run)).map(drop)
+                let awaited = format!("{name} to start again, once its instances serve");
+                wait(&awaited, || self.next_writer_sign(), || current().filter(|new| *new != run)).map(drop)
             }
         }
     }
@@ -183,7 +194,12 @@ impl Upgrade<'_> {
         for (id, name) in members() {
             let may_run = cluster.machine.is_some() || Call::to(self.dir, &format!("{name}/control")).is_ok();
             let reply = if may_run {
-                self.poll(PATIENCE, &name, || nodes.heartbeat(id), || nodes.reply(id))?
+                poll(
+                    PATIENCE,
+                    &format!("{name} to check its binary"),
+                    || nodes.heartbeat(id),
+                    || nodes.reply(id),
+                )
             } else {
                 None
             };
@@ -193,9 +209,13 @@ impl Upgrade<'_> {
         }
         self.wait_for_segments()?;
         for (id, name) in members() {
-            let old = self.wait(&name, || nodes.heartbeat(id), || nodes.reply(id))?.run;
+            let old = wait(&format!("{name} to answer"), || nodes.heartbeat(id), || nodes.reply(id))?.run;
             nodes.restart(old)?;
-            self.wait(&name, || nodes.heartbeat(id), || nodes.reply(id).filter(|new| new.run != old))?;
+            wait(
+                &format!("{name} to start again"),
+                || nodes.heartbeat(id),
+                || nodes.reply(id).filter(|new| new.run != old),
+            )?;
             self.wait_for_segments()?;
             (self.tell)(Event::Upgraded(&name))?;
         }
@@ -204,18 +224,28 @@ impl Upgrade<'_> {
 
     /// Until every segment takes the writer's records, and has all that were durable at the call.
     fn wait_for_segments(&self) -> Result<()> {
-        let before = self.wait("the writer", || self.next_writer_sign(), || groups(self.dir))?;
-        // The positions of those that do not.
+        let before = wait("a writer to answer", || self.next_writer_sign(), || groups(self.dir))?;
+        // The nodes and positions of those that do not.
         let behind = || {
             let segments = groups(self.dir)?.into_iter().zip(&before).flat_map(|(now, before)| {
                 now.segments.into_iter().filter(|segment| !segment.ready || segment.scl < before.tail)
             });
-            Some(segments.map(|segment| segment.scl).collect::<Vec<_>>())
+            Some(segments.map(|segment| (segment.node, segment.scl)).collect::<Vec<_>>())
         };
         let sign = || {
-            Some((0, behind()?.into_iter().fold(0, |sum: u64, scl| sum.wrapping_add(scl).wrapping_add(1))))
+            Some((
+                0,
+                behind()?.into_iter().fold(0, |sum: u64, (_, scl)| sum.wrapping_add(scl).wrapping_add(1)),
+            ))
         };
-        self.wait("a storage node", sign, || behind().filter(Vec::is_empty)).map(drop)
+        let caught_up = || behind().filter(Vec::is_empty).map(drop);
+        // Under load any node may be behind for a moment, and is not to be blamed.
+        if poll(Duration::ZERO, "the nodes to catch up", || None, caught_up).is_some() {
+            return Ok(());
+        }
+        let late = behind().and_then(|behind| behind.into_iter().min_by_key(|(_, scl)| *scl));
+        let whom = late.map_or_else(|| "the nodes".into(), |(node, _)| format!("node-{node}"));
+        wait(&format!("{whom} to catch up"), sign, caught_up)
     }
 
     fn instances(&self, mut instances: Vec<Member>, have_own_supervisors: bool) -> Result<()> {
@@ -266,20 +296,17 @@ impl Upgrade<'_> {
         let is_settled =
             |members: &Vec<Member>| members.is_empty() && not.is_none() || members.iter().any(is_back);
         let sign = || self.members()?.iter().find(|member| member.id == old.id).map(heartbeat);
-        self.wait(&old.name(), sign, || self.members().filter(is_settled))
+        let step = if not.is_some() { "hand over its sessions and start again" } else { "serve" };
+        wait(&format!("{} to {step}", old.name()), sign, || self.members().filter(is_settled))
     }
 
     fn next_writer_sign(&self) -> Option<Sign> {
-        self.members()?.iter().find(|member| member.role == Role::Starting).map(heartbeat)
+        starting(&self.members()?)
     }
 
     fn members(&self) -> Option<Vec<Member>> {
         Overview::of(self.dir).ok()?.instances
     }
-}
-
-fn heartbeat(member: &Member) -> Sign {
-    (member.run, member.at_us.cast_unsigned())
 }
 
 /// As the writer sees them. A paused cluster has none to wait for.

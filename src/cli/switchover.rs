@@ -1,5 +1,5 @@
 //! What `ctl failover` and `ctl upgrade` print. Standard output has the outcome, which scripts compare; the fate of sessions
-//! and long waits go to standard error.
+//! goes to standard error.
 
 use super::output;
 use crate::admin::upgrade::Event;
@@ -20,7 +20,6 @@ pub(super) fn show_upgrade(event: Event<'_>) -> Result<()> {
     match event {
         Event::Upgraded(member) => output::line(format!("{member} is upgraded"))?,
         Event::Sessions(member, report) => show_sessions(member, report),
-        Event::Waiting(member) => note(format!("still waiting for {member}")),
     }
     Ok(())
 }

@@ -1,12 +1,10 @@
 //! Commands that need a writer end a pause, as a client does.
 
 use super::link::{Link, Order, Request};
+use super::waiting;
 use crate::error::{Error, Result};
 use std::path::Path;
-use std::time::{Duration, Instant};
-
-const LIMIT: Duration = Duration::from_secs(120);
-const LOOK: Duration = Duration::from_millis(20);
+use std::time::Duration;
 
 /// The cluster does not pause while this lives.
 pub(crate) struct Awake {
@@ -14,17 +12,16 @@ pub(crate) struct Awake {
 }
 
 impl Awake {
-    /// Waits for a writer if the cluster in `dir` runs and can pause. Any other is left as it is.
+    /// Waits for a writer if the cluster in `dir` runs and can pause. Any other is left as it is. Without a `limit`,
+    /// it waits for as long as an instance is starting.
     pub(crate) fn keep(dir: &Path, limit: Option<Duration>) -> Result<Self> {
-        let (link, begun) = (Link::connect(dir).ok(), Instant::now());
-        while link.as_ref().is_some_and(is_waking) {
-            if begun.elapsed() > limit.unwrap_or(LIMIT) {
-                return Err(Error::Unavailable(
-                    "the paused cluster starts no writer; its log says why".into(),
-                ));
-            }
-            std::thread::park_timeout(LOOK);
-        }
+        let link = Link::connect(dir).ok();
+        let sign = || if limit.is_some() { None } else { waiting::starting(&super::members(dir)?) };
+        let awake = || (!link.as_ref().is_some_and(is_waking)).then_some(());
+        waiting::poll(limit.unwrap_or(waiting::LIMIT), "the paused cluster to wake", sign, awake)
+            .ok_or_else(|| {
+                Error::Unavailable("the paused cluster starts no writer; its log says why".into())
+            })?;
         Ok(Self { _link: link })
     }
 }

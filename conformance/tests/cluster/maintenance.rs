@@ -3,9 +3,10 @@
 use crate::{Client, Cluster, WHO, reserve_ports, wait};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// As a package manager does. By another process: a file that any child of this one has open for writing cannot be run.
@@ -102,6 +103,23 @@ fn the_binary_is_replaced_under_load() {
     cluster.kill("node-3");
     assert!(cluster.run("ctl upgrade").contains("node-3 is not running"));
     fs::remove_file(binary).expect("removed");
+}
+
+#[test]
+fn an_upgrade_is_killed_after_each_member_and_repeated() {
+    let cluster = Cluster::start_with(1, |_| vec!["--copies=3".into()]);
+    upgrade_under_load(cluster.server.port, cluster.server.port + 1, || {
+        for members in 1..=5 {
+            let mut upgrade =
+                cluster.command("ctl upgrade").stdout(Stdio::piped()).spawn().expect("it starts");
+            let said = BufReader::new(upgrade.stdout.as_mut().expect("piped")).lines().take(members).count();
+            upgrade.kill().and_then(|()| upgrade.wait()).expect("it ends");
+            if said < members {
+                return format!("it has failed after {said} of {members} members");
+            }
+        }
+        cluster.run("ctl upgrade")
+    });
 }
 
 #[test]

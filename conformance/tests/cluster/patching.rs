@@ -258,7 +258,10 @@ fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
     let mut upgrade = cluster.command("ctl upgrade").stderr(Stdio::piped()).spawn().expect("it starts");
     let notes = BufReader::new(upgrade.stderr.take().expect("piped")).lines().map_while(Result::ok);
     // One comes every 30 s.
-    assert_eq!(notes.filter(|note| note == "still waiting for instance-1").take(5).count(), 5);
+    assert_eq!(
+        notes.filter(|note| note.contains("still waiting for instance-1 to hand over")).take(5).count(),
+        5
+    );
     open.run("COMMIT");
     assert!(upgrade.wait().expect("it ends").success());
     open.check(WHO, "instance-2|f");

@@ -1,8 +1,8 @@
 //! The storage nodes' part in an upgrade. Nodes on other machines share only the metadata store with the command, so it leaves
 //! its request there, and each node its reply.
 
-use super::waiting::{Sign, answered};
-use super::{LIMIT, LOOK, check_server};
+use super::check_server;
+use crate::cluster::waiting::{LIMIT, LOOK, Sign, answered};
 use crate::error::{Error, Failure, Result};
 use crate::{program, signals};
 use redoubt_client::{MetadataError, MetadataStore};
