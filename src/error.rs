@@ -1,8 +1,9 @@
 //! The binary's one error type. Its text is the line that the user sees.
 
-use redoubt_archive::ArchiveError;
+use redoubt_archive::{ArchiveError, Position};
 use redoubt_client::{MetadataError, OpenError};
 use redoubt_error::PgError;
+use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -53,6 +54,9 @@ pub(crate) enum Error {
     /// Why a standby may lack commits of its primary.
     #[error("{0}; --allow-data-loss promotes with what has arrived")]
     MayLoseData(Box<Error>),
+    /// The volume has pages of two moments. It was whole at `origin`.
+    #[error("the backtrack is unfinished; run it again, or undo it with --lsn {}: {source}", Position(*origin))]
+    BacktrackUnfinished { origin: Lsn, source: Box<Error> },
     #[error("archive \"{0}\" is damaged")]
     ArchiveDamaged(String),
     #[error("the check has found damage")]
@@ -143,6 +147,7 @@ impl Error {
             | Self::Archive(ArchiveError::Store { .. })
             | Self::Metadata(MetadataError::Failed(_))
             | Self::Open(OpenError::Unavailable(_)) => Class::Unavailable,
+            Self::BacktrackUnfinished { source, .. } => source.class(),
             Self::NoCluster(_) => Class::NoCluster,
             Self::InUse(_)
             | Self::Duplicate { .. }

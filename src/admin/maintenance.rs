@@ -12,7 +12,7 @@ use crate::datadir::members::Cluster;
 use crate::datadir::owner::{self, Description, MAINTENANCE_FILE, Request};
 use crate::datadir::settings;
 use crate::datadir::topology::Topology;
-use crate::error::{Class, Context, Result};
+use crate::error::{Class, Context, Error, Result};
 use crate::progress;
 use redoubt_archive::{CatalogSource, Stop};
 use redoubt_session::settings::Settings;
@@ -112,18 +112,26 @@ fn once_restarted<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T>
     done.and_then(|done| restarted.map(|()| done).context("the volume has been changed"))
 }
 
-/// Does `work` while the instances of all machines are stopped.
-fn while_reserved<T>(dir: &Path, purpose: Purpose, work: impl FnOnce() -> T) -> Result<T> {
+/// Does `work` while the instances of all machines are stopped. After the outer error none starts: they could not open half of
+/// a backtrack, and would try for ever.
+fn while_reserved<T>(dir: &Path, purpose: Purpose, work: impl FnOnce() -> Result<T>) -> Result<Result<T>> {
     let metadata = Cluster::read(dir)?.metadata()?;
+    let was_unfinished = Reservation::read(&*metadata)?.purpose == Some(Purpose::Backtrack);
+    if was_unfinished && purpose != Purpose::Backtrack {
+        return Err("a backtrack is under way or was interrupted; finish or undo it first".into());
+    }
     let (reservation, begun) = (Reservation::take(&*metadata, purpose)?, std::time::Instant::now());
     // A writer that takes longer to notice is fenced, and no other can open the volume.
     while begun.elapsed() < 3 * reservation::POLL || owner::is_there(dir) {
         std::thread::park_timeout(LOOK);
     }
     progress::step("cluster-stopped");
-    let done = work();
-    reservation.release(&*metadata)?;
-    Ok(done)
+    match work() {
+        Err(error) if was_unfinished || matches!(error.cause(), Error::BacktrackUnfinished { .. }) => {
+            Err(error).context("all instances stay stopped")
+        }
+        done => reservation.release(&*metadata).map(|()| done),
+    }
 }
 
 /// Promotes a standby. Returns its report once there is a writer.

@@ -10,7 +10,7 @@ use crate::backup::{archiving, cloning, offline};
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::Machine;
 use crate::datadir::room;
-use crate::error::{Context, Result};
+use crate::error::{Context, Error, Result};
 use crate::progress;
 use redoubt_archive::{Archiver, Backtrack, CatalogSource, Position, Request, Stop, Target};
 use redoubt_buffer::{backtrack_origin, note_backtrack, pages_in_use};
@@ -127,10 +127,8 @@ fn go(
             show(done, total);
         })
     });
-    let pages = pages.context(format!(
-        "the backtrack is unfinished; run it again, or undo it with --lsn {}",
-        Position(origin)
-    ))?;
+    let pages =
+        pages.map_err(|error| Error::BacktrackUnfinished { origin, source: Box::new(error.into()) })?;
     progress::step("backtrack-written");
     branch::open(volume, Source::Same).context(format!("backtracked from LSN {}", Position(origin)))?;
     Ok(Backtracked { pages, to: cloning::describe(&backtrack.past), from: origin })

@@ -52,7 +52,8 @@ fn start(dir: &Path, words: &[&str]) -> Server {
 /// The same, with a change to its environment.
 fn start_as(dir: &Path, words: &[&str], change: impl FnOnce(&mut Command) -> &mut Command) -> Server {
     // Behind a router, instances listen on the ports that follow.
-    let port = redoubt_conformance::unused_ports(if words.contains(&"--processes") { 5 } else { 1 });
+    let has_router = words.contains(&"--processes") || words.iter().any(|word| word.starts_with("--join"));
+    let port = redoubt_conformance::unused_ports(if has_router { 5 } else { 1 });
     let words = ["archive_mode=on"].iter().chain(words);
     let arguments = words.flat_map(|word| if word.starts_with('-') { vec![*word] } else { vec!["-c", word] });
     let mut command = Server::command(dir, port, &arguments.collect::<Vec<_>>());

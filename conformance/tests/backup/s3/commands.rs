@@ -4,8 +4,10 @@ use super::ROWS;
 use super::store::{Link, Store};
 use crate::paused::Paused;
 use crate::{Home, archived_at, redoubt, restore, start, wait_until};
-use redoubt_conformance::members::status;
+use redoubt_conformance::members::{Member, status};
+use redoubt_conformance::{Daemon, Server, etcd, redoubt_binary, unused_ports};
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 const BACKTRACK: &[&str] = &["backtrack", "--name", "p"];
 
@@ -49,4 +51,52 @@ fn a_slow_store_gets_the_end_of_a_backtrack_and_gives_it_to_a_promotion() {
     let said = redoubt(&["ctl", "promote", "--allow-data-loss"], &there.0).expect("promoted");
     assert!(said.contains("up to the primary's clean stop"), "{said}");
     assert_eq!(standby.psql(ROWS), "100");
+}
+
+/// An etcd with a new cluster of one copy, and the option that joins it.
+fn cluster_of_machines(dir: &Path) -> (Daemon, String) {
+    let port = unused_ports(2);
+    let [url, peer] = [port, port + 1].map(|port| format!("http://127.0.0.1:{port}"));
+    let mut command = Command::new(etcd());
+    command.args([
+        "--listen-client-urls",
+        &url,
+        "--advertise-client-urls",
+        &url,
+        "--listen-peer-urls",
+        &peer,
+    ]);
+    let daemon = Daemon::start(command.arg("--data-dir").arg(dir).stderr(Stdio::null()), port);
+    let (mut init, mut token) = (Command::new(redoubt_binary()), Vec::new());
+    init.args(["cluster", "init", "--copies=1", "--metadata", &url.replace("http", "etcd")]);
+    wait_until("the cluster is made", || {
+        token = init.output().expect("the binary starts").stdout;
+        !token.is_empty()
+    });
+    (daemon, format!("--join={}", String::from_utf8_lossy(&token).trim()))
+}
+
+#[test]
+fn machines_wait_for_a_backtrack_that_was_denied() {
+    let Some(store) = &Store::start() else { return };
+    let ((url, link), home) = (store.location("machines"), Home::new("machines"));
+    let (_etcd, join) = cluster_of_machines(&home.0.with_file_name("etcd"));
+    let _node = Member::run(&home.0.with_file_name("node"), &["node", "--zone=a", &join]);
+    let server = start(&home.0, &[&join, "redoubt.writer_lease_ms=10s", &archived_at(&url)]);
+    server.psql("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT generate_series(1, 100)");
+    server.psql("SELECT pg_create_restore_point('p'); DELETE FROM t");
+    // The second attempt fails before it has written anything itself.
+    for step in ["backtrack-marked", "volume-opened"] {
+        let backtrack = Paused::at(step, BACKTRACK, &home.0);
+        link(Link::Refusing("403 Access Denied"));
+        let log = backtrack.finish().expect_err("it is denied");
+        assert!(log.contains("403") && log.contains("all instances stay stopped"), "{log}");
+        link(Link::Sound);
+    }
+    let said = redoubt(&["upgrade-postgres", "--to=18"], &home.0).expect_err("half of a backtrack");
+    assert!(said.contains("finish or undo it first"), "{said}");
+    redoubt(BACKTRACK, &home.0).expect("finished");
+    assert_eq!(server.psql(ROWS), "100");
+    assert!(!Server::log(&home.0).contains("a backtrack was interrupted"), "{}", server.log_tail());
+    assert_eq!(server.stop(), Some(0));
 }
