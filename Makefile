@@ -54,7 +54,7 @@ help:
 	@echo "make optimize       the binary with profile-guided optimisation: $(BIN)-optimized"
 	@echo "make package        a Debian package, a tarball, a container's files, the operator and its chart in $(DIST)  (DIST=; PGO=0 skips make optimize; REDOUBT_BIN= and OPERATOR_BIN= pack those)"
 	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
-	@echo "make test-upgrade   clusters of the last release, which is built once, are upgraded under load"
+	@echo "make test-upgrade   clusters of the last two releases, which are built once, are upgraded under load"
 	@echo "make advisories     fetch the advisory database and check the dependencies against it"
 
 build:
@@ -101,13 +101,15 @@ test-install:
 	cargo install --locked --git file://$(CURDIR) --rev $$(git rev-parse HEAD) --root $$root --target-dir $(CARGO_TARGET_DIR) redoubt; \
 	REDOUBT_BIN=$$root/bin/redoubt cargo test --workspace --test server package::
 
-LAST_RELEASE := c1547efa
+LAST_RELEASE := 0ded7d1c
+# The one of PREVIOUS_FORMATS in src/admin/upgrade.rs.
+PREVIOUS_FORMATS_RELEASE := c1547efa
 .PHONY: test-upgrade
 test-upgrade: build
 	@tools/install-client
 	@tools/install-test-tools
-	old=$$(tools/build-release $(LAST_RELEASE)); \
-	REDOUBT_BIN=$(BIN) REDOUBT_LAST_RELEASE=$$old cargo test --package redoubt-conformance --test cluster -- --test-threads=1 releases:: last_release
+	for release in $(LAST_RELEASE) $(PREVIOUS_FORMATS_RELEASE); do old=$$(tools/build-release $$release); \
+	    REDOUBT_BIN=$(BIN) REDOUBT_LAST_RELEASE=$$old cargo test --package redoubt-conformance --test cluster -- --test-threads=1 releases:: last_release; done
 
 advisories:
 	@tools/check-dependencies --fetch
@@ -179,7 +181,8 @@ test-console: build
 test-kubernetes: $(if $(REDOUBT_BIN),,build)
 	@tools/install-client
 	$(if $(OPERATOR_BIN),,tools/operator-cargo build --locked)
-	@REDOUBT_BIN=$(or $(REDOUBT_BIN),$(BIN)) OPERATOR_BIN=$(or $(OPERATOR_BIN),$(CARGO_TARGET_DIR)/operator/debug/redoubt-operator) \
+	@old=$(or $(REDOUBT_LAST_RELEASE),$$(tools/build-release $(LAST_RELEASE))); \
+	REDOUBT_LAST_RELEASE=$$old REDOUBT_BIN=$(or $(REDOUBT_BIN),$(BIN)) OPERATOR_BIN=$(or $(OPERATOR_BIN),$(CARGO_TARGET_DIR)/operator/debug/redoubt-operator) \
 	    RUSTC_WRAPPER=$(CURDIR)/tools/rustc-for-tests conformance/kubernetes/run $(ONLY)
 
 growth: build

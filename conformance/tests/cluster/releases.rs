@@ -1,11 +1,12 @@
-//! A cluster of the last release serves while its members are replaced. `make test-upgrade` builds that release and runs these.
+//! A cluster of the last release serves while its members are replaced. `make test-upgrade` runs these with that
+//! release, and with the last one that had other formats.
 
 use crate::maintenance::{install, runs_from, upgrade_under_load};
 use crate::network::output;
 use crate::{Client, Cluster, WHO, reserve_ports, wait};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir, unused_port};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Format 5 gives these keys another hash.
@@ -13,6 +14,11 @@ const DOCUMENTS: &str = "CREATE TABLE d (j jsonb) PARTITION BY HASH (j);
     CREATE TABLE d0 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 0);
     CREATE TABLE d1 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 1);
     INSERT INTO d SELECT jsonb_build_array(n) FROM generate_series(1, 20) n; CREATE VIEW v AS TABLE d";
+
+/// One of them has no commit, and so a time mark.
+const CHANGES: &str =
+    "CREATE SEQUENCE s; COMMIT; SELECT setval('s', 7); COMMIT; CREATE TABLE later AS SELECT 1";
+const CHANGED: &str = "SELECT last_value FROM s, later";
 
 const TOO_NEW: &str = "which this program does not support";
 
@@ -22,6 +28,18 @@ pub fn last_release() -> Option<PathBuf> {
         eprintln!("SKIPPED: upgrades from the last release, which make test-upgrade runs");
     }
     binary.map(PathBuf::from)
+}
+
+/// The format of the directories that a binary writes.
+fn format_of(binary: &Path) -> String {
+    let ask = |words: &[&str]| output(Command::new(binary).args(words));
+    let formats = ask(&["formats", "--all"]).or_else(|_| ask(&["formats"])).expect("its formats");
+    formats.split([' ', ',']).nth(1).expect("a number").into()
+}
+
+/// Then nothing keeps its members from running beside ours, or after them.
+fn has_our_format(old: &Path) -> bool {
+    format_of(old) == format_of(&redoubt_binary())
 }
 
 fn check_documents(mut client: Client) {
@@ -41,6 +59,7 @@ fn every_layout_is_upgraded_under_load() {
         command.args([
             "-credoubt.switchover_wait_ms=60s",
             "-credoubt.writer_lease_ms=60s",
+            "-credoubt.failover_wait_s=120",
             "-carchive_mode=on",
         ]);
         let server = Server::start_by(command, &dir, port);
@@ -56,6 +75,16 @@ fn every_layout_is_upgraded_under_load() {
         ctl(&["backup", "drill"]).expect("the archive is whole");
         server.assert_integrity();
         install(&old, &binary);
+        if has_our_format(&old) {
+            server.psql("DROP TABLE t");
+            check_documents(upgrade_under_load(port, port + readers_offset, || {
+                ctl(&["upgrade"]).unwrap_or_else(|error| error)
+            }));
+            server.assert_integrity();
+            assert_eq!(server.stop(), Some(0));
+            fs::remove_dir_all(home).expect("removed");
+            continue;
+        }
         assert!(ctl(&["upgrade"]).is_err_and(|error| error.contains("the new binary has directory 4")));
         assert_eq!(server.stop(), Some(0));
         let start_old = || {
@@ -73,7 +102,7 @@ fn every_layout_is_upgraded_under_load() {
 }
 
 #[test]
-fn no_old_reader_follows_a_new_writer() {
+fn an_old_reader_follows_a_new_writer_only_in_its_format() {
     let Some(old) = last_release() else { return };
     let home = scratch_dir("release");
     let binary = home.join("redoubt");
@@ -90,7 +119,10 @@ fn no_old_reader_follows_a_new_writer() {
     wait("it is new", || new_readers() == 1);
     check_documents(cluster.instance(2));
     assert_eq!(cluster.run("ctl failover --to 2"), "instance-2 is the writer");
-    wait("the old reader has started again", || new_readers() == 2);
+    let restarted = if has_our_format(&old) { 1 } else { 2 };
+    wait("the readers are back", || new_readers() == restarted && cluster.with_role("reader").len() == 2);
+    cluster.writer().run(CHANGES);
+    wait("it follows", || cluster.instance(3).attempt(CHANGED).as_deref() == Ok("7"));
     check_documents(cluster.instance(3));
     // Its nodes and its router are still old.
     cluster.writer().after("UPDATE d SET j = j").check(WHO, "instance-2|f");
@@ -101,7 +133,7 @@ fn no_old_reader_follows_a_new_writer() {
 }
 
 #[test]
-fn an_old_standby_stops_at_its_primary_s_upgrade() {
+fn an_old_standby_follows_a_new_primary_only_in_its_format() {
     let Some(old) = last_release() else { return };
     let home = scratch_dir("release");
     let [primary_dir, standby_dir] = ["primary", "standby"].map(|name| home.join(name));
@@ -123,9 +155,14 @@ fn an_old_standby_stops_at_its_primary_s_upgrade() {
     let standby = start_old(&standby_dir, &[]);
     assert_eq!(primary.stop(), Some(0));
     let primary = Server::start_with(&primary_dir, unused_port(), &archived);
+    primary.psql(CHANGES);
     primary.psql("SELECT pg_switch_wal()");
-    wait("it stops", || !members::is_running(standby.pid()));
-    assert!(Server::log(&standby_dir).contains(TOO_NEW));
+    if has_our_format(&old) {
+        wait("it follows", || standby.try_psql(CHANGED).as_deref() == Ok("7"));
+    } else {
+        wait("it stops", || !members::is_running(standby.pid()));
+        assert!(Server::log(&standby_dir).contains(TOO_NEW));
+    }
     drop(standby);
     let standby = Server::start(&standby_dir);
     check_documents(Client::connect(standby.port));
@@ -164,7 +201,8 @@ fn nodes_of_both_releases_give_each_other_pages() {
             members::kill_9(&dir, &name);
             fs::remove_dir_all(dir.join(name)).expect("removed");
             // As on a machine of its own, which the upgrade has not reached.
-            fs::write(dir.join("REDOUBT_VERSION"), "4 processes\n").expect("written");
+            fs::write(dir.join("REDOUBT_VERSION"), format!("{} processes\n", format_of(&old)))
+                .expect("written");
             restarted.push(members::Member::run_binary(
                 binary,
                 &dir,
