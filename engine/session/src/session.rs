@@ -169,6 +169,7 @@ impl Session {
             subject: crate::log::Subject::new(&backend, activity, user.clone(), database_name.clone()),
             facts: SessionFacts {
                 shared: instance.shared.clone(),
+                txns: instance.shared.engine.txns().for_session(),
                 backend,
                 database: found.database,
                 database_name,

@@ -15,6 +15,8 @@ use std::sync::Arc;
 pub struct SessionFacts {
     /// Shared state.
     pub shared: Arc<Shared>,
+    /// The engine's transaction manager, with a reference count for this session.
+    pub txns: redoubt_txn::TxnManager,
     /// The transaction layer's view of the connection.
     pub backend: Arc<Backend>,
     /// `pg_database.oid` of the database.

@@ -182,7 +182,7 @@ impl<'s> Transaction<'s> {
 
     fn begin_at(self, level: Isolation) -> PgResult<()> {
         self.facts.transaction_timestamp_us.set(self.facts.statement_timestamp_us);
-        let txn = self.facts.shared.engine.txns().begin(&self.facts.backend, level);
+        let txn = self.facts.txns.begin(&self.facts.backend, level);
         assert!(self.txn.set(txn).is_ok(), "a transaction ends before the next begins");
         self.host.update_transaction_timer()?;
         if self.settings.bool(Parameter::InHotStandby) { self.host.catch_up() } else { Ok(()) }

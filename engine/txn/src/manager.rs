@@ -39,7 +39,20 @@ const POSTGRES_EPOCH: Duration = Duration::from_secs(946_684_800);
 /// Everything about transactions of one volume. Cheap to clone.
 #[derive(Clone)]
 pub struct TxnManager {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) inner: Arc<Handle>,
+}
+
+/// The manager behind a reference count that has a cache line to itself.
+#[repr(align(64))]
+pub(crate) struct Handle(Arc<Inner>);
+
+impl std::ops::Deref for Handle {
+    type Target = Inner;
+
+    #[inline]
+    fn deref(&self) -> &Inner {
+        &self.0
+    }
 }
 
 pub(crate) struct Inner {
@@ -92,29 +105,33 @@ impl TxnManager {
         let status = StatusLog::open(&space)?;
         let next = Xid::new(space.ceiling(Ceiling::Xid)).min(settled);
         let backends = Arc::<Backends>::default();
-        Ok(Self {
-            inner: Arc::new(Inner {
-                changes: ChangeLog::new(space.clone()),
-                space,
-                status,
-                table: CommitTable::new(next),
-                gate: Gate::default(),
-                locks: LockManager::new(backends.clone()),
-                backends,
-                row_locks: RowLocks::default(),
-                conflicts: Mutex::default(),
-                prepared: PreparedTransactions::default(),
-                exported: parking_lot::RwLock::default(),
-                assignable: AtomicU64::new(0),
-                extending: Mutex::new(()),
-                next_xid: AtomicU64::new(next.get()),
-                settled: AtomicU64::new(next.get()),
-                settling: Mutex::new(()),
-                last_catalog_commit: AtomicU64::new(0),
-                journal: OnceLock::new(),
-                borrowable_from: AtomicU64::new(0),
-            }),
-        })
+        let inner = Inner {
+            changes: ChangeLog::new(space.clone()),
+            space,
+            status,
+            table: CommitTable::new(next),
+            gate: Gate::default(),
+            locks: LockManager::new(backends.clone()),
+            backends,
+            row_locks: RowLocks::default(),
+            conflicts: Mutex::default(),
+            prepared: PreparedTransactions::default(),
+            exported: parking_lot::RwLock::default(),
+            assignable: AtomicU64::new(0),
+            extending: Mutex::new(()),
+            next_xid: AtomicU64::new(next.get()),
+            settled: AtomicU64::new(next.get()),
+            settling: Mutex::new(()),
+            last_catalog_commit: AtomicU64::new(0),
+            journal: OnceLock::new(),
+            borrowable_from: AtomicU64::new(0),
+        };
+        Ok(Self { inner: Arc::new(Handle(Arc::new(inner))) })
+    }
+
+    /// The same manager for one session: its transactions and snapshots then write no reference count that others write.
+    pub fn for_session(&self) -> Self {
+        Self { inner: Arc::new(Handle(self.inner.0.clone())) }
     }
 
     /// Registers a connection under the process id that its client is told.
@@ -481,4 +498,22 @@ pub(crate) fn too_many_subtransactions() -> PgError {
 pub(crate) fn now_us() -> i64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH + POSTGRES_EPOCH).unwrap_or_default();
     i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_buffer::{BufferPool, MemVolume};
+
+    #[test]
+    fn a_read_writes_no_shared_reference_count() {
+        let space = Space::create(&BufferPool::new(Arc::new(MemVolume::new()), 256), 1).expect("a volume");
+        let txns = TxnManager::open(Arc::new(space)).expect("opened");
+        let (session, backend) = (txns.for_session(), txns.connect(1));
+        let counts = || [Arc::strong_count(&txns.inner), Arc::strong_count(&txns.inner.0)];
+        let before = counts();
+        let txn = session.begin(&backend, Isolation::ReadCommitted);
+        let _snapshot = txn.statement_snapshot().expect("a snapshot");
+        assert_eq!(counts(), before);
+    }
 }

@@ -12,7 +12,7 @@ use redoubt_buffer::Lsn;
 
 use crate::backend::Backend;
 use crate::combo::RowCommand;
-use crate::manager::Inner;
+use crate::manager::Handle;
 use crate::serializable::Serial;
 use crate::status::StatusMissing;
 use crate::table::{Directory, XidState};
@@ -29,7 +29,7 @@ pub struct Snapshot {
 }
 
 pub(crate) struct Shared {
-    pub(crate) txns: Arc<Inner>,
+    pub(crate) txns: Arc<Handle>,
     pub(crate) backend: Arc<Backend>,
     pub(crate) lsn: Lsn,
     /// VDL when it was taken. Only a dependent snapshot has `lsn` above.
@@ -283,7 +283,7 @@ impl std::fmt::Debug for Snapshot {
 /// What everybody alive or to come sees alike: row versions deleted before it may be removed.
 #[derive(Clone)]
 pub struct Horizon {
-    pub(crate) txns: Arc<Inner>,
+    pub(crate) txns: Arc<Handle>,
     pub(crate) lsn: Lsn,
     pub(crate) xmin: Xid,
     /// Every transaction below has ended, though not for every snapshot.
