@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_functions::{Datum, Encoding, Env, Oid, io, memory};
-use redoubt_session::{Client, CopyData, Format, OutputColumn};
+use redoubt_session::{Client, CopyData, ExecContext, Execution, Format, OutputColumn, SentTexts};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -146,6 +146,48 @@ impl<D: Drain, R: Receive> Output<D, R> {
         self.pending.lock().buffer.extend_from_slice(&[b'Z', 0, 0, 0, 5, status]);
     }
 
+    /// Appends a DataRow.
+    fn put_row(
+        &mut self,
+        columns: &[OutputColumn],
+        values: &[Datum],
+        texts: Option<&SentTexts>,
+        env: &dyn Env,
+    ) -> PgResult<()> {
+        assert_eq!(columns.len(), values.len(), "a row has as many values as its description has columns");
+        self.row.clear();
+        let [high, low] = (values.len() as i16).to_be_bytes();
+        self.row.extend_from_slice(&[b'D', 0, 0, 0, 0, high, low]);
+        for (at, (column, value)) in columns.iter().zip(values).enumerate() {
+            match value {
+                Datum::Null => match texts.and_then(|texts| texts.get(at)) {
+                    // Its binary form is the same.
+                    Some(text) => put_bytes(&mut self.row, text),
+                    None => self.row.extend_from_slice(&(-1_i32).to_be_bytes()),
+                },
+                Datum::Text(text)
+                    if io::is_verbatim(column.type_oid)
+                        && column.format == Format::Text
+                        && !self.encoding.is_converted() =>
+                {
+                    put_bytes(&mut self.row, text.as_bytes());
+                }
+                _ => put_value(&mut self.row, column, value, env, self.encoding)?,
+            }
+            if self.row.len() >= memory::STEP_BYTES {
+                self.claim_long_row()?;
+            }
+        }
+        let length = (self.row.len() - 1) as i32;
+        self.row[1..5].copy_from_slice(&length.to_be_bytes());
+        let mut pending = self.pending.lock();
+        pending.buffer.extend_from_slice(&self.row);
+        if self.row.capacity() > KEEP_ROW_BYTES {
+            self.row = Vec::new();
+        }
+        if pending.buffer.len() < DRAIN_BYTES { Ok(()) } else { pending.drain() }
+    }
+
     /// For its copy among the pending answers. Many columns can be one long value.
     #[cold]
     fn claim_long_row(&mut self) -> PgResult<()> {
@@ -283,35 +325,20 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     }
 
     fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<()> {
-        assert_eq!(columns.len(), values.len(), "a row has as many values as its description has columns");
-        self.row.clear();
-        let [high, low] = (values.len() as i16).to_be_bytes();
-        self.row.extend_from_slice(&[b'D', 0, 0, 0, 0, high, low]);
-        for (column, value) in columns.iter().zip(values) {
-            match value {
-                Datum::Null => self.row.extend_from_slice(&(-1_i32).to_be_bytes()),
-                Datum::Text(text)
-                    if io::is_verbatim(column.type_oid)
-                        && column.format == Format::Text
-                        && !self.encoding.is_converted() =>
-                {
-                    self.row.extend_from_slice(&(text.len() as i32).to_be_bytes());
-                    self.row.extend_from_slice(text.as_bytes());
-                }
-                _ => put_value(&mut self.row, column, value, env, self.encoding)?,
-            }
-            if self.row.len() >= memory::STEP_BYTES {
-                self.claim_long_row()?;
-            }
+        self.put_row(columns, values, None, env)
+    }
+
+    fn data_rows(
+        &mut self,
+        columns: &[OutputColumn],
+        execution: &mut Execution,
+        context: &ExecContext<'_>,
+        limit: u64,
+    ) -> PgResult<u64> {
+        if self.encoding.is_converted() {
+            return execution.fetch(context, limit, &mut |row| self.data_row(columns, row, context.env));
         }
-        let length = (self.row.len() - 1) as i32;
-        self.row[1..5].copy_from_slice(&length.to_be_bytes());
-        let mut pending = self.pending.lock();
-        pending.buffer.extend_from_slice(&self.row);
-        if self.row.capacity() > KEEP_ROW_BYTES {
-            self.row = Vec::new();
-        }
-        if pending.buffer.len() < DRAIN_BYTES { Ok(()) } else { pending.drain() }
+        execution.send(context, limit, &mut |row, texts| self.put_row(columns, row, texts, context.env))
     }
 
     fn command_complete(&mut self, tag: &str) {
@@ -417,6 +444,12 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
             put_text(buffer, payload, self.encoding);
         });
     }
+}
+
+#[inline(always)]
+fn put_bytes(row: &mut Vec<u8>, bytes: &[u8]) {
+    row.extend_from_slice(&(bytes.len() as i32).to_be_bytes());
+    row.extend_from_slice(bytes);
 }
 
 #[inline(always)]

@@ -8,6 +8,7 @@ use crate::late_values::UnreadSources;
 use crate::node::PlanState;
 use crate::recheck::Candidates;
 use crate::referential::EventQueue;
+use crate::sent_texts::SentTexts;
 use crate::spill::Work;
 use crate::spill::tuple_store::TupleStore;
 use crate::subplan::SubPlanState;
@@ -82,6 +83,9 @@ impl Runtime {
 /// Takes the rows of a result.
 pub type EachRow<'a> = &'a mut dyn FnMut(&[Datum]) -> PgResult<()>;
 
+/// The same, with the columns that are not among the datums.
+pub type EachSentRow<'a> = &'a mut dyn FnMut(&[Datum], Option<&SentTexts>) -> PgResult<()>;
+
 /// An execution while it runs: plan, circumstances, frame.
 pub(crate) struct Exec<'a> {
     pub plan: &'a Plan,
@@ -99,6 +103,8 @@ pub(crate) struct Exec<'a> {
     pub candidates: Option<Candidates>,
     /// See [`Execution::will_fetch_all`].
     pub is_fetched_whole: bool,
+    /// During [`Execution::send`].
+    pub sent_texts: Option<Box<SentTexts>>,
     /// An updated row is on its way to another partition.
     pub is_moving: bool,
     /// Foreign keys to look after when the statement is done.
@@ -139,6 +145,7 @@ impl<'a> Exec<'a> {
             work_tables,
             processed,
             candidates: None,
+            sent_texts: None,
             is_moving: false,
             is_fetched_whole: false,
             events,
@@ -181,7 +188,12 @@ impl<'a> Exec<'a> {
     }
 
     #[inline]
-    fn fetch_from(&mut self, root: &mut PlanState, limit: u64, each: EachRow<'_>) -> PgResult<u64> {
+    fn fetch_from(
+        &mut self,
+        root: &mut PlanState,
+        limit: u64,
+        mut each: impl FnMut(&[Datum], Option<&SentTexts>) -> PgResult<()>,
+    ) -> PgResult<u64> {
         let first = self.plan.first_column.index();
         let end = first + self.plan.columns.len();
         for rows in 0..limit {
@@ -189,7 +201,7 @@ impl<'a> Exec<'a> {
                 self.finish_ctes()?;
                 return self.run_events().map(|()| rows);
             }
-            each(if first == end { &[] } else { &self.frame[first..end] })?;
+            each(if first == end { &[] } else { &self.frame[first..end] }, self.sent_texts.as_deref())?;
         }
         Ok(limit)
     }
@@ -229,6 +241,7 @@ pub struct Execution {
     /// The time that it has taken, while its clock runs.
     spent: Option<Duration>,
     has_failed: bool,
+    sent_texts: Option<Box<SentTexts>>,
     /// For whoever keeps it between runs: under which of its circumstances it was made. 0 if nobody does.
     pub generation: u64,
 }
@@ -264,6 +277,7 @@ impl Execution {
             for_rules,
             spent: None,
             has_failed: false,
+            sent_texts: None,
             generation: 0,
         };
         execution.set_params(params);
@@ -410,7 +424,7 @@ impl Execution {
     /// # Errors
     /// As [`Execution::next`], and those of `each`.
     pub fn fetch(&mut self, ctx: &ExecContext<'_>, limit: u64, each: EachRow<'_>) -> PgResult<u64> {
-        if self.spent.is_none() && self.for_rules.is_none() && self.kept.is_none() {
+        if self.goes_straight() {
             return self.run_nodes(ctx, limit, each);
         }
         let mut rows = 0;
@@ -419,6 +433,31 @@ impl Execution {
             rows += 1;
         }
         Ok(rows)
+    }
+
+    /// As [`Execution::fetch`], for one who only copies the rows' text to a client.
+    ///
+    /// # Errors
+    /// As [`Execution::fetch`].
+    pub fn send(&mut self, ctx: &ExecContext<'_>, limit: u64, each: EachSentRow<'_>) -> PgResult<u64> {
+        if self.done || !self.goes_straight() {
+            return self.fetch(ctx, limit, &mut |row| each(row, None));
+        }
+        let new_texts = || self.plan.has_only_sent().then(|| Box::new(SentTexts::new(&self.plan)));
+        let texts = self.sent_texts.take().or_else(new_texts);
+        let (fetched, mut texts) = self.drive(ctx, |exec, root| {
+            exec.sent_texts = texts;
+            (exec.fetch_from(root, limit, each), exec.sent_texts.take())
+        });
+        texts.iter_mut().for_each(|texts| texts.shrink());
+        self.sent_texts = texts;
+        self.end_fetch(fetched, limit)
+    }
+
+    /// Whether rows come from the nodes as they are asked for, and nobody times them.
+    #[inline]
+    fn goes_straight(&self) -> bool {
+        self.spent.is_none() && self.for_rules.is_none() && self.kept.is_none()
     }
 
     /// Runs all plans of the statement, each to its end, and keeps the rows of this one.
@@ -475,7 +514,12 @@ impl Execution {
         if self.done {
             return Ok(0);
         }
-        let fetched = self.drive(ctx, |exec, root| exec.fetch_from(root, limit, each));
+        let fetched = self.drive(ctx, |exec, root| exec.fetch_from(root, limit, |row, _| each(row)));
+        self.end_fetch(fetched, limit)
+    }
+
+    #[inline]
+    fn end_fetch(&mut self, fetched: PgResult<u64>, limit: u64) -> PgResult<u64> {
         (self.done, self.has_failed) = (!matches!(fetched, Ok(rows) if rows == limit), fetched.is_err());
         fetched
     }

@@ -3,12 +3,13 @@
 use crate::context::OpenTable;
 use crate::exec::Exec;
 use crate::late_values::read_column;
+use crate::sent_texts::SentTexts;
 use redoubt_access::{PartialTuple, Tid, TupleRef};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, ReadAs, RecordValue, TidValue, TupleDesc};
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::scan::ScanColumns;
-use redoubt_plan::{NodeId, NodeKind, Slot};
+use redoubt_plan::{NodeId, NodeKind, Slot, SlotSet};
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -98,8 +99,23 @@ impl TableReader {
         tuple: PartialTuple<'_>,
         x: &mut Exec<'_>,
     ) -> PgResult<()> {
-        match tuple.whole().filter(|row| row.natts() >= self.plain_from_natts) {
-            Some(row) => deform::<true>(row, &self.desc, columns, &mut x.frame),
+        let plain = tuple.whole().filter(|row| row.natts() >= self.plain_from_natts);
+        if let Some(texts) = &mut x.sent_texts
+            && !scan.only_sent.is_empty()
+        {
+            texts.clear();
+            if let Some(row) = plain {
+                return deform_sending(
+                    row,
+                    &self.desc,
+                    columns,
+                    &mut x.frame,
+                    (&scan.only_sent, texts.as_mut()),
+                );
+            }
+        }
+        match plain {
+            Some(row) => deform::<true>(row, &self.desc, columns, &mut x.frame, None),
             None => x.deform_partial((&self.table.heap, &self.desc), tuple, columns, &|slot| {
                 scan.late.contains(slot)
             }),
@@ -150,7 +166,21 @@ pub(crate) fn deform_into(
     columns: &[(i16, Slot)],
     frame: &mut [Datum],
 ) -> PgResult<()> {
-    deform::<false>(tuple, desc, columns, frame)
+    deform::<false>(tuple, desc, columns, frame, None)
+}
+
+/// The slots that are only sent, and where their texts go.
+type Sending<'a> = (&'a SlotSet, &'a mut SentTexts);
+
+#[inline(never)]
+fn deform_sending(
+    tuple: TupleRef<'_>,
+    desc: &TupleDesc,
+    columns: &[(i16, Slot)],
+    frame: &mut [Datum],
+    sending: Sending<'_>,
+) -> PgResult<()> {
+    deform::<true>(tuple, desc, columns, frame, Some(sending))
 }
 
 /// `IS_PLAIN`: the row has all these columns, and none was dropped, and only timestamps may be of an earlier type.
@@ -160,6 +190,7 @@ fn deform<const IS_PLAIN: bool>(
     desc: &TupleDesc,
     columns: &[(i16, Slot)],
     frame: &mut [Datum],
+    mut sending: Option<Sending<'_>>,
 ) -> PgResult<()> {
     let (mut values, mut next_attno) = (tuple.values(), 1);
     for &(attno, slot) in columns {
@@ -175,6 +206,16 @@ fn deform<const IS_PLAIN: bool>(
                     values.skip_many(attno - next_attno)?;
                 }
                 next_attno = attno + 1;
+                if let Some((only_sent, texts)) = &mut sending
+                    && only_sent.contains(slot)
+                    && let Some(text) = values.take_text_bytes()?
+                {
+                    texts.put(slot, text);
+                    if !value.is_null() {
+                        value.set(Datum::Null);
+                    }
+                    continue;
+                }
                 values.read_into(value)?;
                 let is_timestamp = matches!(value, Datum::Timestamp(_) | Datum::TimestampTz(_));
                 if attr.map_or(is_timestamp, |attr| attr.read_as.is_some()) {

@@ -18,6 +18,8 @@ pub struct ScanColumns {
     pub columns: Box<[(i16, Slot)]>,
     /// Those of their slots that get the place of a long value, not the value. A node above `completes` them.
     pub late: crate::slot::SlotSet,
+    /// Those of their slots that are text columns of the result, which no node reads or keeps on the way there.
+    pub only_sent: crate::slot::SlotSet,
     /// Set if some of them are worth decoding only for the rows that pass the filter.
     pub split: Option<Box<SplitColumns>>,
     /// System columns: attribute number (negative) and slot.

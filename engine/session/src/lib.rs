@@ -66,6 +66,7 @@ pub use login::LoginSecret;
 pub use moving::MovedSession;
 pub use redoubt_buffer::{Wait, blocking, set_blocking_hook};
 pub use redoubt_commands::scram;
+pub use redoubt_exec::{ExecContext, Execution, SentTexts};
 pub use redoubt_statement::client::{Client, CopyData, Format, OutputColumn};
 pub use redoubt_statement::facts::EncryptionFacts;
 pub use redoubt_statement::settings;

@@ -1,6 +1,7 @@
 //! What a session says to its client, as calls: the wire front end turns them into messages.
 
 use redoubt_error::{PgError, PgResult};
+use redoubt_exec::{ExecContext, Execution};
 use redoubt_functions::{Datum, Encoding, Env, Oid};
 use std::time::Duration;
 
@@ -60,6 +61,16 @@ pub trait Client {
     }
     /// One row. Errors come from the types' output functions, or from a connection that is gone.
     fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<()>;
+    /// Up to `limit` rows of an execution. Says how many there were.
+    fn data_rows(
+        &mut self,
+        columns: &[OutputColumn],
+        execution: &mut Execution,
+        context: &ExecContext<'_>,
+        limit: u64,
+    ) -> PgResult<u64> {
+        execution.fetch(context, limit, &mut |row| self.data_row(columns, row, context.env))
+    }
     /// A statement is done; `tag` is its command tag.
     fn command_complete(&mut self, tag: &str);
     /// The statement text was empty.

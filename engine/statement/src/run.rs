@@ -447,7 +447,7 @@ fn fetch_rows(
         execution.will_fetch_all();
     }
     let rows = match columns {
-        Some(columns) => execution.fetch(&context, limit, &mut |row| client.data_row(columns, row, &env))?,
+        Some(columns) => client.data_rows(columns, execution, &context, limit)?,
         None => execution.fetch(&context, limit, &mut |_| Ok(()))?,
     };
     if rows < limit {

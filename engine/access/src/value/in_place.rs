@@ -64,7 +64,28 @@ fn short_text_into(bytes: &[u8], to: &mut Datum) -> PgResult<()> {
     Ok(())
 }
 
-impl Values<'_> {
+impl<'a> Values<'a> {
+    /// The bytes of the next value if that is a text. Any other value stays unread.
+    ///
+    /// # Errors
+    /// `XX001` when the bytes end too early.
+    #[inline(always)]
+    pub fn take_text_bytes(&mut self) -> PgResult<Option<&'a [u8]>> {
+        match self.rest {
+            [tag @ SHORT_TEXT..=u8::MAX, rest @ ..] => {
+                self.rest = rest;
+                self.take(usize::from(tag - SHORT_TEXT)).map(Some)
+            }
+            [TEXT, rest @ ..] => {
+                let mut copy = Values::new(rest);
+                let text = copy.long()?;
+                self.rest = copy.rest;
+                Ok(Some(text))
+            }
+            _ => Ok(None),
+        }
+    }
+
     /// As [`Values::read`], into its place: to move a value that was just written takes longer than to decode an integer.
     #[inline(always)]
     pub fn read_into(&mut self, to: &mut Datum) -> PgResult<()> {

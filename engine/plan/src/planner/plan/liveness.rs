@@ -100,6 +100,7 @@ impl Pass<'_> {
         dependents::annotate(self.plan, &self.effects);
         self.postpone_long_values();
         self.trim_scans();
+        self.find_only_sent();
     }
 
     /// What a subplan reads from outside, the left sides of its comparisons included.

@@ -2,9 +2,10 @@
 //! and index entries behind a LIMIT.
 
 use super::{Effect, Pass};
+use crate::facts::Rewrite;
 use crate::node::{MergeAppend, NodeId, NodeKind, Plan};
-use crate::scan::SplitColumns;
-use redoubt_functions::builtin_type;
+use crate::scan::{ScanColumns, SplitColumns};
+use redoubt_functions::{builtin_type, io};
 
 /// So many values of a fixed length cost more than to walk a row again. One of another type does too.
 const WORTH_SPLITTING: usize = 4;
@@ -24,6 +25,26 @@ impl Pass<'_> {
                     }
                 }
                 _ => {}
+            }
+        }
+    }
+
+    /// Fills in `only_sent` of the scan whose rows are the result's.
+    pub(super) fn find_only_sent(&mut self) {
+        let plan = &mut *self.plan;
+        if !plan.read_only || !plan.settings.rewrites.contains(Rewrite::LateValues) {
+            return;
+        }
+        let (Some(all), Some((id, _))) = (&self.subtree[plan.root.index()], plan.result_scan()) else {
+            return;
+        };
+        let Some(scan) = plan.nodes[id.index()].kind.table_scan_mut() else { return };
+        let types = &plan.ranges[scan.range].columns;
+        let result = plan.first_column.index()..plan.first_column.index() + plan.columns.len();
+        for &(attno, slot) in &scan.columns {
+            let is_text = types.get(attno as usize - 1).is_some_and(|ty| io::is_verbatim(ty.type_oid));
+            if is_text && result.contains(&slot.index()) && !all.reads.contains(slot) {
+                scan.only_sent.insert(slot);
             }
         }
     }
@@ -77,6 +98,31 @@ impl Pass<'_> {
         }
         let node = &mut self.plan.nodes[at];
         (node.kind, node.filter, node.project) = (kind, filter, project);
+    }
+}
+
+impl Plan {
+    /// The scan that reads each row of the result from its table right before that row is delivered.
+    #[inline]
+    fn result_scan(&self) -> Option<(NodeId, &ScanColumns)> {
+        let mut id = self.root;
+        loop {
+            match &self.nodes[id.index()].kind {
+                NodeKind::Limit(limit) if limit.ties.is_none() => id = limit.child,
+                NodeKind::SeqScan(node) if node.sample.is_none() => return Some((id, &node.scan)),
+                NodeKind::IndexScan(node) if node.index.is_ordered() && !node.index_only => {
+                    return Some((id, &node.scan));
+                }
+                NodeKind::BitmapHeapScan(node) => return Some((id, &node.scan)),
+                _ => return None,
+            }
+        }
+    }
+
+    /// Whether some columns of the result are [only sent](ScanColumns::only_sent), also after nodes have been added.
+    #[inline]
+    pub fn has_only_sent(&self) -> bool {
+        self.result_scan().is_some_and(|(_, scan)| !scan.only_sent.is_empty())
     }
 }
 
