@@ -5,11 +5,11 @@ use crate::interpret::is_true;
 use redoubt_error::PgResult;
 use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::key::{Prefix, PrefixBuilder};
-use redoubt_functions::{Datum, compare};
+use redoubt_functions::{Datum, compare, types};
 use redoubt_plan::node::{KeyEquality, SortKey};
 use rustc_hash::FxHasher;
 use std::cmp::Ordering;
-use std::hash::Hasher;
+use std::hash::{Hash, Hasher};
 
 /// Whether two key values fall into one group: NULLs do.
 #[inline]
@@ -29,10 +29,47 @@ pub(crate) fn equal_values(
     left: &Datum,
     right: &Datum,
 ) -> PgResult<bool> {
-    match (&equality.function, left, right) {
-        (None, Datum::Int4(left), Datum::Int4(right)) => Ok(left == right),
-        (None, Datum::Int8(left), Datum::Int8(right)) => Ok(left == right),
-        _ => equal_others(x, equality, left, right),
+    if equality.function.is_none()
+        && let Some(left) = NormalKey::of(equality.order(), left)
+        && let Some(right) = NormalKey::of(equality.order(), right)
+    {
+        return Ok(left == right);
+    }
+    equal_others(x, equality, left, right)
+}
+
+/// A key in a form in which equal values are identical. It hashes as [`compare::hash`] hashes the value.
+#[derive(PartialEq, Eq)]
+enum NormalKey<'d> {
+    Integer(i64),
+    Text(&'d str),
+    Uuid(&'d [u8; 16]),
+}
+
+impl<'d> NormalKey<'d> {
+    /// Nothing if that form would have to be computed.
+    #[inline(always)]
+    fn of(order: ValueOrder, value: &'d Datum) -> Option<Self> {
+        Some(match value {
+            Datum::Int2(value) => Self::Integer((*value).into()),
+            Datum::Int4(value) => Self::Integer((*value).into()),
+            Datum::Int8(value) | Datum::Timestamp(value) | Datum::TimestampTz(value) => Self::Integer(*value),
+            Datum::Date(value) => Self::Integer(value.cast_unsigned().into()),
+            Datum::Uuid(value) => Self::Uuid(value),
+            Datum::Text(text) if order.collator.is_none() && order.type_oid != types::BPCHAR => {
+                Self::Text(text)
+            }
+            _ => return None,
+        })
+    }
+
+    #[inline(always)]
+    fn add_to(self, hasher: &mut FxHasher) {
+        match self {
+            Self::Integer(value) => hasher.write_i64(value),
+            Self::Text(text) => text.hash(hasher),
+            Self::Uuid(bytes) => hasher.write(bytes),
+        }
     }
 }
 
@@ -113,11 +150,9 @@ pub(crate) fn hash_collated<'d>(
 ) -> PgResult<u64> {
     let mut hasher = FxHasher::default();
     for (order, value) in keys {
-        match *value {
-            // What `compare::hash` does with the most frequent keys, without its call.
-            Datum::Int4(value) => hasher.write_i64(value.into()),
-            Datum::Int8(value) => hasher.write_i64(value),
-            _ => compare::hash(order.type_oid, &*order.hashed_in(x.ctx.env, value)?, &mut hasher),
+        match NormalKey::of(order, value) {
+            Some(key) => key.add_to(&mut hasher),
+            None => compare::hash(order.type_oid, &*order.hashed_in(x.ctx.env, value)?, &mut hasher),
         }
     }
     Ok(spread(&hasher))
@@ -127,4 +162,29 @@ fn spread(hasher: &FxHasher) -> u64 {
     // The table uses the top bits, which a multiplicative hash of a small number leaves thin.
     let hash = hasher.finish();
     hash ^ (hash >> 32).wrapping_mul(0x9E37_79B9_7F4A_7C15)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn normal_keys_hash_and_compare_as_their_values() {
+        let check = |type_oid, values: [Datum; 2]| {
+            let key = |value| NormalKey::of(ValueOrder::plain(type_oid), value).expect("it has one");
+            assert!(key(&values[0]) != key(&values[1]));
+            for value in &values {
+                let mut hasher = FxHasher::default();
+                key(value).add_to(&mut hasher);
+                assert_eq!(spread(&hasher), hash_keys([(type_oid, value)].into_iter()));
+            }
+        };
+        check(types::INT2, [-1, 1].map(Datum::Int2));
+        check(types::INT4, [-1, 1].map(Datum::Int4));
+        check(types::DATE, [-1, 1].map(Datum::Date));
+        check(types::TIMESTAMP, [-1, 1].map(Datum::Timestamp));
+        check(types::UUID, [[0; 16], [1; 16]].map(Datum::Uuid));
+        check(types::TEXT, ["a", "a "].map(Datum::text));
+        assert!(NormalKey::of(ValueOrder::plain(types::BPCHAR), &Datum::text("a ")).is_none());
+    }
 }
