@@ -1,4 +1,4 @@
-//! The page that lists the sequences that are logged ahead (decision 16, `docs/page-format.md`).
+//! The page that lists the sequences that are logged ahead (decision 16, `storage/page/FORMAT.md`).
 
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{LOGGED_AHEAD_NODE, RelKey, RelNode, Space, kinds};

@@ -1,4 +1,4 @@
-//! Encryption at rest: one cipher, the operator's keys, and temporary files. `docs/encryption.md` has the formats.
+//! Encryption at rest: one cipher, the operator's keys, and temporary files. `storage/crypto/README.md` has the formats.
 
 mod cipher;
 mod master;

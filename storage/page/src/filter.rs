@@ -1,7 +1,7 @@
 //! Row filters: programs by which a node leaves out the rows and fields of a page that a scan has no use for.
 //!
 //! A program describes the rows itself, so storage knows neither tables nor types. Its jumps only go forward. A test that
-//! cannot be decided passes, so whoever gets the rows checks them again. `docs/protocol.md` has the bytes.
+//! cannot be decided passes, so whoever gets the rows checks them again. `storage/protocol/MESSAGES.md` has the bytes.
 
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;

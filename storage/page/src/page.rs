@@ -1,6 +1,6 @@
 //! The slotted page: its layout, and reading it. What changes a page is in `apply.rs`.
 //!
-//! `docs/page-format.md` draws the layout. All integers are little endian.
+//! `storage/page/FORMAT.md` draws the layout. All integers are little endian.
 
 use alloc::boxed::Box;
 use alloc::vec;

@@ -1,4 +1,4 @@
-//! Every message between compute and segments and between segments, as typed values. `docs/protocol.md`
+//! Every message between compute and segments and between segments, as typed values. `storage/protocol/MESSAGES.md`
 //! describes the encoded form byte by byte.
 
 use alloc::boxed::Box;

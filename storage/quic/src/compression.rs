@@ -1,4 +1,4 @@
-//! Frames with pages or missed records travel compressed (`docs/protocol.md`). Most pages then fit a packet or two instead of six.
+//! Frames with pages or missed records travel compressed (`storage/protocol/MESSAGES.md`). Most pages then fit a packet or two instead of six.
 
 use redoubt_node::pages::transfer::whole_form;
 use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PROTOCOL_VERSION, PageImages, StoredPage};

@@ -1,4 +1,4 @@
-//! Messages to bytes on a stream, and back. The frames are those of `docs/protocol.md`.
+//! Messages to bytes on a stream, and back. The frames are those of `storage/protocol/MESSAGES.md`.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Slots and origins on the volume, a page for each (`docs/page-format.md`).
+//! Slots and origins on the volume, a page for each (`storage/page/FORMAT.md`).
 
 use redoubt_buffer::{BlockNo, Lsn, REPLICATION_STATE_NODE, RelKey, Space, kinds};
 use redoubt_error::PgResult;

@@ -1,4 +1,4 @@
-//! The pages of the change log: a circular list that grows when its oldest page is still needed (`docs/page-format.md`).
+//! The pages of the change log: a circular list that grows when its oldest page is still needed (`storage/page/FORMAT.md`).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The records of prepared transactions, on pages of a relation of their own (`docs/page-format.md`).
+//! The records of prepared transactions, on pages of a relation of their own (`storage/page/FORMAT.md`).
 
 use std::collections::BTreeMap;
 
