@@ -1,4 +1,4 @@
-"""Gives the bed's nodes their images: `images.py pause`, `images.py redoubt BINARY`, `images.py redoubt-operator BINARY`.
+"""Gives the bed's nodes their images: `images.py pause`, `images.py redoubt BINARY [TAG]`, `images.py redoubt-operator BINARY`.
 
 The bed reaches no registry, so images are made of this machine's programs and their libraries.
 """
@@ -58,7 +58,7 @@ def load(name, tags, layers, entrypoint):
         subprocess.run(command, input=image, stdout=subprocess.DEVNULL, check=True)
 
 
-def main(name, binary=None):
+def main(name, binary=None, tag=None):
     base = USERS | with_libraries("bin", [shutil.which(tool) for tool in TOOLS])
     if name == "pause":
         return load(name, ["test"], [base], ["sleep", "infinity"])
@@ -69,7 +69,7 @@ def main(name, binary=None):
         return load(name, ["test"], [base, own], [name])
     # Debian's /usr/bin/psql is a script that chooses among versions.
     clients = max(Path("/usr/lib/postgresql").glob("*/bin/psql")).parent
-    load(name, ["test", "next"], [base, with_libraries("usr/bin", [clients / client for client in CLIENTS]), own], [name])
+    load(name, [tag] if tag else ["test", "next"], [base, with_libraries("usr/bin", [clients / client for client in CLIENTS]), own], [name])
 
 
 if __name__ == "__main__":

@@ -8,6 +8,9 @@ from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[2]
 PATIENCE_S = 600
+# Of every member and operator. No machine enforces the limits, but a quota refuses a pod that has none.
+RESOURCES = {"requests": {"cpu": "10m", "memory": "64Mi"}, "limits": {"cpu": 1, "memory": "1Gi"}}
+LIMITED = {"nodes": {"resources": RESOURCES}, "instances": {"resources": RESOURCES}}
 
 # The tests delete pods and drain nodes.
 if os.environ.get("KUBECONFIG") != "/mnt/kubeconfig":
@@ -46,13 +49,23 @@ def wait_for(what, check):
     raise AssertionError(f"waited in vain until {what}") from failure
 
 
+def set_quota(namespace, cpu="10k", memory="1Ti"):
+    """On the sum of the pods' limits. The quantities must be spelled as Kubernetes prints them."""
+    hard = {"limits.cpu": cpu, "limits.memory": memory}
+    quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "limits"}, "spec": {"hard": hard}}
+    kubectl("apply", "--namespace", namespace, "-f", "-", stdin=json.dumps(quota))
+    wait_for("the quota counts", lambda: get("--namespace", namespace, "quota/limits").get("status", {}).get("hard") == hard)
+
+
 def open_namespace(name):
-    """A namespace under the strictest Pod Security Standard, with an operator for it alone."""
+    """A namespace under the strictest Pod Security Standard and a quota, with an operator for it alone."""
     run("python3", Path(__file__).with_name("volumes.py"))
     kubectl("create", "namespace", name)
     kubectl("label", "namespace", name, "pod-security.kubernetes.io/enforce=restricted")
+    set_quota(name)
     values = f"image=redoubt-operator:test,serverImage=redoubt:test,watchNamespace={name}"
-    run("helm", "install", "redoubt", PROJECT / "operator/chart", "--namespace", name, "--set", values, "--wait")
+    run("helm", "install", "redoubt", PROJECT / "operator/chart", "--namespace", name, "--set", values,
+        "--set-json", f"resources={json.dumps(RESOURCES)}", "--wait")
 
 
 def close_namespace(name):

@@ -9,8 +9,9 @@ import tempfile
 import unittest
 import urllib.request
 import uuid
+from pathlib import Path
 
-from kube import PROJECT, CommandFailed, close_namespace, kubectl, open_namespace, run, wait_for
+from kube import LIMITED, PROJECT, CommandFailed, close_namespace, kubectl, open_namespace, run, wait_for
 
 BED_ADDRESS = "10.200.0.1"
 SMALL = {"shared_buffers": "32MB", "redoubt.shards": 1, "redoubt.file_cache_size": 0, "redoubt.writer_lease_ms": 5000}
@@ -21,7 +22,7 @@ def psql(uri, query):
 
 
 class Tenant(unittest.TestCase):
-    """Its namespace admits only pods that meet the standard `restricted`."""
+    """Its namespace admits only pods that have limits and meet the standard `restricted`."""
 
     @classmethod
     def setUpClass(cls):
@@ -66,6 +67,12 @@ class Tenant(unittest.TestCase):
     def folder(self):
         return self.enterContext(tempfile.TemporaryDirectory(dir="/mnt", ignore_cleanup_errors=True))
 
+    def issue_certificate(self, cluster, folder):
+        """Into that folder, and into the Secret `tls`."""
+        options = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt"
+        run("openssl", *options.split(), "-subj", f"/CN={cluster}-writer.{self.namespace}.svc", cwd=folder)
+        self.apply("Secret", "tls", stringData={file.name: file.read_text() for file in Path(folder).iterdir()})
+
     def start_s3(self):
         """Returns the field `archive` for it."""
         keys = {"AWS_ACCESS_KEY_ID": "tenant", "AWS_SECRET_ACCESS_KEY": uuid.uuid4().hex}
@@ -104,7 +111,7 @@ class Cluster:
 
     def __init__(self, tenant, name, **spec):
         self.tenant, self.name, self.resource = tenant, name, f"cluster/{name}"
-        self.spec = {"copies": 1, "readers": 0, "storage": {"size": "1Gi"}, "settings": SMALL}
+        self.spec = LIMITED | {"copies": 1, "readers": 0, "storage": {"size": "1Gi"}, "settings": SMALL}
         self.change(**spec)
 
     def change(self, **fields):

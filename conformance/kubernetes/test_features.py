@@ -7,7 +7,7 @@ import shutil
 import urllib.request
 from pathlib import Path
 
-from kube import PROJECT, CommandFailed, run, wait_for
+from kube import LIMITED, PROJECT, CommandFailed, run, wait_for
 from tenant import SMALL, Cluster, Tenant, psql
 
 
@@ -49,17 +49,11 @@ class Changes(Tenant):
         self.assertEqual(cluster.sql("SHOW max_connections; SHOW work_mem", "superuser"), "77\n4MB")
 
     def test_tls_is_turned_on_and_a_certificate_is_renewed(self):
-        cluster, folder = self.cluster, Path(self.folder())
-
-        def issue():
-            options = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt"
-            run("openssl", *options.split(), "-subj", f"/CN=db-writer.{self.namespace}.svc", cwd=folder)
-            self.apply("Secret", "tls", stringData={file.name: file.read_text() for file in folder.iterdir()})
-
-        issue()
+        cluster, folder = self.cluster, self.folder()
+        self.issue_certificate("db", folder)
         pods = cluster.change(tlsSecret="tls").settled().objects("pods")
         self.assertEqual(cluster.sql("SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()"), "t")
-        issue()
+        self.issue_certificate("db", folder)
         wait_for("the new one is shown", lambda: psql(f"{cluster.uri()}&sslmode=verify-full&sslrootcert={folder}/tls.crt", "SELECT 1"))
         self.assertEqual(cluster.objects("pods"), pods)
 
@@ -222,17 +216,18 @@ class Moves(Tenant):
     def test_placement_is_corrected_and_an_image_has_other_formats(self):
         shutil.copy(PROJECT / "packaging/seccomp.json", "/mnt/seccomp/redoubt.json")
         instances = {"nodeSelector": {"kubernetes.io/hostname": "node-3"}, "tolerations": [{"key": "database", "operator": "Exists"}]}
-        cluster = Cluster(self, "placed", zones=["zone-2"], instances=instances, nodes={"resources": {"requests": {"cpu": 1000}}},
+        greedy = {"resources": {"limits": {"cpu": 1000, "memory": "1Gi"}}}
+        cluster = Cluster(self, "placed", zones=["zone-2"], instances=LIMITED["instances"] | instances, nodes=greedy,
                           storage={"size": "1Gi", "instanceSize": "2Gi", "storageClassName": "standard"}, seccompProfile="redoubt.json")
         self.condition(cluster.resource, "Settled", "Waiting", "Insufficient cpu")
-        cluster.change(nodes=None).settled().sql("CREATE TABLE t AS SELECT 1")
+        cluster.change(nodes=LIMITED["nodes"]).settled().sql("CREATE TABLE t AS SELECT 1")
         node, instance = (self.get("pod", f"placed-{name}-0")["spec"] for name in ("node-a", "instance"))
         self.assertEqual((node["nodeName"], instance["nodeName"]), ("node-2", "node-3"))
         self.assertIn(instances["tolerations"][0], instance["tolerations"])
         self.assertEqual(node["securityContext"]["seccompProfile"]["localhostProfile"], "redoubt.json")
         self.assertEqual(self.get("pvc", "data-placed-instance-0")["spec"]["resources"]["requests"]["storage"], "2Gi")
 
-        # No older release runs on Kubernetes, so the record is made to say that this image is one.
+        # No release with other formats runs on Kubernetes, so the record is made to say that this image is one.
         record = json.loads(self.get("configmap", "placed-state")["data"]["record.json"]) | {"formats": "directory 1"}
         self.kubectl("patch", "configmap", "placed-state", "-p", json.dumps({"data": {"record.json": json.dumps(record)}}))
         cluster.refuses("cannot run beside", image="redoubt:next")

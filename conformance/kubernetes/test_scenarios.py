@@ -17,7 +17,7 @@ from load import TABLES, Load, rows, sql
 NAMESPACE = "scenarios"
 OPERATOR = "app.kubernetes.io/name=redoubt-operator"
 MEMBERS, NODES, INSTANCES = (f"redoubt.dev/cluster=shop,redoubt.dev/member in ({kinds})" for kinds in ["node,instance", "node", "instance"])
-SMALL = {"storage": {"size": "1Gi"}, "settings": {"shared_buffers": "32MB", "redoubt.shards": 1, "redoubt.file_cache_size": 0}}
+SMALL = kube.LIMITED | {"storage": {"size": "1Gi"}, "settings": {"shared_buffers": "32MB", "redoubt.shards": 1, "redoubt.file_cache_size": 0}}
 BACKUPS = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
 
 
@@ -149,14 +149,17 @@ class Scenarios(unittest.TestCase):
     def test_the_writers_zone_is_drained(self):
         machine = get("pod", writer())["spec"]["nodeName"]
         with self.cordoned(machine):
+            # The zone's pods cannot be made again, so that the budget has only the others to count.
+            kube.set_quota(NAMESPACE, memory="0")
             kubectl("drain", machine, "--delete-emptydir-data", "--pod-selector", MEMBERS)
-            kill_operator()
             self.load.goes_on()
-            left = [name for name, pod in pods(NODES).items() if pod["spec"].get("nodeName")]
+            left = list(pods(NODES))
             self.assertEqual(len(left), 4)
             eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": left[0]}})
             with self.assertRaisesRegex(kube.CommandFailed, "disruption budget"):
                 kubectl("create", "--raw", f"/api/v1/namespaces/{NAMESPACE}/pods/{left[0]}/eviction", "-f", "-", stdin=eviction)
+            kube.set_quota(NAMESPACE)
+            kill_operator()
 
     def test_a_nodes_volume_is_lost(self):
         lost = self.lose_volume("shop-node-b-0")
