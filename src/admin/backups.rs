@@ -66,7 +66,7 @@ pub(crate) struct Snapshot {
     pub(crate) bytes: u64,
 }
 
-/// What a clone on demand keeps from expiring. `clone` is its host and directory, once it is made.
+/// What a clone on demand keeps from expiring. `clone` is its host and directory, or its cluster, once it is made.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Hold {
     pub(crate) id: i64,

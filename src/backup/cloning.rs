@@ -1,5 +1,6 @@
 //! `redoubt ctl clone` and `detach`. A clone is a data directory whose volume begins empty. It reads the pages that it has not
-//! changed from the folder `origin`, which shares its objects with the parent's archive.
+//! changed from the folder `origin`, which shares its objects with the parent's archive or reads them there on demand.
+//! A restore on demand is a clone that detaches itself.
 
 pub(crate) mod machines;
 
@@ -14,7 +15,8 @@ use crate::datadir::joining::{Joining, Machine};
 use crate::datadir::{room, shared_config};
 use crate::error::{Error, Result};
 use crate::progress;
-use redoubt_archive::{Archive, CatalogSource, Origin, Plan};
+use parking_lot::Mutex;
+use redoubt_archive::{Archive, CachedOrigin, CatalogSource, Origin, Plan};
 use redoubt_buffer::{BufferPool, pages_in_use};
 use redoubt_client::{Inherited, MirroredMetadata, Volume};
 use redoubt_page::{Lsn, PageId};
@@ -24,7 +26,7 @@ use redoubt_session::settings::Settings;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 pub(crate) use crate::datadir::origin::ORIGIN;
@@ -34,6 +36,13 @@ const DETACH_FILE: &str = "detach.signal";
 const PAGES_TOGETHER: usize = 64;
 pub(crate) const LOOK: Duration = Duration::from_millis(250);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// How often a writer looks whether the parent's archive still has what the clone reads from it.
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+/// A writer tries so often to release a hold. The archive may be gone for good.
+const RELEASE_ATTEMPTS: u32 = 30;
+
+/// Why this writer's last attempt to fetch, check or take over its origin failed.
+static FAILURE: Mutex<Option<String>> = Mutex::new(None);
 
 /// Whether a volume reads from an origin.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -81,6 +90,16 @@ impl StateStore {
             (Self::Directory(dir), _) => Ok(fs::remove_file(dir.join(DETACH_FILE))?),
         }
     }
+
+    /// For a volume that is detached. On one machine, fetching the origin has released the hold.
+    fn release_hold(&self) {
+        let Self::Metadata(store) = self else { return };
+        for _ in 0..RELEASE_ATTEMPTS {
+            let Err(error) = machines::release_hold(store) else { return };
+            tracing::warn!("{error}");
+            thread::park_timeout(RETRY_AFTER);
+        }
+    }
 }
 
 /// How a new origin gets the archive's objects.
@@ -111,18 +130,55 @@ pub(crate) fn run(
             // Its first base backup would take the space that it has saved.
             config::alter_system(dir, &SystemChange::Set("archive_mode", "off"))?;
         }
-        let is_snapshot = matches!(target, RecoveryTarget::Snapshot(_));
-        match Machine::read(dir)? {
-            Some(machine) => machines::make_volume(archive, is_snapshot, &origin, dir, &machine)?,
-            None => make_volume(&origin, dir, mode, &Settings::default(), Source::MayHaveGoneOn)?,
-        }
-        let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        origin.confirm_hold(
-            archive,
-            &format!("{}:{}", host.trim(), std::path::absolute(directory)?.display()),
-        )?;
-        Ok(describe(&origin))
+        finish(archive, target, &origin, dir, mode, State::Attached, Source::MayHaveGoneOn)
     })
+}
+
+/// As [`restore::make`], but the pages are left to the cluster's writers.
+pub(crate) fn restore_on_demand(
+    archive: &Archive,
+    plan: &Plan,
+    target: &RecoveryTarget,
+    dir: &Path,
+    mode: Mode,
+) -> Result<AsOf> {
+    let base_bytes = archive.base_bytes(plan);
+    let fetched_bytes = if Machine::read(dir)?.is_some() { 0 } else { copied_bytes(archive, plan, dir) };
+    let later_bytes = fetched_bytes + room::of_new_volume(dir, mode, base_bytes)?;
+    let origin = begin(archive, plan, Reading::OnDemand, dir, later_bytes)?;
+    let source = Source::at(archive, origin.lsn());
+    finish(archive, target, &origin, dir, mode, State::Detaching { error: None }, source)
+}
+
+/// Makes the volume over a new origin, and has the archive keep what that needs. `dir` is still to be moved up.
+fn finish(
+    archive: &Archive,
+    target: &RecoveryTarget,
+    origin: &Origin,
+    dir: &Path,
+    mode: Mode,
+    state: State,
+    source: Source,
+) -> Result<AsOf> {
+    if let Some(machine) = Machine::read(dir)? {
+        let is_snapshot = matches!(target, RecoveryTarget::Snapshot(_));
+        machines::make_volume(archive, is_snapshot, origin, dir, &machine, state, source)?;
+    } else {
+        make_volume(origin, dir, mode, &Settings::default(), source)?;
+        if state != State::Attached {
+            wish_detached(dir)?;
+        }
+    }
+    let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let home = std::path::absolute(dir.parent().unwrap_or(dir))?;
+    origin.confirm_hold(archive, &format!("{}:{}", host.trim(), home.display()))?;
+    Ok(describe(origin))
+}
+
+/// What a complete origin takes in `dir`.
+fn copied_bytes(archive: &Archive, plan: &Plan, dir: &Path) -> u64 {
+    let is_linked = archive.location().directory().is_some_and(|folder| room::is_same_disk(folder, dir));
+    if is_linked { 0 } else { archive.base_bytes(plan) }
 }
 
 pub(crate) fn describe(origin: &Origin) -> AsOf {
@@ -137,8 +193,7 @@ pub(crate) fn begin(
     dir: &Path,
     other_bytes: u64,
 ) -> Result<Origin> {
-    let is_linked = archive.location().directory().is_some_and(|folder| room::is_same_disk(folder, dir));
-    let copied_bytes = if is_linked || reading == Reading::OnDemand { 0 } else { archive.base_bytes(plan) };
+    let copied_bytes = if reading == Reading::OnDemand { 0 } else { copied_bytes(archive, plan, dir) };
     room::check(&[(dir, copied_bytes + other_bytes)])?;
     restore::write_files(dir, &archive.files(plan)?)?;
     let origin = progress::show("reading", |progress| {
@@ -171,7 +226,7 @@ pub(crate) fn make_volume(
 
 /// For [`Volume::inherit`].
 pub(crate) fn opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn Inherited>, String> {
-    move || match Origin::open(&dir.join(ORIGIN)) {
+    move || match CachedOrigin::open(&dir.join(ORIGIN)) {
         Ok(origin) => Ok(Arc::new(origin) as _),
         Err(error) => Err(format!("it is a clone, and cannot do without its origin: {error}")),
     }
@@ -182,39 +237,50 @@ pub(crate) fn wish_detached(dir: &Path) -> Result<()> {
     StateStore::of(dir)?.set(&State::Detaching { error: None })
 }
 
-/// For a writer: completes its origin, and detaches its volume when that is wished.
+/// For a writer: completes or watches its origin, and detaches its volume when that is wished.
 pub(crate) fn attend(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<()> {
     let (volume, pool, origin, store) =
         (volume.clone(), pool.clone(), dir.join(ORIGIN), StateStore::of(dir)?);
     let attend = move || {
-        let mut is_fetched = volume.origin_lsn().is_none();
+        let mut check_at = Instant::now();
         while volume.ended().is_none() {
-            match store.get() {
-                Ok(State::Detached) => return,
-                Ok(State::Attached) if !is_fetched => match fetch_rest(&origin) {
-                    Ok(()) => is_fetched = true,
-                    Err(error) => {
-                        tracing::warn!(%error, "the clone still needs its parent's archive");
-                        thread::park_timeout(RETRY_AFTER);
-                    }
-                },
-                Ok(State::Attached) | Err(_) => thread::park_timeout(LOOK),
-                Ok(State::Detaching { .. }) => {
-                    if let Err(error) =
-                        take_over(&volume, &pool, &origin).and_then(|()| store.set(&State::Detached))
-                    {
+            let outcome = match store.get() {
+                Ok(State::Detached) => return store.release_hold(),
+                Ok(State::Attached) if volume.origin_lsn().is_some() && Instant::now() >= check_at => {
+                    fetch_rest(&origin)
+                        .and_then(|()| Ok(Origin::check_published(&origin)?))
+                        .map(|()| check_at = Instant::now() + CHECK_INTERVAL)
+                        .inspect_err(
+                            |error| tracing::warn!(%error, "the clone still needs its parent's archive"),
+                        )
+                }
+                Ok(State::Attached) | Err(_) => {
+                    thread::park_timeout(LOOK);
+                    continue;
+                }
+                Ok(State::Detaching { .. }) => take_over(&volume, &pool, &origin)
+                    .and_then(|()| store.set(&State::Detached))
+                    .inspect_err(|error| {
                         tracing::error!(%error, "the volume is not detached from its origin yet");
                         let _logged = store.set(&State::Detaching { error: Some(error.to_string()) });
-                        thread::park_timeout(RETRY_AFTER);
-                    }
-                }
+                    }),
+            };
+            *FAILURE.lock() = outcome.as_ref().err().map(Error::to_string);
+            if outcome.is_err() {
+                thread::park_timeout(RETRY_AFTER);
             }
         }
     };
     thread::Builder::new().name("redoubt-detach".into()).spawn(attend).map(drop).map_err(Error::Threads)
 }
 
+/// For the writer's status.
+pub(crate) fn failure() -> Option<String> {
+    FAILURE.lock().clone()
+}
+
 fn fetch_rest(origin: &Path) -> Result<()> {
+    progress::step("clone-opened");
     if Origin::fetch_rest(origin)? {
         tracing::info!("the clone no longer needs its parent's archive");
     }
@@ -228,6 +294,9 @@ fn take_over(volume: &Volume, pool: &BufferPool, origin: &Path) -> Result<()> {
         for first in (0..end).step_by(PAGES_TOGETHER) {
             let ids: Vec<_> = (first..end).take(PAGES_TOGETHER).map(PageId::new).collect();
             last = last.max(pool.take_over(&ids)?);
+            if (first..first + PAGES_TOGETHER as u64).contains(&(end / 2)) {
+                progress::step("clone-partly-detached");
+            }
         }
         volume.wait_durable_blocking(last)?;
         // A read at an earlier position, a reader's for one, still needs the origin.

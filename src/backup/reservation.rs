@@ -88,6 +88,15 @@ impl Reservation {
         update_json(metadata, KEY, note).map(drop)
     }
 
+    /// Refuses when another command has finished the volume meanwhile.
+    pub(super) fn set_origin(metadata: &dyn MetadataStore, origin: &SharedOrigin) -> Result<()> {
+        let set = |found: &mut Self| {
+            found.origin = Some(origin.clone());
+            if found.purpose == Some(Purpose::Restore) { Ok(()) } else { Err(has_a_volume()) }
+        };
+        update_json(metadata, KEY, set).map(drop)
+    }
+
     pub(super) fn change_origin(
         metadata: &dyn MetadataStore,
         change: impl Fn(&mut Option<SharedOrigin>),

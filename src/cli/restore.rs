@@ -38,6 +38,9 @@ pub(crate) struct Arguments {
     /// Makes a standby, which goes on following the archive and answers queries until it is promoted.
     #[arg(long, conflicts_with = "TargetArguments")]
     standby: bool,
+    /// Writes no pages now. The cluster reads them from the archive, and answers while it fills its nodes.
+    #[arg(long, conflicts_with = "standby")]
+    on_demand: bool,
     /// With --join: does nothing if the cluster has its volume, and goes on with an attempt that was interrupted.
     #[arg(long, requires = "join", conflicts_with = "standby")]
     if_missing: bool,
@@ -90,8 +93,8 @@ pub(crate) struct CloneArguments {
     /// Makes a directory for `redoubt start --processes`.
     #[arg(long)]
     processes: bool,
-    /// Copies no pages now. The clone reads them from the archive, until it has fetched them all in the background.
-    #[arg(long, conflicts_with = "join")]
+    /// Copies no pages now. The clone reads them from the archive: until it has fetched them all in the background, or with --join until it is detached.
+    #[arg(long)]
     on_demand: bool,
     /// Reads all shared pages now, and takes an older base backup if one is damaged.
     #[arg(long, conflicts_with = "on_demand")]
@@ -135,7 +138,8 @@ impl From<TargetArguments> for RecoveryTarget {
 }
 
 pub(super) fn run(arguments: Arguments) -> Result<()> {
-    let Arguments { from, directory, target, processes, copies, standby, if_missing, joining } = arguments;
+    let Arguments { from, directory, target, processes, copies, standby, on_demand, if_missing, joining } =
+        arguments;
     let joining = Some(Joining::from(joining)).filter(|joining| joining.join.is_some());
     // A cluster's token may still be in the environment of someone who wants a local copy of that cluster.
     let is_left_over = |joining: &Joining| {
@@ -163,15 +167,26 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     let make = if standby { standby::make } else { restore::make };
     let at = restore::make_directory(
         &from,
-        CatalogSource::Store,
+        if on_demand { CatalogSource::SavedListing } else { CatalogSource::Store },
         &target,
         &directory,
         super::mode(processes),
         joining.as_ref(),
-        |archive, plan, dir, mode| copies::choose(dir, copies).and_then(|()| make(archive, plan, dir, mode)),
+        |archive, plan, dir, mode| {
+            copies::choose(dir, copies)?;
+            match on_demand {
+                true => cloning::restore_on_demand(archive, plan, &target, dir, mode),
+                false => make(archive, plan, dir, mode),
+            }
+        },
     )?;
     let done = if standby { "the standby begins at" } else { "restored to" };
-    output::print(&format!("{done} {at}\n{}", how_to_start(&directory, processes)))?;
+    let rest = if on_demand {
+        "it needs the archive until it has filled its nodes; redoubt ctl detach waits for that\n"
+    } else {
+        ""
+    };
+    output::print(&format!("{done} {at}\n{rest}{}", how_to_start(&directory, processes)))?;
     branch::check_files(&directory)
 }
 

@@ -66,6 +66,7 @@ impl Writing {
             reclaimer: Reclaimer::start(engine.clone()).map_err(Error::Threads)?,
             control: Control::serve(home, move || WriterStatus {
                 io_method: io_method.clone(),
+                origin_error: cloning::failure(),
                 ..WriterStatus::of(&volume, &zones, port as u16, archiving::describe())
             }),
         })

@@ -32,6 +32,9 @@ pub(crate) struct WriterStatus {
     pub(crate) hedged_reads: u64,
     pub(crate) damaged_reads: u64,
     pub(crate) origin_lsn: Option<u64>,
+    /// What is wrong with a clone's origin, or keeps it from being detached.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) origin_error: Option<String>,
     pub(crate) archiver: Option<ArchiverStatus>,
     /// The segments that each group should have. Earlier releases do not say, and have six.
     pub(crate) copies: Option<usize>,
@@ -224,6 +227,7 @@ impl WriterStatus {
             hedged_reads: status.hedged_reads,
             damaged_reads: status.damaged_reads,
             origin_lsn: volume.origin_lsn().map(|lsn| lsn.get()),
+            origin_error: None,
             archiver,
             copies: Some(status.copies.count()),
             copies_missing: 0,

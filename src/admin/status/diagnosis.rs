@@ -211,6 +211,12 @@ impl Findings {
                 "free space, or drop a table; nothing has to be restarted",
             );
         }
+        if let Some(error) = &writer.origin_error {
+            self.degrade(
+                format!("the volume still depends on its origin: {error}"),
+                format!("mend that; the volume needs no origin after {}", command("ctl detach", &self.dir)),
+            );
+        }
         match writer.tolerates {
             Some(left) if left.data < 0 => self.add(
                 Verdict::Unavailable,

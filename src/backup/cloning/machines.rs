@@ -1,5 +1,5 @@
-//! A clone on several machines. A snapshot in the parent's archive keeps its moment, and each instance makes its own `origin`
-//! from that before it starts.
+//! A clone on several machines. The parent's archive keeps its moment: on demand by a hold with a published origin, otherwise
+//! by a snapshot. Each instance makes its own `origin` from that before it starts.
 
 use super::{ORIGIN, State};
 use crate::backup::branch::{self, Source};
@@ -10,7 +10,8 @@ use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::datadir::shared_config;
 use crate::error::{Context, Result};
-use redoubt_archive::{Archive, CatalogSource, Kind, Origin, Target};
+use crate::progress;
+use redoubt_archive::{Archive, CatalogSource, Held, Kind, Origin, Target};
 use redoubt_buffer::pages_in_use;
 use redoubt_client::MetadataStore;
 use redoubt_page::{Lsn, PageId};
@@ -18,15 +19,18 @@ use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::path::Path;
 
-/// Followed by the number of the clone's cluster.
+/// Followed by the number of the clone's cluster, it names the snapshot or the hold.
 const SNAPSHOT_PREFIX: &str = "clone-";
 
 /// What the metadata say of a clone's origin.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SharedOrigin {
     archive: String,
-    /// The one that was made for the clone. Nothing if `archive` is a snapshot itself.
+    /// The one that was made for the clone. Nothing if `archive` is a snapshot itself, or is read on demand.
     snapshot: Option<String>,
+    /// For a clone on demand, until the hold is released.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    held: Option<Held>,
     lsn: u64,
     pub(super) state: State,
 }
@@ -38,30 +42,37 @@ pub(super) fn make_volume(
     origin: &Origin,
     dir: &Path,
     machine: &Machine,
+    state: State,
+    source: Source,
 ) -> Result<()> {
     if !shared_config::is_declared(dir)? {
         shared_config::publish_unchecked(dir)?;
     }
     let (place, lsn) = (archive.location().absolute().to_string(), origin.lsn());
-    let snapshot = (!is_snapshot).then(|| format!("{SNAPSHOT_PREFIX}{:016x}", machine.cluster));
-    let shared = SharedOrigin { archive: place.clone(), snapshot, lsn: lsn.get(), state: State::Attached };
+    let (name, metadata) = (format!("{SNAPSHOT_PREFIX}{:016x}", machine.cluster), machine.store()?);
     let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: lsn };
     reservation::fill_cluster(dir, &place, new, |volume| {
-        if let Some(name) = &shared.snapshot {
-            shared.drop_snapshot()?;
-            // A snapshot is made of whole objects.
-            let last = archive.catalog.of(Kind::Log).find(|log| log.after < lsn && lsn <= log.upto);
-            archive.create_snapshot(name, last.map_or(lsn, |log| log.upto))?;
+        let held = origin.publish(&dir.join(ORIGIN), &name)?;
+        let snapshot = (!is_snapshot && held.is_none()).then(|| name.clone());
+        let shared = SharedOrigin { archive: place.clone(), snapshot, held, lsn: lsn.get(), state };
+        if shared.held.is_none() {
+            shared.create_snapshot(archive)?;
         }
-        shared.open()?.plan(&Target::Lsn(lsn))?;
-        Reservation::change_origin(&machine.store()?, |origin| *origin = Some(shared.clone()))?;
+        progress::step("origin-shared");
+        let former = Reservation::read(&metadata)?.origin;
+        Reservation::set_origin(&metadata, &shared)?;
+        former.filter(|_| shared.snapshot.is_none()).map_or(Ok(()), |former| former.drop_snapshot())?;
         volume.set_origin_lsn(Some(lsn))?;
         volume.reserve_pages(PageId::new(pages_in_use(&origin.page(PageId::new(0))?).saturating_sub(1)))?;
         // With page 0 nobody takes the volume for empty.
         origin.fill(volume, 1, &mut |_, _| ())?;
         volume.inherit(&super::opener(dir))?;
-        branch::open(volume, Source::MayHaveGoneOn)
-    })
+        branch::open(volume, source)
+    })?;
+    if let Err(error) = release_other_holds(archive, &name, &metadata) {
+        tracing::warn!(%error, "an earlier attempt may have left a hold; redoubt ctl backup list shows it");
+    }
+    Ok(())
 }
 
 /// Whether a snapshot of this name was made for a clone.
@@ -74,13 +85,15 @@ pub(crate) fn is_origin(snapshot: &str) -> bool {
 /// Makes an instance's origin, if its volume needs one and it has none.
 pub(crate) fn fetch_origin(cluster: &Cluster) -> Result<()> {
     let (dir, shared) = (&cluster.directory, Reservation::read(&*cluster.metadata()?)?.origin);
-    let is_missing = |shared: &SharedOrigin| shared.state != State::Detached && !dir.join(ORIGIN).exists();
+    let (folder, unfinished) = (dir.join(ORIGIN), dir.join("unfinished-origin"));
+    let is_missing = |shared: &SharedOrigin| shared.state != State::Detached && !shared.is_in(&folder);
     let Some(shared) = shared.filter(is_missing) else { return Ok(()) };
-    let (archive, unfinished) = (shared.open().context("the clone's origin")?, dir.join("unfinished-origin"));
     let _no_earlier_attempt = fs::remove_dir_all(&unfinished);
-    let plan = archive.plan(&Target::Lsn(Lsn::new(shared.lsn)))?;
-    Origin::create(&archive, &plan, restore::commit_time, &unfinished, &mut |_, _| ())?;
-    fs::rename(unfinished, dir.join(ORIGIN))?;
+    shared.make_in(&unfinished).context("the clone's origin")?;
+    // One that is there is damaged, or of an attempt that another has overtaken.
+    Origin::abandon(&folder)?;
+    let _absent = fs::remove_dir_all(&folder);
+    fs::rename(unfinished, folder)?;
     Ok(File::open(dir)?.sync_all()?)
 }
 
@@ -107,7 +120,58 @@ pub(super) fn set_state(metadata: &dyn MetadataStore, state: &State) -> Result<(
     Ok(())
 }
 
+/// For a clone that is detached: releases its hold, if it still has one.
+pub(super) fn release_hold(metadata: &dyn MetadataStore) -> Result<()> {
+    let Some(held) = Reservation::read(metadata)?.origin.and_then(|shared| shared.held) else {
+        return Ok(());
+    };
+    progress::step("clone-detached");
+    held.release().context(format!("hold {} is no longer needed, but was not released", held.time().0))?;
+    Reservation::change_origin(metadata, |origin| origin.iter_mut().for_each(|shared| shared.held = None))
+        .map(drop)
+}
+
+/// Releases the holds of earlier attempts at a clone. Its volume is made, so the metadata will never name another.
+fn release_other_holds(archive: &Archive, name: &str, metadata: &dyn MetadataStore) -> Result<()> {
+    let reservation = Reservation::read(metadata)?;
+    if !reservation.has_data(metadata)? {
+        return Ok(());
+    }
+    let kept = reservation.origin.and_then(|shared| shared.held).map(|held| held.time());
+    for hold in archive.holds()? {
+        if hold.clone.as_deref() == Some(name) && Some(hold.time) != kept {
+            archive.release_hold(hold.time)?;
+        }
+    }
+    Ok(())
+}
+
 impl SharedOrigin {
+    /// Makes its snapshot anew, if it is to have one.
+    fn create_snapshot(&self, archive: &Archive) -> Result<()> {
+        let lsn = Lsn::new(self.lsn);
+        if let Some(name) = &self.snapshot {
+            self.drop_snapshot()?;
+            // A snapshot is made of whole objects.
+            let last = archive.catalog.of(Kind::Log).find(|log| log.after < lsn && lsn <= log.upto);
+            archive.create_snapshot(name, last.map_or(lsn, |log| log.upto))?;
+        }
+        Ok(self.open()?.plan(&Target::Lsn(lsn)).map(drop)?)
+    }
+
+    fn is_in(&self, folder: &Path) -> bool {
+        self.held.as_ref().map_or_else(|| folder.exists(), |held| held.is_attached(folder))
+    }
+
+    fn make_in(&self, folder: &Path) -> Result<()> {
+        if let Some(held) = &self.held {
+            return Ok(held.attach(folder)?);
+        }
+        let archive = self.open()?;
+        let plan = archive.plan(&Target::Lsn(Lsn::new(self.lsn)))?;
+        Ok(Origin::create(&archive, &plan, restore::commit_time, folder, &mut |_, _| ()).map(drop)?)
+    }
+
     fn open(&self) -> Result<Archive> {
         let archive = archiving::open(&self.archive, CatalogSource::SavedListing)?;
         Ok(match &self.snapshot {

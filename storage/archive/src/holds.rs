@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::error::{ArchiveError, Result};
 use crate::moment::Time;
 use crate::name::{Kind, Name};
+use crate::origin::published;
 use crate::restore::Archive;
 use crate::store::Store;
 
@@ -51,14 +52,22 @@ impl Archive {
 pub(crate) fn expire(store: &Store) -> Result<Vec<Name>> {
     let mut live = Vec::new();
     for hold in store.list_kinds(&[Kind::Hold])?.names() {
-        if Time::now().since(hold.time) < UNCONFIRMED_FOR || store.has(&confirmation(hold))? {
+        if Time::now().since(hold.time) < UNCONFIRMED_FOR || is_confirmed(store, hold)? {
             live.push(*hold);
         } else {
+            // Another user may have published it, which must not stop all expiry.
+            if let Err(error) = published::remove(store, hold) {
+                tracing::warn!(%error, "the origin of a clone that was never finished was not removed");
+            }
             store.delete(&[*hold])?;
             tracing::info!(since = %hold.time, "the hold of a clone that was never finished has expired");
         }
     }
     Ok(live)
+}
+
+pub(crate) fn is_confirmed(store: &Store, hold: &Name) -> Result<bool> {
+    store.has(&confirmation(hold))
 }
 
 pub(crate) fn confirm(store: &Store, hold: &Name, clone: &str) -> Result<()> {
@@ -72,7 +81,9 @@ pub(crate) fn confirm(store: &Store, hold: &Name, clone: &str) -> Result<()> {
 
 /// What an interruption leaves of it expires.
 pub(crate) fn release(store: &Store, hold: &Name) -> Result<()> {
-    store.delete(&[confirmation(hold), *hold])
+    store.delete(&[confirmation(hold)])?;
+    published::remove(store, hold)?;
+    store.delete(&[*hold])
 }
 
 fn confirmation(hold: &Name) -> Name {

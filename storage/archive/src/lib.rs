@@ -40,7 +40,7 @@ pub use location::Location;
 pub use mirror::{Mirror, Primary};
 pub use moment::{Moment, Position, Time};
 pub use name::{FullBase, Kind, Name};
-pub use origin::Origin;
+pub use origin::{CachedOrigin, Held, Origin};
 pub use replay::Restored;
 pub use restore::{Archive, CatalogSource, CommitTime, Plan, Progress, Target};
 pub use retention::Limits;

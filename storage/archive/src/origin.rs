@@ -1,7 +1,9 @@
 //! One moment of another volume, in a directory, in a form from which any page can be read without a restore: the objects of a
 //! base backup, and the records since then, sorted into the same parts. A clone's stays as it is; a standby's moves on.
 
+mod cache;
 pub(crate) mod head;
+pub(crate) mod published;
 mod saving;
 mod source;
 mod verifying;
@@ -16,7 +18,7 @@ use redoubt_page::{Lsn, Page, PageId, apply, records};
 use serde::{Deserialize, Serialize};
 
 use crate::base::{Contents, Manifest, PART_PAGES, images_in};
-use crate::error::{Result, damaged};
+use crate::error::{ArchiveError, Result, damaged};
 use crate::moment::Time;
 use crate::name::{Kind, Name};
 use crate::pages::Pages;
@@ -25,7 +27,10 @@ use crate::replay::records_above;
 use crate::restore::{Archive, CommitTime, Plan, Progress};
 use crate::store::Store;
 use crate::times::{last_commit, time_mark};
-use source::{Held, Source};
+pub use cache::CachedOrigin;
+use published::Published;
+pub use source::Held;
+use source::Source;
 
 /// Records are saved by parts when so many have gathered.
 const UNSAVED_BYTES: usize = 64 << 20;
@@ -56,6 +61,9 @@ struct Index {
     /// For a clone that has not fetched all objects yet.
     #[serde(default)]
     held: Option<Held>,
+    /// In the place of `held`, whose hold is released as soon as one directory has all objects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    published: Option<Published>,
 }
 
 impl Index {
@@ -71,6 +79,7 @@ impl Index {
                 last_change_us: None,
                 parts,
                 held: None,
+                published: None,
             },
             base.after,
         ))
@@ -82,9 +91,20 @@ impl Index {
 
     /// With the position that it is of.
     fn newest(store: &Store) -> Result<(Index, Lsn)> {
-        let newest = store.list_from(Kind::Index, Lsn::ZERO)?.names().last().copied();
-        let name = newest.ok_or_else(|| store.location.failed("its index is missing"))?;
+        let name = Self::newest_name(store)?;
         Ok((store.get_json(&name)?, name.upto))
+    }
+
+    /// Makes this a store's newest index, at the position of the last.
+    fn supersede(&self, store: &Store) -> Result<Name> {
+        let last = Self::newest_name(store)?;
+        let name = Name { part: last.part + 1, ..last };
+        store.put_json(&name, self).map(|_| name)
+    }
+
+    fn newest_name(store: &Store) -> Result<Name> {
+        let newest = store.list_from(Kind::Index, Lsn::ZERO)?.names().last().copied();
+        newest.ok_or_else(|| store.location.failed("its index is missing"))
     }
 }
 
@@ -128,6 +148,10 @@ impl Origin {
         if plan.is_on_demand && !must_encrypt && archive.store.get_json::<Contents>(&base)?.objects.is_some()
         {
             return Self::create_on_demand(archive, plan, commit_time, directory, progress);
+        }
+        if plan.is_on_demand {
+            let reason = if must_encrypt { "is not encrypted" } else { "is of an old format" };
+            tracing::warn!("the base backup {reason}, so it is not read on demand");
         }
         let (store, source) =
             (Store::create(directory.to_owned().into())?, Source::open(archive.location(), &base)?);
@@ -199,8 +223,9 @@ impl Origin {
     pub fn open(directory: &Path) -> Result<Self> {
         let store = Store::open(directory.to_owned().into())?;
         let (index, lsn) = Index::newest(&store)?;
-        let source = index.held.as_ref().map(Held::source).transpose()?;
-        Self::at(store, source, (index, lsn), directory)
+        let source =
+            index.published.as_ref().map(Published::source).or(index.held.as_ref().map(Held::source));
+        Self::at(store, source.transpose()?, (index, lsn), directory)
     }
 
     /// The consistency point that its pages are of.
@@ -250,6 +275,10 @@ impl Origin {
     /// Whether it holds as many records in memory as it should.
     pub fn is_save_due(&self) -> bool {
         self.state.lock().unsaved.values().map(Vec::len).sum::<usize>() >= UNSAVED_BYTES
+    }
+
+    fn log_failure(&self, error: &ArchiveError) {
+        tracing::error!(origin = %self.store.location, %error, "an inherited page cannot be read");
     }
 
     fn at(store: Store, source: Option<Source>, (index, lsn): (Index, Lsn), scratch: &Path) -> Result<Self> {
@@ -349,14 +378,17 @@ impl Inherited for Origin {
     }
 
     fn page(&self, page: PageId) -> std::result::Result<Page, VolumeError> {
-        self.page(page).map_err(|error| {
-            tracing::error!(origin = %self.store.location, %error, "an inherited page cannot be read");
-            match error {
-                crate::ArchiveError::Damaged { .. } => {
-                    VolumeError::OriginDamaged(format!("could not read page {page} from the origin: {error}"))
-                }
-                _ => VolumeError::Unavailable(error.to_string()),
-            }
-        })
+        self.page(page)
+            .inspect_err(|error| self.log_failure(error))
+            .map_err(|error| volume_error(page, &error))
+    }
+}
+
+fn volume_error(page: PageId, error: &ArchiveError) -> VolumeError {
+    match error {
+        ArchiveError::Damaged { .. } => {
+            VolumeError::OriginDamaged(format!("could not read page {page} from the origin: {error}"))
+        }
+        _ => VolumeError::Unavailable(error.to_string()),
     }
 }

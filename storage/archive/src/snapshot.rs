@@ -92,7 +92,7 @@ impl Archive {
         let store = Store::open(self.existing(name)?)?;
         if let Some(hold) = holds::expire(&store)?.first() {
             return Err(ArchiveError::Refused(format!(
-                "a clone still reads from snapshot \"{name}\"; start that, or delete it and run: redoubt ctl backup release {}",
+                "a clone still reads from snapshot \"{name}\"; start and detach that, or delete it and run: redoubt ctl backup release {}",
                 hold.time.0
             )));
         }

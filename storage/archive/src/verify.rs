@@ -7,9 +7,10 @@ use redoubt_page::Lsn;
 
 use crate::base::images_in;
 use crate::error::{ArchiveError, Result};
+use crate::holds;
 use crate::moment::Position;
 use crate::name::{Kind, Name};
-use crate::origin::head;
+use crate::origin::{head, published};
 use crate::parallel::ahead;
 use crate::replay::records_above;
 use crate::restore::{Archive, NO_FILES, Plan, Progress, Target};
@@ -89,6 +90,12 @@ impl Archive {
             }
         }
         head::verify(&self.store)?.iter().for_each(|error| findings.add("in \"head\": ", error));
+        for hold in self.store.list_kinds(&[Kind::Hold])?.names() {
+            let errors = published::verify(&self.store, hold).unwrap_or_else(|error| vec![error]);
+            if holds::is_confirmed(&self.store, hold)? {
+                errors.iter().for_each(|error| findings.add(&format!("for hold {}: ", hold.time.0), error));
+            }
+        }
         Ok(findings)
     }
 }

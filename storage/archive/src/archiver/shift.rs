@@ -269,7 +269,7 @@ impl<'a> Shift<'a> {
             self.folder.put(name, &stretch.records)?;
             self.end = name.end();
             self.worker.pin.on_archived(name.upto);
-            self.head.on_log(stretch.records.len());
+            self.head.on_log(&stretch.records);
             self.worker.follower.forget(name.upto);
             self.worker.renew_throttle();
             let quick_bytes = if begun.elapsed() < QUICK_PUT { stretch.records.len() } else { 0 };

@@ -6,9 +6,11 @@ use std::collections::BTreeSet;
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
+use redoubt_page::records;
 
 use super::source::Source;
-use super::{Index, Origin};
+use super::{Index, Origin, published};
+use crate::base::PART_PAGES;
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result};
 use crate::holds;
@@ -24,7 +26,7 @@ const FOLDER: &str = "head";
 pub(crate) const KINDS: [Kind; 3] = [Kind::Index, Kind::Images, Kind::Changes];
 /// A move may write an object for each part. So much log for each is waited for, however small the setting;
 const LOG_BYTES_PER_PART: u64 = 16 << 10;
-/// and so much where each request has a price.
+/// and so much for each that has changed, where a request has a price.
 const LOG_BYTES_PER_PART_IN_BUCKET: u64 = 256 << 10;
 /// Checkpoints are thinned out when all heads take this part of the archive's size limit.
 const LIMIT_PER_HEADS: u64 = 4;
@@ -68,6 +70,8 @@ pub(crate) struct HeadKeeper {
     commit_time: CommitTime,
     /// Log that was archived since the last move began.
     behind_bytes: u64,
+    /// In a bucket: the parts that this log changes.
+    changed_parts: BTreeSet<u64>,
     /// The base backups that were to have heads then.
     bases: Option<Vec<Name>>,
     /// Those whose heads the next move removes first.
@@ -77,11 +81,23 @@ pub(crate) struct HeadKeeper {
 
 impl HeadKeeper {
     pub(crate) fn new(archive: Location, commit_time: CommitTime) -> Self {
-        Self { archive, commit_time, behind_bytes: 0, bases: None, damaged: Vec::new(), moving: None }
+        Self {
+            archive,
+            commit_time,
+            behind_bytes: 0,
+            changed_parts: BTreeSet::new(),
+            bases: None,
+            damaged: Vec::new(),
+            moving: None,
+        }
     }
 
-    pub(crate) fn on_log(&mut self, bytes: usize) {
-        self.behind_bytes += bytes as u64;
+    pub(crate) fn on_log(&mut self, content: &[u8]) {
+        self.behind_bytes += content.len() as u64;
+        if self.archive.directory().is_none() {
+            let pages = records(content).map_while(|record| Some(record.ok()?.page_id()));
+            self.changed_parts.extend(pages.map(|id| id.get() / PART_PAGES));
+        }
     }
 
     pub(crate) fn on_damage(&mut self, base: Name) {
@@ -94,8 +110,9 @@ impl HeadKeeper {
             return;
         }
         let bases: Vec<_> = catalog.of(Kind::Base).filter(|_| limits.head_lag_bytes > 0).copied().collect();
-        let per_part = self.archive.directory().map_or(LOG_BYTES_PER_PART_IN_BUCKET, |_| LOG_BYTES_PER_PART);
-        let lag_bytes = bases.last().map_or(u64::MAX, |base| limits.head_lag_bytes.max(base.part * per_part));
+        let least_bytes =
+            limits.head_lag_bytes.max(self.changed_parts.len() as u64 * LOG_BYTES_PER_PART_IN_BUCKET);
+        let lag_bytes = bases.last().map_or(u64::MAX, |base| least_bytes.max(base.part * LOG_BYTES_PER_PART));
         let (is_due, has_other_bases) = (self.behind_bytes >= lag_bytes, self.bases.as_ref() != Some(&bases));
         if !is_due && !has_other_bases && self.damaged.is_empty() {
             return;
@@ -122,6 +139,7 @@ impl HeadKeeper {
         self.bases = Some(bases);
         if is_due {
             self.behind_bytes = 0;
+            self.changed_parts.clear();
         }
     }
 }
@@ -202,10 +220,7 @@ fn heads(archive: &Store) -> Result<Vec<Store>> {
 
 /// Deletes all of a head but the checkpoints that `stays`, counted from the newest. README, rule 14, has the order.
 fn prune(archive: &Store, head: &Store, stays: impl Fn(usize) -> bool) -> Result<()> {
-    let is_held = || -> Result<bool> {
-        Ok(holds::expire(archive)?.iter().any(|hold| location(&archive.location, hold) == head.location))
-    };
-    if is_held()? {
+    if held_objects(archive, head)?.is_none() {
         return Ok(());
     }
     let all = head.list_kinds(&KINDS)?;
@@ -218,14 +233,22 @@ fn prune(archive: &Store, head: &Store, stays: impl Fn(usize) -> bool) -> Result
             index => needed.extend(index?.objects()),
         }
     }
-    let (indexes, others): (Vec<Name>, Vec<Name>) =
+    let (indexes, mut others): (Vec<Name>, Vec<Name>) =
         all.names().filter(|name| !needed.contains(name)).partition(|name| name.kind == Kind::Index);
     head.delete(&indexes)?;
-    if is_held()? {
-        return Ok(());
-    }
+    let Some(held) = held_objects(archive, head)? else { return Ok(()) };
+    needed.extend(held.into_iter().filter(|name| all.contains(name)));
+    others.retain(|name| !needed.contains(name));
     match head.location.directory().filter(|_| needed.is_empty()) {
         Some(directory) => std::fs::remove_dir_all(directory).map_err(|error| head.location.failed(error)),
         None => head.delete(&others),
     }
+}
+
+/// What the clones that hold a head read. Nothing if one may read any of its objects.
+fn held_objects(archive: &Store, head: &Store) -> Result<Option<Vec<Name>>> {
+    let holds = holds::expire(archive)?;
+    let on_head = holds.iter().filter(|hold| location(&archive.location, hold) == head.location);
+    let objects: Option<Vec<_>> = on_head.map(|hold| published::objects(archive, hold)).collect();
+    Ok(objects.map(|objects| objects.concat()))
 }

@@ -1,5 +1,6 @@
 //! Reading an origin's objects where they are: in the archive and in its head.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::{fs, thread};
 
@@ -17,27 +18,43 @@ use crate::restore::{Archive, CommitTime, Plan, Progress};
 use crate::store::Store;
 
 /// Names the hold of a clone on demand. It is written before the hold, and long before the index.
-const HOLD_FILE: &str = "hold";
+pub(super) const HOLD_FILE: &str = "hold";
 
 /// An archive, and the head of one of its base backups.
 pub(super) struct Source {
     archive: Store,
     head: Option<Store>,
+    /// A published origin's folder, and the objects that are there.
+    own: Option<(Store, BTreeSet<Name>)>,
 }
 
 /// An archive, and the object there which keeps a clone's objects from expiring.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Held {
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Held {
     archive: String,
-    hold: Name,
+    pub(super) hold: Name,
 }
 
 impl Held {
+    /// As [`crate::Hold::time`].
+    pub fn time(&self) -> Time {
+        self.hold.time
+    }
+
+    /// Lets the objects expire. It can be repeated.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn release(&self) -> Result<()> {
+        holds::release(&self.store()?, &self.hold)
+    }
+
+    pub(super) fn store(&self) -> Result<Store> {
+        Store::open(Location::parse(&self.archive, Path::new("")).map_err(ArchiveError::Refused)?)
+    }
+
     pub(super) fn source(&self) -> Result<Source> {
-        Source::open(
-            &Location::parse(&self.archive, Path::new("")).map_err(ArchiveError::Refused)?,
-            &self.hold,
-        )
+        Ok(Source::of(self.store()?, &self.hold))
     }
 }
 
@@ -47,7 +64,11 @@ impl Source {
     }
 
     pub(super) fn of(archive: Store, base: &Name) -> Self {
-        Self { head: Store::open(head::location(&archive.location, base)).ok(), archive }
+        Self { head: Store::open(head::location(&archive.location, base)).ok(), archive, own: None }
+    }
+
+    pub(super) fn with_own(self, folder: Option<Store>, objects: &BTreeSet<Name>) -> Self {
+        Self { own: folder.map(|folder| (folder, objects.clone())), ..self }
     }
 
     /// The head's last checkpoint that has no record or commit beyond a plan's target.
@@ -70,7 +91,20 @@ impl Source {
     }
 
     pub(super) fn get(&self, name: &Name) -> Result<Vec<u8>> {
-        if name.is_of_base() { self.archive.get(name) } else { self.head().get(name) }
+        match &self.own {
+            Some((folder, objects)) if objects.contains(name) => folder.get(name),
+            _ if name.is_of_base() => self.archive.get(name),
+            _ => self.head().get(name),
+        }
+    }
+
+    /// Those of some objects that are not listed.
+    pub(super) fn missing(&self, objects: impl Iterator<Item = Name>) -> Result<Vec<Name>> {
+        let mut listed = self.archive.list_kinds(&[Kind::Images])?;
+        for store in self.head.iter().chain(self.own.iter().map(|(folder, _)| folder)) {
+            listed.absorb(store.list_kinds(&[Kind::Images, Kind::Changes])?);
+        }
+        Ok(objects.filter(|name| !listed.contains(name)).collect())
     }
 
     pub(super) fn share(&self, mut objects: Vec<Name>, to: &Store) -> Result<()> {
@@ -96,12 +130,10 @@ impl Origin {
         let Some(store) = Store::existing(directory.to_owned().into())? else { return Ok(false) };
         let (mut index, _) = Index::newest(&store)?;
         let Some(held) = index.held.take() else { return Ok(false) };
-        let (source, here) = (held.source()?, store.list_kinds(&[Kind::Images, Kind::Changes, Kind::Index])?);
+        let (source, here) = (held.source()?, store.list_kinds(&[Kind::Images, Kind::Changes])?);
         source.share(index.objects().filter(|name| !here.contains(name)).collect(), &store)?;
-        holds::release(&source.archive, &held.hold)?;
-        let newest =
-            here.of(Kind::Index).next_back().ok_or_else(|| store.location.failed("its index is missing"))?;
-        store.put_json(&Name { part: newest.part + 1, ..*newest }, &index).map(|_| true)
+        held.release()?;
+        index.supersede(&store).map(|_| true)
     }
 
     /// Makes its hold on `archive` last, if it has one. `clone` tells operators whose it is.
@@ -120,7 +152,7 @@ impl Origin {
     pub fn abandon(directory: &Path) -> Result<()> {
         let noted =
             fs::read(directory.join(HOLD_FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
-        noted.map_or(Ok(()), |held: Held| holds::release(&held.source()?.archive, &held.hold))
+        noted.map_or(Ok(()), |held: Held| held.release())
     }
 
     /// The hold comes before the manifest and the checkpoint are read; README, rule 14.
@@ -140,7 +172,8 @@ impl Origin {
             })
             .map_err(|error| store.location.failed(error))?;
         archive.store.put(&hold, &[])?;
-        archive.store.get(&plan.base())?;
+        // This copy of the manifest tells which master key the objects need that stay in the archive.
+        archive.store.share(&[plan.base()], &store)?;
         let origin = Self::borrow(archive, plan, true, commit_time, directory, progress)?;
         origin.state.lock().index.held = Some(held);
         origin.save().map(|()| origin)

@@ -37,7 +37,7 @@ pub fn destroy(location: Location, is_of_clone: impl Fn(&str) -> bool) -> Result
 fn refuse_if_held(store: &Store) -> Result<()> {
     holds::expire(store)?.first().map_or(Ok(()), |hold| {
         Err(ArchiveError::Refused(format!(
-            "a clone still reads from the archive; start that, or delete it and run: redoubt ctl backup release {}",
+            "a clone still reads from the archive; start and detach that, or delete it and run: redoubt ctl backup release {}",
             hold.time.0
         )))
     })

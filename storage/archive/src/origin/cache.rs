@@ -1,0 +1,205 @@
+//! A clone's reads from its origin. The buffer pool and its file cache come first; a page that both lack is taken from its
+//! part, which is fetched and unpacked whole into a slot of a temporary file. Nobody waits for a part that it does not need,
+//! unless many are on their way.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
+use redoubt_client::{Inherited, VolumeError};
+use redoubt_crypto::ScratchFile;
+use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
+use rustc_hash::FxHashMap;
+
+use super::{Origin, volume_error};
+use crate::base::PART_PAGES;
+use crate::error::{ArchiveError, Result};
+use crate::name::Name;
+
+const PART_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
+const MIN_SLOTS: u64 = 16;
+/// So many parts are fetched at a time. Each takes up to 20 MB of memory meanwhile.
+const MAX_LOADS: usize = 8;
+/// When half of a part has been read, that is taken for a scan, and so many more are fetched.
+const READ_AHEAD_PARTS: u64 = 3;
+/// For so long an archive's failure stands for all pages of the part, or each page of a scan would wait for its own.
+const FAILURE_LASTS: Duration = Duration::from_secs(1);
+
+static LIMIT_BYTES: AtomicU64 = AtomicU64::new(1 << 30);
+
+/// See the module.
+pub struct CachedOrigin(Arc<Cache>);
+
+struct Cache {
+    origin: Origin,
+    objects: BTreeMap<u64, Vec<Name>>,
+    file: ScratchFile,
+    table: Mutex<Table>,
+    load_ended: Condvar,
+}
+
+#[derive(Default)]
+struct Table {
+    /// A slot is given to another part only while the table has the last reference.
+    parts: FxHashMap<u64, Arc<Part>>,
+    clock: u64,
+    load_count: usize,
+}
+
+#[derive(Default)]
+struct Part {
+    slot: u64,
+    used_at: AtomicU64,
+    read_count: AtomicU64,
+    /// Which of its pages were ever written. The slot's other blocks are a former part's.
+    loaded: OnceLock<std::result::Result<Vec<bool>, (ArchiveError, Instant)>>,
+    is_failure_logged: AtomicBool,
+}
+
+impl CachedOrigin {
+    /// Opens the origin of a clone, which never moves on.
+    ///
+    /// # Errors
+    /// As [`Origin::open`].
+    pub fn open(directory: &Path) -> Result<Self> {
+        let origin = Origin::open(directory)?;
+        let objects = std::mem::take(&mut origin.state.lock().index.parts);
+        let file = ScratchFile::new(tempfile::tempfile_in(directory).map_err(failed)?, PAGE_BYTES);
+        Ok(Self(Arc::new(Cache {
+            origin,
+            objects,
+            file,
+            table: Mutex::default(),
+            load_ended: Condvar::new(),
+        })))
+    }
+
+    /// Bounds the temporary file of each origin that this process reads on demand.
+    pub fn set_limit(bytes: u64) {
+        LIMIT_BYTES.store(bytes, Relaxed);
+    }
+
+    fn read(&self, id: PageId, logs_failure: bool) -> Result<Page> {
+        let (cache, number) = (&self.0, id.get() / PART_PAGES);
+        if !cache.objects.contains_key(&number) {
+            return Ok(Page::absent(id));
+        }
+        let part = cache.pin(number);
+        let read = cache.read(&part, id);
+        match &read {
+            Ok(_) if part.read_count.fetch_add(1, Relaxed) == PART_PAGES / 2 => self.read_ahead(number),
+            Err(error) if logs_failure && !part.is_failure_logged.swap(true, Relaxed) => {
+                cache.origin.log_failure(error);
+            }
+            _ => {}
+        }
+        read
+    }
+
+    fn read_ahead(&self, number: u64) {
+        for (&next, _) in self.0.objects.range(number + 1..=number + READ_AHEAD_PARTS) {
+            if self.0.origin.source.is_some() && !self.0.table.lock().parts.contains_key(&next) {
+                let (cache, part) = (self.0.clone(), self.0.pin(next));
+                let load = move || drop(cache.load(&part, next));
+                let _left_to_its_first_reader =
+                    thread::Builder::new().name("redoubt-origin".into()).spawn(load);
+            }
+        }
+    }
+}
+
+impl Inherited for CachedOrigin {
+    fn lsn(&self) -> Lsn {
+        self.0.origin.lsn()
+    }
+
+    fn try_page(&self, page: PageId) -> Option<Page> {
+        self.read(page, false).ok()
+    }
+
+    fn page(&self, page: PageId) -> std::result::Result<Page, VolumeError> {
+        self.read(page, true).map_err(|error| volume_error(page, &error))
+    }
+}
+
+impl Cache {
+    fn pin(&self, number: u64) -> Arc<Part> {
+        let (slots, failure_lasts) = match self.origin.source {
+            Some(_) => (MIN_SLOTS.max(LIMIT_BYTES.load(Relaxed) / PART_BYTES), FAILURE_LASTS),
+            None => (u64::MAX, Duration::ZERO),
+        };
+        self.table.lock().pin(number, slots, failure_lasts)
+    }
+
+    fn read(&self, part: &Part, id: PageId) -> Result<Page> {
+        let within = id.get() % PART_PAGES;
+        if !self.load(part, id.get() / PART_PAGES)?[within as usize] {
+            return Ok(Page::absent(id));
+        }
+        let mut bytes = Box::new([0; PAGE_BYTES]);
+        self.file.read(part.slot * PART_PAGES + within, &mut *bytes).map_err(failed)?;
+        let mut page = Page::from_box(bytes);
+        page.unseal(id).map_err(failed)?;
+        Ok(page)
+    }
+
+    /// The first caller fills the slot, and the others wait for it.
+    fn load<'a>(&self, part: &'a Part, number: u64) -> Result<&'a [bool]> {
+        let loaded = part.loaded.get_or_init(|| {
+            let mut table = self.table.lock();
+            self.load_ended.wait_while(&mut table, |table| table.load_count >= MAX_LOADS);
+            table.load_count += 1;
+            drop(table);
+            let unpacked = self.unpack(number, part.slot);
+            self.table.lock().load_count -= 1;
+            self.load_ended.notify_one();
+            unpacked.map_err(|error| (error, Instant::now()))
+        });
+        loaded.as_deref().map_err(|(error, _)| error.clone())
+    }
+
+    fn unpack(&self, number: u64, slot: u64) -> Result<Vec<bool>> {
+        let mut written = vec![false; PART_PAGES as usize];
+        for page in self.origin.assemble(number, &self.objects[&number], &[])? {
+            let within = page.page_id().get() % PART_PAGES;
+            self.file.write(slot * PART_PAGES + within, page.bytes()).map_err(failed)?;
+            written[within as usize] = true;
+        }
+        Ok(written)
+    }
+}
+
+impl Table {
+    /// There are more than `slots` only after all were in use at once.
+    fn pin(&mut self, number: u64, slots: u64, failure_lasts: Duration) -> Arc<Part> {
+        let count = self.parts.len() as u64;
+        let new_slot = match self.parts.get(&number) {
+            // Whoever still has the part that failed does not touch the slot.
+            Some(part) => matches!(part.loaded.get(), Some(Err((_, at))) if at.elapsed() >= failure_lasts)
+                .then_some(part.slot),
+            None if count < slots => Some(count),
+            None => Some(self.evict().unwrap_or(count)),
+        };
+        self.parts.extend(new_slot.map(|slot| (number, Arc::new(Part { slot, ..Part::default() }))));
+        self.clock += 1;
+        let part = self.parts[&number].clone();
+        part.used_at.store(self.clock, Relaxed);
+        part
+    }
+
+    /// Returns the slot of the part that has been idle longest.
+    fn evict(&mut self) -> Option<u64> {
+        let idle = self.parts.iter().filter(|(_, part)| Arc::strong_count(part) == 1);
+        let number = *idle.min_by_key(|(_, part)| part.used_at.load(Relaxed))?.0;
+        self.parts.remove(&number).map(|part| part.slot)
+    }
+}
+
+fn failed(error: impl Display) -> ArchiveError {
+    ArchiveError::Scratch(error.to_string())
+}
