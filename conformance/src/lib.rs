@@ -26,6 +26,7 @@ pub mod raw_client;
 mod recording;
 mod reference;
 mod regress;
+pub mod s3;
 mod score;
 mod server;
 mod session;

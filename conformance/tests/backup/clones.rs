@@ -123,8 +123,9 @@ fn a_damaged_origin_gives_no_wrong_answer() {
     let object = &objects[objects.len() - 2];
     fs::rename(object, &away).expect("moved");
     let (server, rows) = (Server::start(&child.0), "SELECT count(*) FROM t");
-    assert!(server.try_psql(rows).expect_err("no pages").contains("is damaged"));
-    assert!(Server::log(&child.0).contains(&*object.file_name().expect("a name").to_string_lossy()));
+    let damage = format!("{}\" is damaged", object.file_name().expect("a name").display());
+    assert!(server.try_psql(rows).expect_err("no pages").contains(&damage));
+    assert!(Server::log(&child.0).contains(&damage));
     assert!(redoubt(&["ctl", "detach"], &child.0).expect_err("no pages").contains("is damaged"));
     fs::rename(&away, object).expect("moved");
     assert_eq!(server.psql(rows), "6000");

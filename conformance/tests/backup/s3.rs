@@ -3,11 +3,11 @@
 mod commands;
 mod extension;
 mod long_jobs;
+mod on_demand;
 mod outages;
 mod region;
-mod store;
 
-pub(crate) use store::give_keys;
+pub(crate) use redoubt_conformance::s3::give_keys;
 
 use crate::moments::load;
 use crate::regions::{OFTEN, standby_of};
@@ -16,13 +16,13 @@ use crate::{
     wait_until,
 };
 use redoubt_conformance::members::status;
+use redoubt_conformance::s3::{Link, Store};
 use redoubt_conformance::{Server, redoubt_binary};
 use region::Region;
 use serde_json::Value;
 use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
-use store::{Link, Store};
 
 const ROWS: &str = "SELECT count(*) FROM t";
 

@@ -9,6 +9,7 @@ mod duplicates;
 mod joining;
 mod loopback;
 mod metadata;
+mod on_demand;
 mod outlasting;
 mod repair;
 mod restoring;

@@ -71,15 +71,6 @@ impl Disk {
     }
 }
 
-/// The directory of the S3 server. It goes with the test's others.
-struct Home(PathBuf);
-
-impl Home {
-    fn new(name: &str) -> Self {
-        Self(scratch_dir(name).join("data"))
-    }
-}
-
 /// How long anything may take that must happen.
 const PATIENCE: Duration = Duration::from_secs(120);
 

@@ -1,10 +1,10 @@
 //! Commands whose bucket refuses or is slow.
 
 use super::ROWS;
-use super::store::{Link, Store};
 use crate::paused::Paused;
 use crate::{Home, archived_at, redoubt, restore, start, wait_until};
 use redoubt_conformance::members::{Member, status};
+use redoubt_conformance::s3::{Link, Store};
 use redoubt_conformance::{Daemon, Server, etcd, redoubt_binary, unused_ports};
 use std::path::Path;
 use std::process::{Command, Stdio};

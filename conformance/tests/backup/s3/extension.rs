@@ -1,8 +1,8 @@
 //! The extension `aws_s3`. The server's environment has valid keys, which it must never use.
 
-use super::store::{KEY_ID, Link, SECRET, Store};
 use crate::{Home, start};
 use redoubt_conformance::Server;
+use redoubt_conformance::s3::{KEY_ID, Link, SECRET, Store};
 use std::process::Command;
 
 #[test]

@@ -1,9 +1,9 @@
 //! Restores and servers that outlast their bucket's troubles, and their own keys.
 
-use super::store::{KEY_ID, Link, SECRET, Store};
 use super::{ROWS, give_keys};
 use crate::{Home, archived_at, ask_new, ask_restored, restore, start, start_as, verify, wait_until};
 use redoubt_conformance::redoubt_binary;
+use redoubt_conformance::s3::{KEY_ID, Link, SECRET, Store};
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command};

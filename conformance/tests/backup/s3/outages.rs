@@ -1,11 +1,11 @@
 //! A store that throttles, refuses a part of the work, or delivers a write late.
 
-use super::store::{Link, Store};
 use super::{ROWS, listener};
 use crate::ownership::run;
 use crate::{Home, archived_at, ask_restored, copy, count, folder, list, redoubt, start, verify, wait_until};
 use redoubt_conformance::Server;
 use redoubt_conformance::members::status;
+use redoubt_conformance::s3::{Link, Store};
 use std::fs;
 
 pub(super) fn refused_deletes_stop_no_log(store: &Store) {

@@ -128,13 +128,19 @@ impl Site {
         self.shell(&format!("kill {}", self.running[name].id())).expect("signalled");
     }
 
+    /// With all its processes.
+    pub fn kill(&mut self, name: &str) {
+        self.shell(&format!("kill -9 -- -{}", self.running[name].id())).expect("signalled");
+        self.wait_for_end(name);
+    }
+
     pub fn wait_for_end(&mut self, name: &str) {
         let child = self.running.get_mut(name).expect("it was started");
         wait("a member ends", || child.try_wait().expect("it is a child").is_some());
         self.running.remove(name);
     }
 
-    fn command(&self, program: PathBuf, words: &str) -> Command {
+    pub fn command(&self, program: PathBuf, words: &str) -> Command {
         let mut command = Command::new(program);
         command.args(words.split_whitespace()).envs(&self.environment).current_dir(&self.home);
         if let Some(clock) = &self.clock {

@@ -1,13 +1,9 @@
 //! Where the campaign's archive is: on S3 at the clients' machine, or in a directory that all machines share.
 
-#[expect(dead_code, reason = "the tests of backups use the rest")]
-#[path = "../../backup/s3/store.rs"]
-mod s3;
-
 use super::Accident;
 use crate::Disk;
 use crate::network::{CLIENTS, address, host};
-use s3::Link;
+use redoubt_conformance::s3::{self, Link};
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::PathBuf;

@@ -225,7 +225,9 @@ impl Stage {
             self.said()
         );
         let passed = fs::read_to_string(self.steps.join("passed")).expect("some steps");
-        let mut passed: Vec<_> = passed.lines().map(String::from).collect();
+        // A promoted standby detaches itself in the background.
+        let mut passed: Vec<_> =
+            passed.lines().filter(|step| !step.starts_with("clone-")).map(String::from).collect();
         passed.dedup();
         passed
     }

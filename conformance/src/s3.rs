@@ -1,7 +1,6 @@
 //! SeaweedFS on the loopback interface, behind a link that can fail.
 
-use crate::{Home, wait_until};
-use redoubt_conformance::say_skipped;
+use crate::{project_path, say_skipped, scratch_dir};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -9,20 +8,23 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-pub(super) const KEY_ID: &str = "redoubt-test";
-pub(super) const SECRET: &str = "not-a-secret";
+/// The only key that the store accepts.
+pub const KEY_ID: &str = "redoubt-test";
+/// Its secret.
+pub const SECRET: &str = "not-a-secret";
 
 /// The test's own keys, in the place of whatever its user has.
-pub(crate) fn give_keys(command: &mut Command) -> &mut Command {
+pub fn give_keys(command: &mut Command) -> &mut Command {
     command.env("AWS_ACCESS_KEY_ID", KEY_ID).env("AWS_SECRET_ACCESS_KEY", SECRET);
     command.env_remove("AWS_SESSION_TOKEN").env("NO_PROXY", "127.0.0.1")
 }
 
 /// What becomes of requests.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Link {
+pub enum Link {
+    /// They go through.
     Sound,
     /// Each takes 50 ms longer.
     Far,
@@ -30,6 +32,7 @@ pub(super) enum Link {
     Slow,
     /// Requests whose first line has this text take so many seconds longer.
     Delaying(&'static str, u64),
+    /// Their connections are closed.
     Away,
     /// They are never answered.
     Silent,
@@ -57,19 +60,35 @@ pub(super) enum Link {
     Unconditional,
     /// The next upload of the owner's object waits, and the link is `Holding` until it is set again.
     AboutToHold,
+    /// A request waits.
     Holding,
+    /// As `AboutToHold`, for the next download of images.
+    AboutToHoldImages,
+    /// They go through, and are counted.
+    Counting(Traffic),
 }
 
-pub(super) struct Store {
+/// What has passed a link.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Traffic {
+    /// Of any method.
+    pub requests: u64,
+    /// Of uploads and answers.
+    pub bytes: u64,
+}
+
+/// A server with the bucket `backups`. It is killed when dropped.
+pub struct Store {
     server: Child,
     s3_port: u16,
     filer_port: u16,
-    _home: Home,
+    home: PathBuf,
 }
 
 impl Store {
-    pub(super) fn start() -> Option<Self> {
-        let tool = redoubt_conformance::project_path("tools/fetch-seaweedfs");
+    /// Nothing, and the test is skipped, if SeaweedFS cannot be installed.
+    pub fn start() -> Option<Self> {
+        let tool = project_path("tools/fetch-seaweedfs");
         let fetched = Command::new(tool).output().expect("bash runs");
         if !fetched.status.success() {
             say_skipped(
@@ -79,11 +98,8 @@ impl Store {
             return None;
         }
         let (home, mut command) =
-            (Home::new("s3"), Command::new(String::from_utf8_lossy(&fetched.stdout).trim()));
-        fs::create_dir(&home.0).expect("made");
-        give_keys(&mut command)
-            .current_dir(&home.0)
-            .stderr(File::create(home.0.join("log")).expect("a file"));
+            (scratch_dir("s3"), Command::new(String::from_utf8_lossy(&fetched.stdout).trim()));
+        give_keys(&mut command).current_dir(&home).stderr(File::create(home.join("log")).expect("a file"));
         command.args([
             "-logtostderr",
             "server",
@@ -112,35 +128,28 @@ impl Store {
             command.args([format!("-{part}.port={port}"), format!("-{part}.port.grpc={grpc}")]);
             port
         });
-        let store = Self { server: command.spawn().expect("it starts"), s3_port, filer_port, _home: home };
-        wait_until("the store is up", || {
+        let store = Self { server: command.spawn().expect("it starts"), s3_port, filer_port, home };
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while TcpStream::connect(("127.0.0.1", s3_port)).is_err() || !store.overwrite("other", b"not ours") {
+            assert!(Instant::now() < deadline, "the store is not up");
             thread::park_timeout(Duration::from_millis(100));
-            TcpStream::connect(("127.0.0.1", s3_port)).is_ok() && store.overwrite("other", b"not ours")
-        });
+        }
         Some(store)
     }
 
     /// The URL of a prefix, by way of a link of its own.
-    pub(super) fn location(&self, prefix: &str) -> (PathBuf, impl Fn(Link) + use<>) {
+    pub fn location(&self, prefix: &str) -> (PathBuf, impl Fn(Link) + use<>) {
         self.location_at(TcpListener::bind("127.0.0.1:0").expect("a port"), prefix)
     }
 
     /// The same for a link that begins at this socket.
-    pub(super) fn location_at(
-        &self,
-        listener: TcpListener,
-        prefix: &str,
-    ) -> (PathBuf, impl Fn(Link) + use<>) {
+    pub fn location_at(&self, listener: TcpListener, prefix: &str) -> (PathBuf, impl Fn(Link) + use<>) {
         let (url, link) = self.watched_location(listener, prefix);
         (url, move |now| *link.lock().expect("no panic") = now)
     }
 
     /// The same with a link whose state can also be read.
-    pub(super) fn watched_location(
-        &self,
-        listener: TcpListener,
-        prefix: &str,
-    ) -> (PathBuf, Arc<Mutex<Link>>) {
+    pub fn watched_location(&self, listener: TcpListener, prefix: &str) -> (PathBuf, Arc<Mutex<Link>>) {
         let link = Arc::new(Mutex::new(Link::Sound));
         let url =
             format!("s3://backups/{prefix}?endpoint=http://{}", listener.local_addr().expect("an address"));
@@ -155,11 +164,12 @@ impl Store {
     }
 
     /// Behind S3's back.
-    pub(super) fn overwrite(&self, key: &str, content: &[u8]) -> bool {
+    pub fn overwrite(&self, key: &str, content: &[u8]) -> bool {
         self.ask_filer("PUT", key, content).is_ok()
     }
 
-    pub(super) fn read(&self, key: &str) -> Option<Vec<u8>> {
+    /// The same.
+    pub fn read(&self, key: &str) -> Option<Vec<u8>> {
         self.ask_filer("GET", key, b"").ok()
     }
 
@@ -176,6 +186,9 @@ impl Store {
 impl Drop for Store {
     fn drop(&mut self) {
         let _gone = self.server.kill().and_then(|()| self.server.wait());
+        if !thread::panicking() {
+            let _in_vain = fs::remove_dir_all(&self.home);
+        }
     }
 }
 
@@ -196,7 +209,9 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
     client.read_exact(&mut body)?;
     let request = head.lines().next().unwrap_or("");
     let state = || link.lock().expect("no panic");
-    if request.starts_with("PUT") && request.contains("/owner ") && *state() == Link::AboutToHold {
+    if request.starts_with("PUT") && request.contains("/owner ") && *state() == Link::AboutToHold
+        || request.starts_with("GET") && request.contains("/images/") && *state() == Link::AboutToHoldImages
+    {
         *state() = Link::Holding;
         while *state() == Link::Holding {
             thread::park_timeout(Duration::from_millis(10));
@@ -249,6 +264,7 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
     match link {
         Link::Tearing if is_upload => server.shutdown(Shutdown::Both).map(|()| 0),
         Link::Unanswered if is_upload => io::copy(&mut server, &mut io::sink()),
+        Link::Counting(_) => carry_counted(server, client, body.len(), &mut state()),
         Link::Breaking => io::copy(&mut server.take(4096), &mut client),
         Link::Stalling if request.contains("/images/") && !head.contains("\nrange:") => {
             io::copy(&mut server.take(4096), &mut client)?;
@@ -256,4 +272,19 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
         }
         _ => io::copy(&mut server, &mut client),
     }
+}
+
+/// The link stays locked meanwhile, so whoever has an answer finds it counted.
+fn carry_counted(
+    mut server: TcpStream,
+    mut client: &TcpStream,
+    sent_bytes: usize,
+    link: &mut Link,
+) -> io::Result<u64> {
+    let answer_bytes = io::copy(&mut server, &mut client)?;
+    if let Link::Counting(traffic) = link {
+        traffic.requests += 1;
+        traffic.bytes += sent_bytes as u64 + answer_bytes;
+    }
+    Ok(answer_bytes)
 }

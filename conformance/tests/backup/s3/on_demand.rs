@@ -1,0 +1,144 @@
+//! Clones and restores on one machine that read from a bucket. `cluster/machines/on_demand.rs` has those on several.
+
+use super::listener;
+use crate::{Home, archived_at, clone, count, redoubt, restore, start, start_as, wait_until};
+use redoubt_conformance::Server;
+use redoubt_conformance::s3::{Link, Store, Traffic};
+use std::fs;
+use std::path::Path;
+use std::thread;
+
+const ON_DEMAND: [&str; 2] = ["--on-demand", "--copies=1"];
+/// Each row has a page of its own, and 320 bytes that do not compress.
+const TABLE: &str =
+    "CREATE TABLE t (n int PRIMARY KEY, noise bytea, filler char(400) DEFAULT '') WITH (fillfactor = 10)";
+const DIGEST: &str = "SELECT count(*), sum(hashtext(n || noise::text)) FROM t";
+
+fn parent(home: &Home, url: &Path) -> Server {
+    let server = start(&home.0, &["--copies=1", &archived_at(url), "autovacuum=off"]);
+    server.psql(TABLE);
+    server
+}
+
+fn grow(parent: &Server, rows: u32) {
+    parent.psql(&format!(
+        "INSERT INTO t SELECT n, string_agg(sha512(random()::text::bytea), '')
+         FROM generate_series((SELECT count(*) + 1 FROM t), {rows}) n, generate_series(1, 5) GROUP BY n ORDER BY n;
+         COMMIT; SELECT pg_switch_wal()"
+    ));
+    redoubt(&["ctl", "backup", "create", "--full"], &parent.dir).expect("a base backup");
+    parent.psql("UPDATE t SET noise = 'later' WHERE n = 7; COMMIT; SELECT pg_switch_wal()");
+}
+
+/// Starts a server whose work in the background waits at a step.
+fn start_up_to(home: &Home, step: &str) -> Server {
+    let steps = home.0.with_file_name(step);
+    fs::create_dir(&steps).and_then(|()| fs::write(steps.join(step), "")).expect("written");
+    let settings = ["archive_mode=off", "autovacuum=off", "shared_buffers=8MB", "redoubt.file_cache_size=0"];
+    let server = start_as(&home.0, &settings, |command| command.env("REDOUBT_TEST_STEPS", &steps));
+    wait_until(step, || steps.join("waiting").exists());
+    server
+}
+
+fn restored(url: &Path) -> Home {
+    let home = Home::new("restored");
+    restore(url, &ON_DEMAND, &home.0).expect("restored");
+    home
+}
+
+#[test]
+fn the_first_answer_costs_the_same_with_ten_times_the_data() {
+    let Some(store) = Store::start() else { return };
+    let (home, (url, link)) = (Home::new("parent"), store.watched_location(listener(), "sizes"));
+    let parent = parent(&home, &store.location("sizes").0);
+    let cost = |make: &dyn Fn() -> Home| {
+        *link.lock().expect("no panic") = Link::Counting(Traffic::default());
+        let home = make();
+        assert_eq!(start_up_to(&home, "clone-opened").psql("SELECT noise = 'later' FROM t WHERE n = 7"), "t");
+        let Link::Counting(traffic) = *link.lock().expect("no panic") else { unreachable!() };
+        traffic
+    };
+    let [small, large] = [3000, 30_000].map(|rows| {
+        grow(&parent, rows);
+        [cost(&|| clone(&url, &ON_DEMAND)), cost(&|| restored(&url)), cost(&|| clone(&url, &["--copies=1"]))]
+    });
+    println!("{small:?}\n{large:?}");
+    let is_level = |at: usize| {
+        [large[at].requests <= small[at].requests + 8, large[at].bytes <= small[at].bytes * 3 / 2]
+    };
+    assert_eq!([0, 1, 2].map(is_level), [[true; 2], [true; 2], [false; 2]]);
+}
+
+#[test]
+fn a_restore_answers_while_it_fills_its_nodes() {
+    let Some(store) = Store::start() else { return };
+    let (home, (url, link)) = (Home::new("parent"), store.watched_location(listener(), "filling"));
+    let (parent, link) = (parent(&home, &store.location("filling").0), || link.lock().expect("no panic"));
+    // More than the 64 MB that are kept unpacked.
+    grow(&parent, 12_000);
+    let new = restored(&url);
+    let server = start_up_to(&new, "clone-opened");
+    let row = |n: u32| server.try_psql(&format!("SELECT length(noise) FROM t WHERE n = {n}"));
+    assert_eq!([row(1), row(6000)], [Ok("320".into()), Ok("320".into())]);
+
+    // One session waits for the bucket, and another reads a page of a part that is here.
+    *link() = Link::AboutToHoldImages;
+    thread::scope(|scope| {
+        let waiting = scope.spawn(|| row(9000));
+        wait_until("a download waits", || *link() == Link::Holding);
+        assert!(row(6001).is_ok() && !waiting.is_finished());
+        *link() = Link::Sound;
+    });
+    *link() = Link::Away;
+    assert!(server.try_psql(DIGEST).expect_err("no bucket").contains("s3://backups/filling"));
+    *link() = Link::Sound;
+    wait_until("the bucket is read again", || server.try_psql(DIGEST).is_ok());
+    let change_both = |server: &Server, sql: &str| {
+        let sql = format!("{sql}; {DIGEST}");
+        assert_eq!(server.psql(&sql), parent.psql(&sql));
+    };
+    change_both(&server, "DELETE FROM t WHERE n % 100 = 1");
+    assert_eq!(unpacked_mb(&server), 64);
+
+    server.kill();
+    let server = start_up_to(&new, "clone-partly-detached");
+    change_both(&server, "UPDATE t SET noise = 'new' WHERE n % 100 = 2");
+    let server = start(&server.kill(), &["archive_mode=off"]);
+    wait_until("it detaches itself", || !new.0.join("origin").exists());
+    assert_eq!(count(&url, "holds"), 0);
+    *link() = Link::Away;
+    let server = start(&server.kill(), &["archive_mode=off", "redoubt.file_cache_size=0"]);
+    assert_eq!(server.psql(DIGEST), parent.psql(DIGEST));
+    server.assert_integrity();
+}
+
+/// The size of the nameless files in a server's origin, rounded up to whole parts.
+fn unpacked_mb(server: &Server) -> u64 {
+    let open = fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("a process").flatten();
+    let is_in_origin = |file: &fs::DirEntry| {
+        fs::read_link(file.path()).is_ok_and(|path| path.starts_with(server.dir.join("origin")))
+    };
+    open.filter(is_in_origin)
+        .flat_map(|file| fs::metadata(file.path()))
+        .map(|file| file.len().div_ceil(4 << 20) * 4)
+        .sum()
+}
+
+#[test]
+fn the_head_of_a_large_volume_follows_writes_to_few_parts_closely() {
+    let Some(store) = Store::start() else { return };
+    let (home, (url, _link)) = (Home::new("parent"), store.location("head"));
+    let parent = parent(&home, &url);
+    grow(&parent, 20_000);
+    crate::set(&parent, "redoubt.archive_head_lag", "1MB");
+    // A sixteenth of the volume is 10 MB.
+    parent.psql("CREATE TABLE u AS SELECT repeat('x', 1800) FROM generate_series(1, 2500); COMMIT; SELECT pg_switch_wal()");
+    wait_until("a clone has less than half of that log to sort", || {
+        let child = clone(&url, &ON_DEMAND);
+        let sorted =
+            ["changes", "images"].iter().flat_map(|kind| fs::read_dir(child.0.join("origin").join(kind)));
+        // The fourth field of a name is the size of the content.
+        let bytes = |file: fs::DirEntry| file.file_name().to_str()?.split('-').nth(3)?.parse::<u64>().ok();
+        sorted.flatten().flatten().filter_map(bytes).sum::<u64>() < 2 << 20
+    });
+}

@@ -1,0 +1,203 @@
+//! Clones and restores on several machines that read their origin from the parent's archive.
+
+use super::loopback::{Site, refused};
+use crate::{Client, local, wait};
+use redoubt_conformance::s3::{KEY_ID, Link, SECRET, Store, Traffic, give_keys};
+use redoubt_conformance::{Server, redoubt_binary, unused_port};
+use std::fs;
+use std::net::TcpListener;
+
+const DIGEST: &str = "SELECT count(*), sum(hashtext(n || noise::text)) FROM t";
+
+/// Three nodes without a volume, and the cluster `old`. Each of its rows has a page, and the last change is only in its log.
+fn site_with_parent(archive: &str, rows: u32) -> (Site, Server) {
+    let mut site = Site::new();
+    site.zones = "abc";
+    site.start("etcd");
+    let init = format!(
+        "cluster init --copies 3 --segment-pages 16384 --metadata etcd://{}",
+        local(site.etcd_port())
+    );
+    let token = site.run(&init).expect("a token");
+    let steps = site.home.display().to_string();
+    let environment = [
+        ("REDOUBT_JOIN", &*token),
+        ("REDOUBT_TEST_STEPS", &*steps),
+        ("AWS_ACCESS_KEY_ID", KEY_ID),
+        ("AWS_SECRET_ACCESS_KEY", SECRET),
+        ("NO_PROXY", "127.0.0.1"),
+    ];
+    site.environment.extend(environment.map(|(name, value)| (name, value.to_owned())));
+    site.start("n1 n2 n3");
+    site.arguments = "-cautovacuum=off".into();
+    let (dir, port, location) =
+        (site.home.join("old"), unused_port(), format!("-credoubt.archive_location={archive}"));
+    let mut command =
+        Server::command(&dir, port, &["--copies=1", "-carchive_mode=on", "-cautovacuum=off", &location]);
+    give_keys(&mut command);
+    let old = Server::start_by(command, &dir, port);
+    old.psql(&format!(
+        "CREATE TABLE t (n int PRIMARY KEY, noise bytea, filler char(400) DEFAULT '') WITH (fillfactor = 10);
+         INSERT INTO t SELECT n, string_agg(sha512(random()::text::bytea), '')
+         FROM generate_series(1, {rows}) n, generate_series(1, 5) GROUP BY n ORDER BY n; COMMIT; SELECT pg_switch_wal()"
+    ));
+    site.run("ctl backup create --full -D old").expect("a base backup");
+    old.psql("UPDATE t SET noise = 'later' WHERE n = 7; COMMIT; SELECT pg_switch_wal()");
+    (site, old)
+}
+
+fn clone_command(site: &Site, from: &str) -> String {
+    format!("ctl clone i1 --on-demand --if-missing -D {from} --join {}", site.environment["REDOUBT_JOIN"])
+}
+
+/// Returns when what `begin` starts waits at a step.
+fn up_to<T>(site: &mut Site, step: &str, begin: impl FnOnce(&mut Site) -> T) -> T {
+    let waiting = site.home.join("waiting");
+    let _none_waited = fs::remove_file(&waiting);
+    fs::write(site.home.join(step), "").expect("written");
+    let begun = begin(site);
+    wait(step, || waiting.exists());
+    begun
+}
+
+/// Asks one instance, whichever role it has.
+fn ask(site: &Site, instance: u16, sql: &str) -> Result<String, String> {
+    Client::connect_at(local(site.port(instance) + 2), "postgres")?.attempt(sql)
+}
+
+fn expect_same(site: &Site, instance: u16, old: &Server) {
+    let expected = Ok(old.psql(DIGEST));
+    wait("an instance has the parent's rows", || ask(site, instance, DIGEST) == expected);
+}
+
+fn change_both(site: &Site, instance: u16, old: &Server, sql: &str) {
+    old.psql(sql);
+    wait(sql, || site.attempt(instance, sql).is_ok());
+}
+
+fn hold_count(site: &Site) -> usize {
+    site.run("ctl backup list -D old")
+        .expect("a list")
+        .lines()
+        .filter(|line| line.starts_with("hold"))
+        .count()
+}
+
+fn set(old: &Server, assignment: &str) {
+    old.psql(&format!("ALTER SYSTEM SET {assignment}"));
+    old.psql("SELECT pg_reload_conf()");
+}
+
+#[test]
+fn two_instances_answer_at_the_same_cost_with_ten_times_the_data() {
+    let Some(store) = Store::start() else { return };
+    let [small, large] = [3000, 30_000].map(|rows: u32| {
+        let prefix = format!("{rows}-rows");
+        let (mut site, _old) = site_with_parent(&store.location(&prefix).0.to_string_lossy(), rows);
+        let (url, link) = store.watched_location(TcpListener::bind(local(0)).expect("a port"), &prefix);
+        *link.lock().expect("no panic") = Link::Counting(Traffic::default());
+        site.run(&clone_command(&site, &url.to_string_lossy())).expect("cloned");
+        for id in [1, 2] {
+            site.start(&format!("i{id}"));
+            wait("it answers", || {
+                ask(&site, id, "SELECT noise = 'later' FROM t WHERE n = 7").as_deref() == Ok("t")
+            });
+        }
+        let Link::Counting(traffic) = *link.lock().expect("no panic") else { unreachable!() };
+        traffic
+    });
+    println!("{small:?}\n{large:?}");
+    // A copy would take 53 more objects for each instance.
+    assert!(large.requests <= small.requests + 12 && large.bytes <= small.bytes * 3 / 2);
+}
+
+#[test]
+fn a_clone_outlasts_kills_and_its_parents_retention() {
+    let (mut site, old) = site_with_parent("archive", 3000);
+    let exists = |site: &Site, pattern: &str| site.shell(&format!("ls -d {pattern}")).is_ok();
+    let base = site.shell("ls old/archive/*/bases/* | tail -1").expect("a base backup");
+    set(&old, "redoubt.archive_head_lag = '64kB'");
+    old.psql("UPDATE t SET noise = sha512(noise); COMMIT; SELECT pg_switch_wal()");
+    wait("there is a head", || exists(&site, "old/archive/*/head/*/index/*"));
+    let checkpoint = site.shell("ls old/archive/*/head/*/index/* | tail -1").expect("a checkpoint");
+    old.psql("DELETE FROM t WHERE n = 8");
+    let clone = clone_command(&site, "old");
+    for step in ["origin-made", "origin-shared", "directory-finished"] {
+        let mut killed =
+            up_to(&mut site, step, |site| site.command(redoubt_binary(), &clone).spawn().expect("it starts"));
+        killed.kill().and_then(|()| killed.wait()).expect("it ends");
+    }
+    site.run(&clone).expect("cloned");
+    assert_eq!(hold_count(&site), 1);
+    site.run("ctl backup create --full -D old").expect("a base backup");
+    set(&old, "redoubt.archive_retention = '1s'");
+    wait("its moment expires", || !exists(&site, &base) && !exists(&site, &checkpoint));
+    refused(site.run("ctl backup destroy -D old/archive"), "a clone still reads");
+
+    site.start("i1");
+    change_both(&site, 1, &old, "DELETE FROM t WHERE n % 100 = 1");
+    site.start("i2");
+    expect_same(&site, 2, &old);
+    site.kill("i1");
+    change_both(&site, 2, &old, "DELETE FROM t WHERE n % 100 = 2");
+    site.shell("rm i1/origin/index/*").expect("an instance loses its index");
+    site.start("i1");
+    expect_same(&site, 1, &old);
+    assert!(!exists(&site, "i?/origin/images") && !exists(&site, "old/archive/*/snapshots/*"));
+
+    let held = site.shell("ls old/archive/*/images/*-19-0 | head -1").expect("images");
+    site.run("ctl detach -D n1").expect("detached");
+    for pattern in ["i?/origin", "old/archive/*/origins/*", "old/archive/*/holds/*", &held] {
+        wait(pattern, || !exists(&site, pattern));
+    }
+    site.start("i3");
+    (1..=3).for_each(|instance| expect_same(&site, instance, &old));
+}
+
+#[test]
+fn a_lost_object_is_named() {
+    let (mut site, old) = site_with_parent("archive", 3000);
+    site.run(&clone_command(&site, "old")).expect("cloned");
+    // The catalogs take the first 16 parts.
+    let path = site.shell("ls old/archive/*/images/*-19-0 | tail -1").expect("images");
+    let name = &path[path.find("images/").expect("a folder")..];
+    let expected = Ok(old.psql(DIGEST));
+    // Its scrub would repair the object.
+    old.kill();
+    site.shell(&format!("mv {path} lost")).expect("moved");
+    site.start("i1");
+    site.sql("SELECT");
+    let error = site.attempt(1, DIGEST).expect_err("no pages");
+    assert!(error.starts_with("XX001") && error.contains(name), "{error}");
+    let status = || site.run("ctl status -D i1").expect("a status");
+    wait("the status names it", || status().contains(name));
+    let verify = format!("{} ctl backup verify -D old | grep 'for hold'", redoubt_binary().display());
+    assert!(site.shell(&verify).expect("a finding").contains(name));
+    refused(site.run("ctl detach -D i1"), name);
+    site.shell(&format!("mv lost {path}")).expect("moved");
+    wait("it is read again", || site.attempt(1, DIGEST) == expected);
+    wait("the clone is detached", || !status().contains("origin"));
+}
+
+#[test]
+fn a_restore_goes_on_filling_its_nodes_after_a_failover() {
+    let Some(store) = Store::start() else { return };
+    let (mut site, old) = site_with_parent(&store.location("restored").0.to_string_lossy(), 3000);
+    let (url, link) = store.location("restored");
+    site.run(&format!("restore --on-demand -D i1 --from {}", url.display())).expect("restored");
+    up_to(&mut site, "clone-partly-detached", |site| site.start("i1"));
+    change_both(&site, 1, &old, "DELETE FROM t WHERE n % 100 = 1");
+    site.start("i2");
+    expect_same(&site, 2, &old);
+    fs::write(site.home.join("clone-detached"), "").expect("written");
+    site.kill("i1");
+    change_both(&site, 2, &old, "DELETE FROM t WHERE n % 100 = 2");
+    wait("the second writer has filled the nodes", || !site.home.join("clone-detached").exists());
+    site.kill("i2");
+    assert_eq!(hold_count(&site), 1);
+    site.start("i1");
+    wait("the third releases the hold", || hold_count(&site) == 0);
+    link(Link::Away);
+    site.start("i2");
+    (1..=2).for_each(|instance| expect_same(&site, instance, &old));
+}
