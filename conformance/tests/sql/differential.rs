@@ -164,6 +164,12 @@ impl Pair {
         // Statements that nobody answers would prove nothing.
         assert!(tally.same > (tally.total() - tally.unordered) * 3 / 4, "{tally:?}");
         assert!(tally.unordered <= generator.cases / 2, "{tally:?}");
+        // As when a replica hangs until the statement's timeout.
+        let unanswered = tally.on_replicas.get("not compared").copied().unwrap_or(0);
+        assert!(
+            unanswered <= tally.on_replicas.get("after a commit").map_or(0, |same| same / 4),
+            "{tally:?}"
+        );
         assert!(!tally.aged.is_empty(), "{name} has aged no table");
         tally
     }
