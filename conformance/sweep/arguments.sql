@@ -108,6 +108,7 @@ INSERT INTO sweep.arguments (type, shape, value) VALUES
     ('geometry', 'long', $$ST_Buffer(ST_Point(0, 0), 1, n / 8)$$),
     ('geometry', 'many', $$(SELECT ST_Collect(ST_Point(i % 300 / 600.0, i / 300 / 600.0)) FROM generate_series(1, n / 2) i)$$),
     ('geometry', 'many', $$(SELECT ST_Collect(ST_Expand(ST_Point(i / 1000.0, 0), 0.0001)) FROM generate_series(1, n / 10) i)$$),
+    ('geometry[]', 'shared', $$array_fill(ST_Buffer(ST_Point(0, 0), 1, 5000), '{400}')$$),
     ('geometry', 'deep', $$repeat('GEOMETRYCOLLECTION(', 100) || repeat('POINT(0 0),', n / 4) || 'POINT(1 1)' || repeat(')', 100)$$);
 
 -- Types that hold the same values as another.
