@@ -14,6 +14,7 @@ const CASES: &[(&str, &str)] = &[
     ("SELECT concat_ws(repeat('y', 100000), VARIADIC array_fill(1, array[100000]))", "out of memory"),
     ("SELECT regexp_replace(repeat('x', 10000), 'x', repeat('y', 1000000), 'g')", "out of memory"),
     ("SELECT to_jsonb(array_fill(to_jsonb(repeat('x', 100000)), array[100000]))", "jsonb value exceeds"),
+    ("SELECT to_char(1, '9V' || repeat('9', 140000))", "overflows numeric format"),
     ("DO 'declare j jsonb; begin loop j := jsonb_build_array(j); end loop; end'", "stack depth"),
 ];
 
