@@ -52,17 +52,22 @@ impl Pages {
 
     pub(crate) fn write(&mut self, sealed: &Page) -> Result<()> {
         let number = sealed.page_id().get();
+        self.file.write(number, sealed.bytes()).map_err(failed)?;
         self.end = self.end.max(number + 1);
-        self.file.write(number, sealed.bytes()).map_err(failed)
+        Ok(())
     }
 
+    /// A page stays in memory until the file has it. After a full disk its older image would be read otherwise.
     fn write_changed(&mut self) -> Result<()> {
-        let mut changed: Vec<_> = self.changed.drain().collect();
-        changed.sort_unstable_by_key(|(id, _)| *id);
-        changed.into_iter().try_for_each(|(id, mut page)| {
+        let mut changed: Vec<_> = self.changed.keys().copied().collect();
+        changed.sort_unstable();
+        for id in changed {
+            let mut page = self.changed[&id].clone();
             page.seal(id);
-            self.write(&page)
-        })
+            self.write(&page)?;
+            self.changed.remove(&id);
+        }
+        Ok(())
     }
 }
 
@@ -87,6 +92,19 @@ fn failed(error: impl Display) -> ArchiveError {
 mod tests {
     use super::*;
     use redoubt_page::{Op, PageKind, apply_op};
+
+    #[test]
+    fn a_write_that_fails_changes_no_page() {
+        let named = tempfile::NamedTempFile::new().expect("a file");
+        let file = ScratchFile::new(std::fs::File::open(named.path()).expect("read-only"), PAGE_BYTES);
+        let mut pages = Pages { file, end: 0, changed: FxHashMap::default() };
+        let [hole, changed] = [1, 2].map(PageId::new);
+        let page = pages.page(changed).expect("a page");
+        apply_op(page, &Op::Initialise { kind: PageKind::new(7), special: b"x" }).expect("it fits");
+        let expected = [Page::absent(hole), page.clone()];
+        assert!(pages.write_changed().is_err());
+        assert!([hole, changed].map(|id| pages.copy(id).expect("read")) == expected);
+    }
 
     #[test]
     fn pages_that_leave_memory_come_back() {
