@@ -5,6 +5,7 @@ use crate::backup::cloning::machines::SharedOrigin;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::update_json;
 use crate::datadir::directory::Mode;
+use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::datadir::registry::Registry;
 use crate::error::{Error, Result};
@@ -129,6 +130,16 @@ pub(crate) fn refuse_if_reserved(cluster: &Cluster) -> Result<()> {
     match cluster.machine.as_ref().map(|_| Reservation::read(&*cluster.metadata()?)).transpose()? {
         Some(Reservation { purpose: Some(purpose), .. }) => {
             Err(Error::Unavailable(format!("the volume is reserved for {purpose}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// For a command that writes all pages. It would take those of an interrupted clone for the first of its own, and skip others.
+pub(crate) fn refuse_if_begun_as_clone(dir: &Path) -> Result<()> {
+    match Machine::read(dir)?.map(|machine| Reservation::read(&machine.store()?)).transpose()? {
+        Some(Reservation { origin: Some(_), .. }) => {
+            Err("a clone or a restore with --on-demand has begun in this cluster; repeat that, or make a new cluster".into())
         }
         _ => Ok(()),
     }

@@ -1,9 +1,9 @@
 //! `redoubt restore`, `backtrack`, `ctl clone` and `ctl promote`.
 
 use crate::admin::{backups, maintenance};
-use crate::backup::branch;
 use crate::backup::cloning::{self, Reading};
 use crate::backup::restore::{self, RecoveryTarget};
+use crate::backup::{branch, reservation};
 use crate::cli::output;
 use crate::cluster::standby;
 use crate::datadir::copies;
@@ -176,7 +176,9 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             copies::choose(dir, copies)?;
             match on_demand {
                 true => cloning::restore_on_demand(archive, plan, &target, dir, mode),
-                false => make(archive, plan, dir, mode),
+                false => {
+                    reservation::refuse_if_begun_as_clone(dir).and_then(|()| make(archive, plan, dir, mode))
+                }
             }
         },
     )?;

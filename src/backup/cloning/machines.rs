@@ -66,6 +66,7 @@ pub(super) fn make_volume(
         volume.reserve_pages(PageId::new(pages_in_use(&origin.page(PageId::new(0))?).saturating_sub(1)))?;
         // With page 0 nobody takes the volume for empty.
         origin.fill(volume, 1, &mut |_, _| ())?;
+        progress::step("volume-filled");
         volume.inherit(&super::opener(dir))?;
         branch::open(volume, source)
     })?;

@@ -155,6 +155,21 @@ fn a_clone_outlasts_kills_and_its_parents_retention() {
 }
 
 #[test]
+fn a_whole_restore_does_not_go_on_from_one_on_demand() {
+    let (mut site, old) = site_with_parent("archive", 100);
+    let whole = "restore --if-missing -D i1 --from old";
+    let on_demand = format!("{whole} --on-demand");
+    let mut killed = up_to(&mut site, "volume-filled", |site| {
+        site.command(redoubt_binary(), &on_demand).spawn().expect("it starts")
+    });
+    killed.kill().and_then(|()| killed.wait()).expect("it ends");
+    refused(site.run(whole), "--on-demand has begun");
+    site.run(&on_demand).expect("restored");
+    site.start("i1");
+    expect_same(&site, 1, &old);
+}
+
+#[test]
 fn a_lost_object_is_named() {
     let (mut site, old) = site_with_parent("archive", 3000);
     site.run(&clone_command(&site, "old")).expect("cloned");
