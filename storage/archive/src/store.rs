@@ -151,6 +151,20 @@ impl Store {
         Self::open(location)
     }
 
+    /// If root has made this folder within another user's archive, that user gets it with these objects, and the folder above.
+    pub(crate) fn give_to_owner_of(&self, archive: &Store, names: &[Name]) -> Result<()> {
+        let Some((folder, root)) = self.location.directory().zip(archive.location.directory()) else {
+            return Ok(());
+        };
+        let within = names.iter().flat_map(|name| [name.to_string(), name.kind.folder().to_string()]);
+        within
+            .chain([INCOMING, "..", "."].map(String::from))
+            .map(|path| folder.join(path))
+            .filter(|path| path.exists())
+            .try_for_each(|path| give_to_owner_of(root, &path))
+            .map_err(|error| self.location.failed(error))
+    }
+
     /// Removes what earlier writers were writing when they ended.
     pub(crate) fn clear_incoming(&self) -> Result<()> {
         let Some(root) = self.location.directory() else { return Ok(()) };

@@ -3,7 +3,7 @@
 use super::loopback::{Site, refused};
 use crate::{Client, local, wait};
 use redoubt_conformance::s3::{KEY_ID, Link, SECRET, Store, Traffic, give_keys};
-use redoubt_conformance::{Server, redoubt_binary, unused_port};
+use redoubt_conformance::{Server, redoubt_binary, say_skipped, unused_port};
 use std::fs;
 use std::net::TcpListener;
 
@@ -167,6 +167,17 @@ fn a_whole_restore_does_not_go_on_from_one_on_demand() {
     site.run(&on_demand).expect("restored");
     site.start("i1");
     expect_same(&site, 1, &old);
+}
+
+#[test]
+fn what_root_publishes_belongs_to_the_owner_of_the_archive() {
+    let (site, old) = site_with_parent("archive", 100);
+    old.kill();
+    if site.shell("chown -R 65534 old/archive").is_err() {
+        return say_skipped("a clone of root's", "it needs root");
+    }
+    site.run(&clone_command(&site, "old/archive")).expect("cloned");
+    assert_eq!(site.shell("find old/archive/*/origins -uid 0").as_deref(), Ok(""));
 }
 
 #[test]

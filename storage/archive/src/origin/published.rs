@@ -49,10 +49,12 @@ impl Origin {
         let (archive, here) =
             (held.store()?, self.store.list_kinds(&[Kind::Base, Kind::Images, Kind::Changes])?);
         let folder = Store::create(location(&archive, &held.hold))?;
-        self.store.share(&Vec::from_iter(here.names().copied()), &folder)?;
+        let share =
+            |names: &[Name]| self.store.share(names, &folder).and(folder.give_to_owner_of(&archive, names));
+        share(&Vec::from_iter(here.names().copied()))?;
         let own = index.objects().filter(|name| here.contains(name)).collect();
         index.published = Some(Published { held: held.clone(), own });
-        self.store.share(&[index.supersede(&self.store)?], &folder)?;
+        share(&[index.supersede(&self.store)?])?;
         self.state.lock().index = index;
         holds::confirm(&archive, &held.hold, clone)?;
         fs::remove_file(directory.join(HOLD_FILE))
