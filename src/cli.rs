@@ -117,6 +117,7 @@ pub(crate) fn run() -> ExitCode {
         .with_ansi(is_terminal)
         .with_target(false)
         .init();
+    program::heed_mapping_limits();
     progress::set_display(output::progress_bar);
     let (subject, is_status) =
         (parsing::Subject::of(&matches), matches!(arguments.command, Command::Status(_)));

@@ -62,7 +62,7 @@ pub(crate) fn heed_mapping_limits() {
         let (mut next_run, mut arguments) = (Command::new(binary), std::env::args_os());
         next_run.arg0(arguments.next().unwrap_or_default()).args(arguments).env("MALLOC_ARENA_MAX", "1");
         let error = next_run.env(OPTIONS, format!("{options},{UNMAP}").trim_start_matches(',')).exec();
-        eprintln!("warning: statements may exceed ulimit -d or -v: could not start again: {error}");
+        tracing::warn!("statements may exceed ulimit -d or -v: could not start again: {error}");
     }
 }
 
