@@ -180,6 +180,20 @@ fn what_root_publishes_belongs_to_the_owner_of_the_archive() {
     assert_eq!(site.shell("find old/archive/*/origins -uid 0").as_deref(), Ok(""));
 }
 
+/// As an instance of release 0.4.0 makes it.
+#[test]
+fn a_complete_origin_is_kept() {
+    let (mut site, old) = site_with_parent("archive", 100);
+    let expected = old.psql(DIGEST);
+    old.kill();
+    site.run(&clone_command(&site, "old/archive")).expect("cloned");
+    site.run("ctl clone whole --copies 1 -D old/archive").expect("cloned");
+    site.shell("rm -r i1/origin && mv whole/origin i1").expect("moved");
+    site.start("i1");
+    assert_eq!(site.sql(DIGEST), expected);
+    assert!(site.home.join("i1/origin/images").exists());
+}
+
 #[test]
 fn a_lost_object_is_named() {
     let (mut site, old) = site_with_parent("archive", 3000);

@@ -94,10 +94,13 @@ impl Held {
         folder.share(&names, &Store::create(directory.to_owned().into())?)
     }
 
-    /// Whether a directory is such an origin, with an index that can be read.
+    /// Whether a directory is such an origin, with an index that can be read. A complete one counts too: release 0.4.0 makes
+    /// that instead, and its instance goes on reading it through an upgrade.
     pub fn is_attached(&self, directory: &Path) -> bool {
         let index = Store::open(directory.to_owned().into()).and_then(|store| Index::newest(&store));
-        index.is_ok_and(|(index, _)| index.published.is_some_and(|published| published.held == *self))
+        index.is_ok_and(|(index, _)| {
+            index.published.map_or(index.held.is_none(), |published| published.held == *self)
+        })
     }
 }
 
