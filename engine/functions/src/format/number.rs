@@ -332,7 +332,7 @@ fn scientific_overflow(picture: &NumberPicture) -> String {
 
 fn numeric(value: &Numeric, text: &str) -> PgResult<Datum> {
     if text.is_empty() {
-        return Ok(Datum::Null);
+        return Ok(Datum::text(""));
     }
     let picture = NumberPicture::parse(text)?;
     if let Some(lower) = picture.roman {
@@ -384,7 +384,7 @@ fn float8(value: f64, text: &str) -> PgResult<Datum> {
 
 fn float(value: f64, text: &str, significant: usize) -> PgResult<Datum> {
     if text.is_empty() {
-        return Ok(Datum::Null);
+        return Ok(Datum::text(""));
     }
     let mut picture = NumberPicture::parse(text)?;
     if let Some(lower) = picture.roman {
