@@ -1,7 +1,7 @@
 //! Headroom: the memory between the process and the most that the machine can give it.
 //!
 //! A function may copy its arguments a few times before the next check, and so take the process beyond its limit. With a long
-//! argument it first reserves headroom for that, so that all such calls together fit the machine (decision 77).
+//! argument it first reserves headroom for that, so that all such calls together fit the machine (decision 78).
 
 use super::{Account, budget, mappings};
 use parking_lot::Mutex;
