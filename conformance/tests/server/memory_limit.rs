@@ -230,6 +230,10 @@ fn statements_and_their_stacks_stay_within_ulimit() {
         }
         at_once(1, "SELECT length(repeat(repeat('x', 1000), 50000))", &["50000000"]);
         at_once(70, "SELECT length(x), pg_sleep(0.3) FROM repeat('x', 1000000) x", &["1000000", "53000"]);
+        // Idle threads now have all the room that lasting stacks may take.
+        let recursion = "CREATE FUNCTION deep(n int) RETURNS int LANGUAGE plpgsql
+            AS 'BEGIN RETURN CASE n WHEN 0 THEN 0 ELSE 1 + deep(n - 1) END; END'; SELECT deep(600)";
+        at_once(1, recursion, &["600"]);
     }
 }
 

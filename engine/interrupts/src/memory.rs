@@ -16,7 +16,7 @@ mod mappings;
 pub use account::{Account, AccountUsage, Owner};
 pub use budget::{out_of_memory, set_limit, set_wait_hook};
 pub use headroom::{pause, set_ceiling};
-pub use mappings::{has_room_for_stack, set_mapping_limits};
+pub use mappings::{has_room_for_call_stack, has_room_for_stack, set_mapping_limits};
 
 use allocator::Counters;
 use redoubt_error::PgResult;

@@ -57,7 +57,7 @@ pub fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> Pg
     depth.set(depth.get() + 1);
     let result = match stacker::remaining_stack() {
         Some(STACK_LEFT_BYTES..) => run(),
-        _ if memory::has_room_for_stack(STACK_GROWTH_BYTES) => stacker::grow(STACK_GROWTH_BYTES, run),
+        _ if memory::has_room_for_call_stack(STACK_GROWTH_BYTES) => stacker::grow(STACK_GROWTH_BYTES, run),
         _ => Err(memory::out_of_memory()),
     };
     depth.set(depth.get() - 1);

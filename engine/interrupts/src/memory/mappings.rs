@@ -25,6 +25,11 @@ pub fn has_room_for_stack(bytes: usize) -> bool {
     lacking(bytes, STACKS_LEAVE) == 0
 }
 
+/// The same for a stack that goes when its call returns.
+pub fn has_room_for_call_stack(bytes: usize) -> bool {
+    lacking_bytes(bytes) == 0
+}
+
 /// What the process lacks to map so much more for statements.
 pub(super) fn lacking_bytes(wanted_bytes: usize) -> usize {
     lacking(wanted_bytes, STATEMENTS_LEAVE)
