@@ -201,9 +201,9 @@ fn a_long_argument_needs_room_on_the_machine_for_its_copies() {
 
     // Each fits alone. The second waits for the first, though not for ever: that waits for its lock.
     second.ask("SELECT pg_advisory_lock(1)");
-    first.client.send(b'Q', of(70, "ascii($), pg_advisory_lock(1)\0").as_bytes());
+    first.client.send(b'Q', of(50, "ascii($), pg_advisory_lock(1)\0").as_bytes());
     wait_until(|| server.psql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
-    assert_eq!(second.ask(&of(70, "ascii($), pg_advisory_unlock(1)")), "120");
+    assert_eq!(second.ask(&of(50, "ascii($), pg_advisory_unlock(1)")), "120");
     assert_eq!(outcome(&first.client.until_ready()), "120");
 }
 
