@@ -116,7 +116,7 @@ pub(super) fn to_json(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<S
         Ok(text.bytes().all(|c| c.is_ascii_digit() || b"+-.eE".contains(&c))
             && redoubt_error::unless_transient(io::input(types::JSON, -1, text, env))?.is_ok())
     };
-    let mut members = Vec::new();
+    let mut out = String::from("{");
     for (key, value) in hstore.pairs() {
         let value = match value {
             None => "null".into(),
@@ -125,9 +125,12 @@ pub(super) fn to_json(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<S
             Some(number) if loose && is_number(number)? => number.into(),
             Some(text) => quoted(text)?,
         };
-        members.push(format!("{}: {value}", quoted(key)?));
+        let member = format!("{}{}: {value}", if out.len() > 1 { ", " } else { "" }, quoted(key)?);
+        redoubt_functions::text::check_allocation(out.len() + member.len())?;
+        redoubt_functions::memory::claim_growth(out.as_bytes(), out.capacity(), member.len())?;
+        out += &member;
     }
-    Ok(format!("{{{}}}", members.join(", ")))
+    Ok(out + "}")
 }
 
 fn to_jsonb(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<Datum> {
