@@ -202,14 +202,21 @@ fn json_strip_nulls(_: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datu
 }
 
 /// A row of `json_each` and its kin.
-fn pair(key: String, value: Datum, value_type: Oid) -> Datum {
+fn pairs(members: impl Iterator<Item = [Datum; 2]>, value_type: Oid) -> PgResult<Rows> {
     let desc = TupleDesc::new(vec![Attribute::new("key", types::TEXT), Attribute::new("value", value_type)]);
-    let fields = vec![Datum::text(key), value].into();
-    Datum::Record(RecordValue { type_oid: types::RECORD, desc, fields }.into())
+    rows(members.map(|fields| {
+        Datum::Record(
+            RecordValue { type_oid: types::RECORD, desc: desc.clone(), fields: fields.into() }.into(),
+        )
+    }))
 }
 
-fn rows(values: Vec<Datum>) -> PgResult<Rows> {
-    Ok(Box::new(values.into_iter().map(Ok)))
+fn rows(values: impl Iterator<Item = Datum>) -> PgResult<Rows> {
+    let mut all = Vec::new();
+    for value in values {
+        crate::memory::keep_value(&mut all, value)?;
+    }
+    Ok(Box::new(all.into_iter().map(Ok)))
 }
 
 fn text_datum(text: Option<String>) -> Datum {
@@ -227,13 +234,13 @@ fn json_members(text: &str) -> PgResult<Vec<(String, Node)>> {
 fn json_each(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let text: &str = arg(args, 0)?;
     let members = json_members(text)?.into_iter();
-    rows(members.map(|(key, node)| pair(key, Datum::text(node.slice(text)), types::JSON)).collect())
+    pairs(members.map(|(key, node)| [Datum::text(key), Datum::text(node.slice(text))]), types::JSON)
 }
 
 fn json_each_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let text: &str = arg(args, 0)?;
     let members = json_members(text)?.into_iter();
-    rows(members.map(|(key, node)| pair(key, text_datum(node.as_text(text)), types::TEXT)).collect())
+    pairs(members.map(|(key, node)| [Datum::text(key), text_datum(node.as_text(text))]), types::TEXT)
 }
 
 fn jsonb_members<'a>(args: &'a [Datum], function: &str) -> PgResult<&'a [(Box<str>, Jsonb)]> {
@@ -245,21 +252,17 @@ fn jsonb_members<'a>(args: &'a [Datum], function: &str) -> PgResult<&'a [(Box<st
 
 fn jsonb_each(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let members = jsonb_members(args, "jsonb_each")?.iter();
-    let row =
-        |(key, value): &(Box<str>, Jsonb)| pair(key.to_string(), value.clone().into_datum(), types::JSONB);
-    rows(members.map(row).collect())
+    pairs(members.map(|(key, value)| [Datum::text(&**key), value.clone().into_datum()]), types::JSONB)
 }
 
 fn jsonb_each_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let members = jsonb_members(args, "jsonb_each_text")?.iter();
-    let row =
-        |(key, value): &(Box<str>, Jsonb)| pair(key.to_string(), text_datum(value.as_text()), types::TEXT);
-    rows(members.map(row).collect())
+    pairs(members.map(|(key, value)| [Datum::text(&**key), text_datum(value.as_text())]), types::TEXT)
 }
 
 fn json_object_keys(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     match decoded(arg(args, 0)?)?.kind {
-        NodeKind::Object(members) => rows(members.into_iter().map(|(key, _)| Datum::text(key)).collect()),
+        NodeKind::Object(members) => rows(members.into_iter().map(|(key, _)| Datum::text(key))),
         NodeKind::Array(_) => Err(invalid("cannot call json_object_keys on an array")),
         _ => Err(invalid("cannot call json_object_keys on a scalar")),
     }
@@ -267,7 +270,7 @@ fn json_object_keys(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 
 fn jsonb_object_keys(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     match arg::<&Jsonb>(args, 0)? {
-        Jsonb::Object(members) => rows(members.iter().map(|(key, _)| Datum::text(&**key)).collect()),
+        Jsonb::Object(members) => rows(members.iter().map(|(key, _)| Datum::text(&**key))),
         Jsonb::Array(_) => Err(invalid("cannot call jsonb_object_keys on an array")),
         _ => Err(invalid("cannot call jsonb_object_keys on a scalar")),
     }
@@ -284,13 +287,13 @@ fn json_items(text: &str, function: &str) -> PgResult<Vec<Node>> {
 fn json_array_elements(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let text: &str = arg(args, 0)?;
     let items = json_items(text, "json_array_elements")?;
-    rows(items.iter().map(|node| Datum::text(node.slice(text))).collect())
+    rows(items.iter().map(|node| Datum::text(node.slice(text))))
 }
 
 fn json_array_elements_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let text: &str = arg(args, 0)?;
     let items = json_items(text, "json_array_elements_text")?;
-    rows(items.iter().map(|node| text_datum(node.as_text(text))).collect())
+    rows(items.iter().map(|node| text_datum(node.as_text(text))))
 }
 
 fn jsonb_items(args: &[Datum]) -> PgResult<&[Jsonb]> {
@@ -302,11 +305,11 @@ fn jsonb_items(args: &[Datum]) -> PgResult<&[Jsonb]> {
 }
 
 fn jsonb_array_elements(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    rows(jsonb_items(args)?.iter().map(|item| item.clone().into_datum()).collect())
+    rows(jsonb_items(args)?.iter().map(|item| item.clone().into_datum()))
 }
 
 fn jsonb_array_elements_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    rows(jsonb_items(args)?.iter().map(|item| text_datum(item.as_text())).collect())
+    rows(jsonb_items(args)?.iter().map(|item| text_datum(item.as_text())))
 }
 
 builtins! {
