@@ -212,6 +212,9 @@ impl<'a> Parser<'a> {
                 members.push(self.member(depth)?);
                 while self.token == Token::Comma {
                     self.advance()?;
+                    if members.len() == members.capacity() {
+                        crate::memory::claim(size_of_val(members.as_slice()))?;
+                    }
                     members.push(self.member(depth)?);
                 }
             }

@@ -24,8 +24,18 @@ impl Draft {
     }
 }
 
+/// The height of an operator. Walking a query takes stack for each level, which the allocator does not count.
+fn claim_level_above(operand_height: usize) -> PgResult<usize> {
+    const LEVEL_BYTES: usize = 512;
+    let height = above(operand_height)?;
+    if height.is_multiple_of(crate::memory::STEP_BYTES / LEVEL_BYTES) {
+        crate::memory::claim(height * LEVEL_BYTES)?;
+    }
+    Ok(height)
+}
+
 fn join(join: Join, left: Draft, right: Draft) -> PgResult<Draft> {
-    let height = above(left.height().max(right.height()))?;
+    let height = claim_level_above(left.height().max(right.height()))?;
     Ok(Draft::Join(join, left.into(), right.into(), height))
 }
 
@@ -38,7 +48,7 @@ fn append(made: &mut Option<Draft>, by: Join, more: Draft) -> PgResult<()> {
 }
 
 fn not(operand: Draft) -> PgResult<Draft> {
-    let height = above(operand.height())?;
+    let height = claim_level_above(operand.height())?;
     Ok(Draft::Not(operand.into(), height))
 }
 
