@@ -59,16 +59,23 @@ fn input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<u32> {
     if text.starts_with(|c: char| c.is_ascii_digit()) && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return crate::integer::parse_oid(text);
     }
-    let found = env.reg_lookup(kind, text).map_err(|error| {
+    let found = look_up(kind, text, env).map_err(|error| {
         let is_malformed = error.code() == code::SYNTAX_ERROR && !text.trim().is_empty();
         if is_malformed || error.code() == code::INVALID_PARAMETER_VALUE { error.hard() } else { error }
     });
     found?.ok_or_else(|| env.reg_missing(kind, text))
 }
 
+fn look_up(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>> {
+    /// A name is copied for the parser, and into an error, its line of the log and its message to the client.
+    const COPIES: usize = 8;
+    crate::memory::claim(COPIES * text.len())?;
+    env.reg_lookup(kind, text)
+}
+
 fn soft_input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>> {
     if !Behavior::SoftRegInput.is_on() {
-        return env.reg_lookup(kind, text);
+        return look_up(kind, text, env);
     }
     match input(kind, text, env) {
         Err(error) if crate::io::is_soft(&error) => Ok(None),
