@@ -238,6 +238,16 @@ fn statements_and_their_stacks_stay_within_ulimit() {
 }
 
 #[test]
+fn short_patterns_with_large_automata_go_with_their_statement() {
+    let server = Server::start(&scratch_dir("patterns").join("data"));
+    let mut session = Watched::connect(&server);
+    let matching = "SELECT count(*) FROM generate_series(1, 30) i WHERE 'a' ~ ('([ab]{200}){200}' || i)";
+    assert_eq!(session.ask(matching), "0");
+    let kept = session.megabytes(&server, "session_bytes");
+    assert!(kept < 20, "{kept} MB");
+}
+
+#[test]
 fn a_line_of_copy_has_at_most_a_gigabyte() {
     let server = Server::start(&scratch_dir("copy_gigabyte").join("data"));
     let mut client = RawClient::session(server.port);

@@ -40,8 +40,8 @@ const MAX_AUTOMATON_BYTES: usize = 20 << 20;
 /// Compiled expressions kept per thread.
 const MAX_CACHED: usize = 64;
 
-/// The patterns that a thread keeps beside its newest have at most so many bytes together.
-const MAX_CACHED_PATTERN_BYTES: usize = 256 << 10;
+/// They take at most so much together. A thread outlives its statements, so no limit could take this back.
+const MAX_CACHED_BYTES: usize = 8 << 20;
 
 /// About what compiling takes for each byte of a pattern.
 const COMPILING_BYTES: usize = 200;
@@ -63,6 +63,8 @@ pub(crate) struct Match {
 /// A compiled expression. It belongs to one thread.
 pub(crate) struct Regex {
     tree: Tree,
+    /// About what it takes with its pattern, before any search.
+    bytes: usize,
     /// Finds whether and where a match starts; treats lookaround as satisfied.
     search: meta::Regex,
     /// The longest text that `search` is given.
@@ -101,17 +103,20 @@ pub(crate) fn compile(pattern: &str, flags: Flags, env: Option<&dyn crate::Env>)
             cache[..=at].rotate_right(1);
             return Ok(cache[0].2.clone());
         }
-        let regex = match env.filter(|_| pattern.len() > MAX_CACHED_PATTERN_BYTES / MAX_CACHED) {
+        let regex = match env {
             Some(env) => long_patterns::compile(pattern, flags, env)?,
             None => Rc::new(Regex::new(pattern, flags)?),
         };
-        let mut pattern_bytes = 0;
-        cache.truncate(MAX_CACHED - 1);
-        cache.retain(|(known, ..)| {
-            pattern_bytes += known.len();
-            pattern_bytes <= MAX_CACHED_PATTERN_BYTES
-        });
-        cache.insert(0, (pattern.to_owned(), flags, regex.clone()));
+        // DataFusion's threads have no statement to keep a larger one, and would compile it for every row.
+        if regex.bytes <= MAX_CACHED_BYTES || env.is_some_and(|env| env.statement_cache().is_none()) {
+            let mut bytes = regex.bytes;
+            cache.truncate(MAX_CACHED - 1);
+            cache.retain(|(.., known)| {
+                bytes += known.bytes;
+                bytes <= MAX_CACHED_BYTES
+            });
+            cache.insert(0, (pattern.to_owned(), flags, regex.clone()));
+        }
         Ok(regex)
     })
 }
@@ -122,6 +127,8 @@ impl Regex {
         let tree = parse(pattern, flags)?;
         let hir = to_hir(&tree, tree.root, false);
         crate::interrupts::check_if_large()?;
+        // The library makes an automaton for each direction, without a check.
+        crate::memory::claim(2 * (tree.nodes.len() * COMPILING_BYTES).min(2 * MAX_AUTOMATON_BYTES))?;
         let config = meta::Config::new().nfa_size_limit(Some(MAX_AUTOMATON_BYTES));
         let search =
             meta::Builder::new().configure(config).build_from_hir(&hir).map_err(|_| too_complex())?;
@@ -131,6 +138,7 @@ impl Regex {
         let (stepping, automata) = Default::default();
         let greedy = if tree.groups.is_empty() { None } else { Greedy::new(&tree) };
         Ok(Regex {
+            bytes: pattern.len() + 2 * size_of_val(tree.nodes.as_slice()) + search.memory_usage(),
             tree,
             search,
             max_unchecked_bytes,

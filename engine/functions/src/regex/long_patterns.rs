@@ -3,9 +3,9 @@
 use crate::Env;
 use crate::extension::cached;
 use crate::interrupts::check_if_large;
-use crate::regex::Regex;
 use crate::regex::parse::{Flags, Parser};
 use crate::regex::syntax_tree::MAX_NODES;
+use crate::regex::{MAX_CACHED, MAX_CACHED_BYTES, Regex};
 use redoubt_error::PgResult;
 use rustc_hash::{FxBuildHasher, FxHashSet};
 use std::cell::RefCell;
@@ -15,10 +15,10 @@ use std::rc::Rc;
 /// Parsing a longer pattern looks for interrupts.
 pub(crate) const LONG_PATTERN_BYTES: usize = 64 << 10;
 
-/// A statement keeps so many long patterns.
-const MAX_KEPT: usize = 8;
+/// A statement keeps so many large patterns.
+const MAX_KEPT: usize = MAX_CACHED;
 
-/// A thread keeps few long patterns, since it outlives its statements. A statement keeps those that it had to compile twice.
+/// A thread keeps few large patterns, since it outlives its statements. A statement keeps those that it had to compile twice.
 #[derive(Default)]
 struct Recurring {
     seen_hashes: FxHashSet<u64>,
@@ -35,7 +35,9 @@ pub(super) fn compile(pattern: &str, flags: Flags, env: &dyn Env) -> PgResult<Rc
         return Ok(regex.clone());
     }
     let regex = Rc::new(Regex::new(pattern, flags)?);
-    if recurring.kept.len() < MAX_KEPT && !recurring.seen_hashes.insert(FxBuildHasher.hash_one(pattern)) {
+    let is_large = regex.bytes > MAX_CACHED_BYTES / MAX_CACHED;
+    if is_large && !recurring.seen_hashes.insert(FxBuildHasher.hash_one(pattern)) {
+        recurring.kept.truncate(MAX_KEPT - 1);
         recurring.kept.push((pattern.to_owned(), flags, regex.clone()));
     }
     Ok(regex)
