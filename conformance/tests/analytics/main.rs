@@ -86,14 +86,14 @@ fn a_million_rows_in_both_executors() {
     }
     assert_same(&run(&server, &["redoubt.executor=datafusion"], "queries.sql"), &expected, "DataFusion");
     assert_eq!(ran_in_datafusion(port), queries.len() as u64, "every query ran there");
+    assert_same(&run(&server, &[], "queries.sql"), &expected, "auto");
+    check_memory_bound(&server);
 }
 
 #[test]
 fn a_million_rows_in_the_chosen_executor() {
     let (server, _) = start("analytics-chosen");
-    let expected = text("queries.out");
-    // Left to choose, the planner gives away what is large; the answers are the same.
-    assert_same(&run(&server, &[], "queries.sql"), &expected, "auto");
+    // Left to choose, the planner gives away what is large.
     let large = "SELECT kind, sum(id) FROM facts GROUP BY kind";
     assert!(server.psql(&format!("EXPLAIN {large}")).contains("DataFusion"));
     let small = "SELECT region, count(*) FROM dims GROUP BY region";
@@ -144,7 +144,6 @@ fn a_million_rows_in_the_chosen_executor() {
         let error = server.try_psql(&sql).expect_err("it cannot be done in that time");
         assert!(error.contains("canceling statement due to statement timeout"), "{error}");
     }
-    check_memory_bound(&server);
 }
 
 /// What can spill does, what cannot fails, and the server goes on.

@@ -1,7 +1,7 @@
 //! Nothing is replayed: a server that was killed under load answers soon, however much of its log has not been made into
 //! page images.
 //!
-//! `make test` looks at counts, which are the same on any machine, with a log of some chunks. `make opening` fills 2 GiB
+//! `make test-all` looks at counts, which are the same on any machine, with a log of some chunks. `make opening` fills 2 GiB
 //! and says how long each start took.
 
 use redoubt_conformance::{Server, metrics, pgbench, scratch_dir, unused_port};

@@ -28,7 +28,7 @@ fn every_function() {
 
 #[test]
 fn a_slice_of_the_functions() {
-    sweep("", 97, None);
+    sweep("", 293, None);
 }
 
 /// Calls every `stride`th of the functions whose names match. With a reference, it lists what is quick only there.

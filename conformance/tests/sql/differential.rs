@@ -78,6 +78,14 @@ fn a_slice_of_each_on_18() {
 }
 
 #[test]
+fn a_few_on_18() {
+    let Some(mut pair) = Pair::of(18) else { return };
+    for name in ["queries", "types", "changes"] {
+        pair.check(name, 10, None);
+    }
+}
+
+#[test]
 fn old_directories_take_every_kind_of_write() {
     let Some(mut pair) = Pair::of(15) else { return };
     for directory in OLD_DIRECTORIES {
