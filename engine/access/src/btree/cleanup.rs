@@ -34,9 +34,8 @@ enum Class {
 }
 
 impl Class {
-    fn bit(self) -> u8 {
-        1 << self as u8
-    }
+    /// In the order in which they are tried.
+    const ALL: [Class; 4] = [Class::Duplicates, Class::ShortLists, Class::LongLists, Class::Unique];
 
     fn is_of_lists(self) -> bool {
         matches!(self, Class::ShortLists | Class::LongLists)
@@ -77,11 +76,17 @@ impl BTree {
     ) -> PgResult<()> {
         let wanted = bytes + SPARE_BYTES;
         let has_room = || leaf.pin.read().fits(wanted);
-        let classes = classified(Node::new(&leaf.pin.read())?).fold(0, |all, (class, _)| all | class.bit());
-        let has_duplicates = classes & !Class::Unique.bit() != 0;
-        for class in [Class::Duplicates, Class::ShortLists, Class::LongLists, Class::Unique] {
-            if let Some(heap) = heap.filter(|_| classes & class.bit() != 0 && !has_room()) {
-                self.delete_bottom_up(leaf, heap, class)?;
+        let mut samples = sample_rows(leaf)?;
+        let has_duplicates =
+            Class::ALL.iter().any(|class| *class != Class::Unique && !samples[*class as usize].is_empty());
+        for class in Class::ALL {
+            let sample = std::mem::take(&mut samples[class as usize]);
+            if let Some(heap) = heap.filter(|_| !sample.is_empty() && !has_room())
+                && self.delete_bottom_up(leaf, heap, class, sample)?
+                && !has_room()
+            {
+                // What is left may be of another class now.
+                samples = sample_rows(leaf)?;
             }
         }
         if has_duplicates && !has_room() && self.deduplicates.load(Ordering::Relaxed) {
@@ -91,32 +96,25 @@ impl BTree {
     }
 
     /// Deletes the dead ones among a leaf's entries of one class, if a sample has any. So the
-    /// work is in proportion to what it gains.
-    fn delete_bottom_up(&self, leaf: &Found, heap: &Heap, class: Class) -> PgResult<()> {
-        let mut sample: Vec<Tid> = {
-            let page = leaf.pin.read();
-            let items: Vec<LeafItem<'_>> = items_of_class(Node::new(&page)?, class).collect();
-            let mut random = page.lsn().get();
-            let mut below = |count: usize| {
-                random = random.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(1);
-                (random >> 33) as usize % count
-            };
-            let pick = |part: &[LeafItem<'_>]| {
-                let item = part[below(part.len())];
-                item.tids().nth(below(item.tids().count()))
-            };
-            items.chunks(items.len().div_ceil(SAMPLES).max(1)).filter_map(pick).collect()
-        };
+    /// work is in proportion to what it gains. False if the sample has none.
+    fn delete_bottom_up(
+        &self,
+        leaf: &Found,
+        heap: &Heap,
+        class: Class,
+        mut sample: Vec<Tid>,
+    ) -> PgResult<bool> {
         let horizon = self.txns.horizon();
         heap.keep_dead(&mut sample, &horizon);
         if sample.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         let cycle = self.vacuum_cycle();
         let mut rows: Vec<Tid> =
             items_of_class(Node::new(&leaf.pin.read())?, class).flat_map(LeafItem::tids).collect();
         heap.keep_dead(&mut rows, &horizon);
-        self.delete_rows(leaf, &rows, cycle, |item| class.is_of_lists() || !item.is_list())
+        self.delete_rows(leaf, &rows, cycle, |item| class.is_of_lists() || !item.is_list())?;
+        Ok(true)
     }
 
     /// Deletes the entries of the dead ones among `rows` from the leaf of `key`, and the leaf if that empties it.
@@ -230,6 +228,26 @@ fn apply(mtr: &mut Mtr<'_>, page: Latched, edits: &Edits) {
             None => deleted += 1,
         }
     }
+}
+
+/// For each class, up to [`SAMPLES`] rows that are spread over its items.
+fn sample_rows(leaf: &Found) -> PgResult<[Vec<Tid>; Class::ALL.len()]> {
+    let page = leaf.pin.read();
+    let node = Node::new(&page)?;
+    let mut slots = Class::ALL.map(|_| Vec::with_capacity(usize::from(node.end())));
+    (FIRST..).zip(classified(node)).for_each(|(slot, (class, _))| slots[class as usize].push(slot));
+    Ok(slots.map(|slots| {
+        let mut random = page.lsn().get();
+        let mut below = |count: usize| {
+            random = random.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(1);
+            (random >> 33) as usize % count
+        };
+        let pick = |part: &[u16]| {
+            let item = node.leaf_item(part[below(part.len())]);
+            item.tids().nth(below(item.tids().count()))
+        };
+        slots.chunks(slots.len().div_ceil(SAMPLES).max(1)).filter_map(pick).collect()
+    }))
 }
 
 fn items_of_class(node: Node<'_>, class: Class) -> impl Iterator<Item = LeafItem<'_>> {
