@@ -377,6 +377,9 @@ impl<'a> Exec<'a> {
             wants_old |= trigger.tgoldtable.is_some();
             wants_new |= trigger.tgnewtable.is_some();
         }
+        if !wants_old && !wants_new {
+            return Ok(());
+        }
         let shown = |row: Cow<'_, [Datum]>| row_as(&row, &node.rules.desc, &named.desc);
         let (old, new) = self.rows_of(node, event)?;
         let (old, new) = (old.filter(|_| wants_old).map(shown), new.filter(|_| wants_new).map(shown));

@@ -47,8 +47,6 @@ pub struct Occasion<'a> {
     pub trigger: &'a PgTrigger,
     /// The table that it is on.
     pub table: &'a Relation,
-    /// `TG_TABLE_SCHEMA`.
-    pub schema: Arc<str>,
     /// `TG_OP`.
     pub event: TriggerEvent,
     /// Before a row is updated: the columns that the statement assigns.
@@ -61,6 +59,17 @@ pub struct Occasion<'a> {
     pub places: RowPlaces,
     /// The transition tables that the trigger has named: arrays of rows.
     pub tables: Vec<(Arc<str>, ColumnType, Datum)>,
+}
+
+impl Occasion<'_> {
+    /// `TG_TABLE_SCHEMA`.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn schema(&self) -> PgResult<Arc<str>> {
+        let schema = self.scope.catalog().namespace_by_oid(self.table.namespace)?;
+        Ok(schema.map_or_else(|| "".into(), |schema| schema.nspname.clone()))
+    }
 }
 
 impl Transaction<'_> {
@@ -83,8 +92,6 @@ impl Transaction<'_> {
         let row = |values: Option<&[Datum]>| record(&table, values);
         let (old, new) = (row(fired.old), row(fired.new));
         let unchanged = || Some(fired.new.or(fired.old).unwrap_or_default().to_vec());
-        let schema = scope.catalog().namespace_by_oid(table.namespace)?;
-        let schema = schema.map_or_else(|| "".into(), |schema| schema.nspname.clone());
         let mut tables = Vec::new();
         if let Some(changed) = fired.changed {
             for (name, rows) in [(&trigger.tgoldtable, &changed.old), (&trigger.tgnewtable, &changed.new)] {
@@ -100,7 +107,6 @@ impl Transaction<'_> {
             scope,
             trigger,
             table: &table,
-            schema,
             event: fired.event,
             assigned: fired.assigned,
             places: fired.places,
@@ -115,6 +121,8 @@ impl Transaction<'_> {
         if !trigger.is_row() || trigger.timing() == TriggerTiming::After {
             return Ok(unchanged());
         }
+        // A row that comes back unchanged is then no longer shared, and is not copied.
+        drop(occasion);
         match result {
             Datum::Record(record) => Ok(Some(Arc::unwrap_or_clone(record).fields.into_vec())),
             _ => Ok(None),

@@ -49,14 +49,15 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) 
             continue;
         }
         let key = key_of(&node.rules, trigger);
+        if key.is_none() && !x.wants_after_row(node, trigger, event, places)? {
+            continue;
+        }
         let columns =
             key.map(|key| if trigger.checks_foreign_key() { &key.columns } else { &key.referenced_columns });
         let (old, new) = x.rows_with(node, event, &|attno| columns.is_none_or(|all| all.contains(&attno)))?;
         let (old, new) = (old.as_deref(), new.as_deref());
         let values = match (key, change) {
-            (None, _) => x
-                .wants_after_row(node, trigger, event, places)?
-                .then(|| (old.map(<[_]>::to_vec), new.map(<[_]>::to_vec))),
+            (None, _) => Some((old.map(<[_]>::to_vec), new.map(<[_]>::to_vec))),
             (Some(key), _) if trigger.checks_foreign_key() => {
                 // The check of the version before may still be waiting, and will pass because that version is gone.
                 let unchecked =

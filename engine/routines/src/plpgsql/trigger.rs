@@ -102,7 +102,7 @@ impl Machine<'_> {
                 "tg_op" => Datum::text(occasion.event.as_str()),
                 "tg_relid" => Datum::Oid(table.oid),
                 "tg_relname" | "tg_table_name" => Datum::Text(table.name.clone()),
-                "tg_table_schema" => Datum::Text(occasion.schema.clone()),
+                "tg_table_schema" => Datum::Text(occasion.schema()?),
                 "tg_nargs" => Datum::Int4(trigger.arguments().len() as i32),
                 // Arguments are counted from 0.
                 "tg_argv" => match Vec::from_iter(trigger.arguments().into_iter().map(Datum::text)) {

@@ -167,7 +167,7 @@ fn keep_history(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> 
         "quote_literal",
         Datum::text(io::output_string(&added, old.type_oid, &fired.scope.env())?),
     )?;
-    let table = quote_qualified(Some(&fired.occasion.schema), &fired.occasion.table.name);
+    let table = quote_qualified(Some(&fired.occasion.schema()?), &fired.occasion.table.name);
     let function = fired.scope.catalog().row_by_oid(fired.occasion.trigger.tgfoid)?;
     let body = format!("BEGIN INSERT INTO {table} SELECT ({}::{table}).*; END", literal.as_str()?);
     super::deeper(fired.caller.tx, &function, || crate::plpgsql::run_inline(fired.caller, &body, true))?;
