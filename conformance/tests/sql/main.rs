@@ -2,6 +2,7 @@
 
 mod administration;
 mod beside_ddl;
+mod bulk_writes;
 mod catalog_functions;
 mod concurrency;
 mod concurrent_ddl;

@@ -279,7 +279,7 @@ pub struct OpenTable {
 impl OpenTable {
     /// How rows are put into it.
     pub fn insert_options(&self) -> InsertOptions<'_> {
-        InsertOptions { fillfactor: self.fillfactor, long_values: Some(&self.long_values) }
+        InsertOptions { fillfactor: self.fillfactor, long_values: Some(&self.long_values), appends: false }
     }
 }
 

@@ -48,6 +48,7 @@ pub use index_key::{encode_key, encode_payload};
 pub use instrument::shown_usage;
 pub use interpret::store::store_in_jsonb;
 pub use interpret::{ElementSet, apply_fast, compare_with_elements, make_array, subscript};
+pub use look_ahead::is_self_contained;
 pub use nodes::modify::{Feed, RowSource};
 pub use offload::{Offload, OffloadedRows, Supplier};
 pub use position::Updatable;

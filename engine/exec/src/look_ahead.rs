@@ -4,6 +4,7 @@
 mod rules;
 mod scans;
 
+pub use rules::is_self_contained;
 pub(crate) use rules::{has_no_subquery, is_order_free, runs_no_other_statement};
 pub(crate) use scans::add_first_scans;
 

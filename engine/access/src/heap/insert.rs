@@ -17,15 +17,23 @@ pub struct InsertOptions<'a> {
     pub long_values: Option<&'a super::LongValues>,
     /// How full insertions make a page, in percent; the rest is kept for updates.
     pub fillfactor: u8,
+    /// A row that does not fit its page begins a new one, and fills no gap in an earlier page.
+    pub appends: bool,
 }
 
 impl Default for InsertOptions<'_> {
     fn default() -> Self {
-        Self { fillfactor: 100, long_values: None }
+        Self { fillfactor: 100, long_values: None, appends: false }
     }
 }
 
 impl InsertOptions<'_> {
+    /// For new storage whose rows have to keep their order.
+    #[must_use]
+    pub fn appending(self) -> Self {
+        Self { appends: true, ..self }
+    }
+
     fn reserve_bytes(self, row_bytes: usize) -> usize {
         // A row that is longer than the fill factor allows is content with a page that is nearly empty.
         const NEARLY_EMPTY_BYTES: usize = MAX_TUPLE_BYTES - PAGE_BYTES / 64;
@@ -269,6 +277,7 @@ impl Heap {
                 };
                 target.filter(|&block| block < self.nblocks()).or_else(|| self.nblocks().checked_sub(1))
             }
+            Some(_) if options.appends => None,
             Some((block, free)) => {
                 let neighbour = self.free.record_and_find(block, free, wanted);
                 neighbour.filter(|&other| other != block && other < self.nblocks()).inspect(|&other| {

@@ -124,7 +124,7 @@ fn the_total_never_changes() {
     let (engine, volume, heap) = table();
     let txn = begin(&engine);
     // Mostly empty pages, so that there is room for the versions that held snapshots keep.
-    let sparse = InsertOptions { long_values: None, fillfactor: 10 };
+    let sparse = InsertOptions { long_values: None, fillfactor: 10, appends: false };
     let new = |id: usize| heap.insert(&txn, &mut row(id as i64, START, &"n".repeat(120)), sparse).unwrap();
     let roots = (0..ACCOUNTS).map(new).collect();
     let opened = txn.commit().unwrap();

@@ -105,7 +105,7 @@ fn a_scan_turns_round_anywhere() {
 fn fill_factor_and_size_limits() {
     let (engine, _, heap) = table();
     let txn = begin(&engine);
-    let half = InsertOptions { long_values: None, fillfactor: 50 };
+    let half = InsertOptions { long_values: None, fillfactor: 50, appends: false };
     for n in 0..100 {
         heap.insert(&txn, &mut row(n, &"f".repeat(200)), half).unwrap();
     }

@@ -86,7 +86,7 @@ pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) ->
 
 fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<Oid>) -> PgResult<Moved> {
     let old = scope.open(relation.oid)?;
-    let options = old.insert_options();
+    let options = old.insert_options().appending();
     let ddl = Ddl::new(scope.store(), &scope.path);
     let heap = scope.new_heap_for(relation.oid)?;
     let mut moved = Moved { live: 0, recently_dead: 0, old_pages: old.heap.nblocks() };

@@ -1,5 +1,6 @@
 //! When rows may be computed before their turn.
 
+use crate::context::Relations;
 use crate::exec::Exec;
 use redoubt_analyze::properties::Effect;
 use redoubt_analyze::query::CommandType;
@@ -34,7 +35,8 @@ pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
             is_sole_caller &= has_no_subquery(program) && !calls_generator(x, program)?;
         }
         // The other commands compute a row again after a concurrent update.
-        return are_calls_order_free(x, is_sole_caller && node.operation == CommandType::Insert);
+        let allows_generators = is_sole_caller && node.operation == CommandType::Insert;
+        return are_calls_order_free(plan, x.ctx.storage.relations, allows_generators);
     }
     // A loop's rows may never all be wanted. The others must not cost much, nor leave a lock or a half-filled store.
     Ok(matches!(kind, NodeKind::NestedLoop(join) if !join.params.is_empty())
@@ -46,18 +48,26 @@ pub(super) fn may_run_early(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
 
 /// Whether it makes no difference when and how often the plan's expressions are computed.
 pub(crate) fn is_order_free(x: &Exec<'_>) -> PgResult<bool> {
-    are_calls_order_free(x, false)
+    are_calls_order_free(x.plan, x.ctx.storage.relations, false)
 }
 
 /// Whether the plan changes one target, and none of its expressions can run SQL that would see the changes.
 pub(crate) fn runs_no_other_statement(x: &Exec<'_>) -> PgResult<bool> {
     let changes = x.plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::ModifyTable(_)));
-    Ok(changes.count() == 1 && are_calls_order_free(x, true)?)
+    Ok(changes.count() == 1 && are_calls_order_free(x.plan, x.ctx.storage.relations, true)?)
 }
 
-fn are_calls_order_free(x: &Exec<'_>, allows_generators: bool) -> PgResult<bool> {
+/// Whether a query changes nothing, and none of its expressions can see where its rows go.
+///
+/// # Errors
+/// Those of reading the catalogs.
+pub fn is_self_contained(plan: &Plan, relations: &dyn Relations) -> PgResult<bool> {
+    Ok(plan.read_only && are_calls_order_free(plan, relations, true)?)
+}
+
+fn are_calls_order_free(plan: &Plan, relations: &dyn Relations, allows_generators: bool) -> PgResult<bool> {
     // A trigger may change a setting, or ask for a sequence's last value.
-    let has_triggers = x.plan.nodes.iter().any(|node| match &node.kind {
+    let has_triggers = plan.nodes.iter().any(|node| match &node.kind {
         NodeKind::ModifyTable(node) => tables_of(node).any(|table| {
             table
                 .rules
@@ -67,8 +77,8 @@ fn are_calls_order_free(x: &Exec<'_>, allows_generators: bool) -> PgResult<bool>
         }),
         _ => false,
     });
-    for site in x.plan.call_sites.iter().filter(|site| site.proc_oid != 0) {
-        let Some(function) = x.ctx.storage.relations.function_properties(site.proc_oid)? else {
+    for site in plan.call_sites.iter().filter(|site| site.proc_oid != 0) {
+        let Some(function) = relations.function_properties(site.proc_oid)? else {
             return Ok(false);
         };
         let is_free = match function.effect {
@@ -84,7 +94,7 @@ fn are_calls_order_free(x: &Exec<'_>, allows_generators: bool) -> PgResult<bool>
             return Ok(false);
         }
     }
-    Ok(!x.plan.checks_domains)
+    Ok(!plan.checks_domains)
 }
 
 fn returns_users_type(site: &CallSite) -> bool {

@@ -18,7 +18,7 @@ pub const NODE: RelNode = RelNode(20_000);
 pub const HOT: UpdateOptions = UpdateOptions {
     key_changed: false,
     indexed_changed: false,
-    insert: InsertOptions { long_values: None, fillfactor: 100 },
+    insert: InsertOptions { long_values: None, fillfactor: 100, appends: false },
 };
 /// An update that changes a key.
 pub const KEY: UpdateOptions = UpdateOptions { key_changed: true, indexed_changed: true, ..HOT };

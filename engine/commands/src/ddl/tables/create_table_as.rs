@@ -7,7 +7,7 @@
 use super::storage_options::table_options;
 use crate::ddl::place_for_relation;
 use crate::ddl::views::materialized_view::create_materialized_view;
-use redoubt_access::form_tuple;
+use redoubt_access::InsertBuffer;
 use redoubt_analyze::query::ColumnType;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation};
@@ -66,12 +66,17 @@ pub fn create_table_as(
         );
     }
     let scope = StatementScope::current(tx)?;
-    let (relation, target, mut tuple) = (scope.relation(table)?, scope.open(table)?, Vec::new());
+    let (relation, target) = (scope.relation(table)?, scope.open(table)?);
+    let mut buffer = InsertBuffer::new(&target.heap, tx.txn(), target.insert_options().appending());
+    let may_gather = redoubt_exec::is_self_contained(&planned.plan, &scope)?;
     let rows = fill_from(tx, table, &planned, &values, before, explained, &mut |row| {
-        form_tuple(&relation.desc, row, &mut tuple)?;
-        target.heap.insert(tx.txn(), &mut tuple, target.insert_options())?;
+        buffer.push(&relation.desc, row)?;
+        if !may_gather {
+            buffer.flush()?;
+        }
         scope.log_row(table, None, Some(row))
     })?;
+    buffer.flush()?;
     Ok(format!("SELECT {rows}"))
 }
 

@@ -117,7 +117,7 @@ fn move_rows(
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let old = scope.open(table)?;
-    let options = old.insert_options();
+    let options = old.insert_options().appending();
     let ddl = Ddl::new(scope.store(), &scope.path);
     let heap = scope.new_heap_for(table)?;
     let (mut row, mut tuple) = (Vec::with_capacity(desc.len()), Vec::new());

@@ -120,7 +120,7 @@ fn refill(tx: Transaction<'_>, view: Oid, explained: Option<&mut Explained>) -> 
         let (old, heap, mut tuple) = (scope.open(view)?, scope.new_heap_for(view)?, Vec::new());
         let rows = fill_from(tx, view, &planned, &[], None, explained, &mut |row| {
             form_tuple(&relation.desc, row, &mut tuple)?;
-            heap.insert_frozen(tx.txn(), &mut tuple, old.insert_options()).map(drop)
+            heap.insert_frozen(tx.txn(), &mut tuple, old.insert_options().appending()).map(drop)
         })?;
         tx.txn().note_write(relation.table_id(), Write::Table)?;
         let scope = StatementScope::current(tx)?;
