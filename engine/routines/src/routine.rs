@@ -7,6 +7,7 @@ mod library_triggers;
 mod procedure;
 mod query_text;
 mod result;
+mod search_path;
 pub mod sql;
 
 pub(crate) use cache::CallShape;

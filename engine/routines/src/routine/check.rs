@@ -1,7 +1,8 @@
 //! Checking bodies in language SQL when their functions are made (`fmgr_sql_validator`).
 
 use super::result::shape_of_result;
-use super::sql::{Action, argument_names, body_path, check_result, no_rows, statements_of};
+use super::search_path::body_path;
+use super::sql::{Action, argument_names, check_result, no_rows, statements_of};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, output_types};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};

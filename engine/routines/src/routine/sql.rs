@@ -3,6 +3,7 @@
 
 use super::cache::CallShape;
 use super::result::{Shape, may_stop_early, mismatch, same_columns, shape_of_result};
+use super::search_path::{body_path, with_session_path};
 use super::{argument_types, called, deeper, has_escapes};
 use crate::caller::Caller;
 use parking_lot::Mutex;
@@ -27,7 +28,6 @@ use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
-use redoubt_version::FIRST_NORMAL_OID;
 use std::sync::Arc;
 
 const SQL_LANGUAGE: Oid = 14;
@@ -268,7 +268,7 @@ impl SqlFunction {
         if let Some((cached, output)) = ready {
             let mut scope = look()?;
             if tx.revalidate_in(&cached, &mut scope, look)? {
-                return Ok((cached.planned.plan.clone(), output, scope));
+                return Ok((cached.planned.plan.clone(), output, with_session_path(&self.row, scope)?));
             }
         }
         let mut output: Output = (Arc::new([]), Shape::Void);
@@ -288,16 +288,8 @@ impl SqlFunction {
         };
         let (planned, cached) = tx.plan_to_keep_under(look, || tx.plan_locked(look, plan))?;
         *kept.lock() = cached.map(|cached| (Arc::new(cached), output.clone()));
-        Ok((planned.plan, output, look()?))
+        Ok((planned.plan, output, with_session_path(&self.row, look()?)?))
     }
-}
-
-/// The search path of a body whose names are settled.
-pub(crate) fn body_path(row: &PgProc) -> Option<Vec<Oid>> {
-    // One that is being made has no OID yet.
-    let built_in = (1..FIRST_NORMAL_OID).contains(&row.oid);
-    let fixed = built_in || row.prosqlbody.as_deref().is_some_and(|body| !redoubt_sql::is_stored_tree(body));
-    fixed.then(|| vec![PG_CATALOG])
 }
 
 fn columns_of(query: &Query) -> Columns {
