@@ -23,6 +23,11 @@ vacuum full gathered;
 select misplaced('gathered');
 alter table gathered add token uuid default gen_random_uuid();
 select misplaced('gathered');
+begin;
+create table copied (n int, body text);
+\copy copied from program 'for n in $(seq 300); do printf "%d\t%0$((n * 211 % 997 + 1))d\n" $n 0; done'
+commit;
+select misplaced('copied'), count(*) from copied;
 -- A function sees the rows before its own, also behind a domain or an aggregate.
 create function so_far() returns bigint language plpgsql as $$ begin return (select count(*) from growing); end $$;
 create table growing as select so_far() from generate_series(1, 3);

@@ -15,15 +15,15 @@ use crate::node::PlanState;
 use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
 use crate::tally::Changes;
-use redoubt_access::{Heap, Lookups, NewEntry, Tid, TupleRef, form_tuple};
-use redoubt_buffer::{ReadAhead, RelNode};
+use redoubt_access::{Heap, InsertOptions, Lookups, NewEntry, Tid, TupleRef, form_tuple};
+use redoubt_buffer::{ReadAhead, RelKey, RelNode};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_plan::facts::{TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
 use redoubt_plan::{NodeKind, Plan, Slot, SlotSet};
-use redoubt_txn::Write;
 use redoubt_txn::progress::Param;
+use redoubt_txn::{Write, Xid};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -115,7 +115,8 @@ impl Feed {
         // A trigger's queries tell rows apart by their commands, and a foreign key's check by their transaction.
         let freezes = self.freezes
             && node.rules.relation.triggers.iter().all(|trigger| !trigger.is_for(TriggerEvent::Insert));
-        let mut batch = Batch { freezes, ..Batch::default() };
+        let mut batch =
+            Batch { freezes, appends: is_new_storage(&x, &target.table.table.heap), ..Batch::default() };
         let mut params = Vec::new();
         let formed = FormedRows::new(node, &self.columns);
         loop {
@@ -153,6 +154,12 @@ impl Feed {
     }
 }
 
+/// Whether this transaction has created or truncated the table.
+fn is_new_storage(x: &Exec<'_>, heap: &Heap) -> bool {
+    let creator = x.ctx.storage.engine.space().creator(RelKey::main(heap.node()));
+    x.ctx.storage.txn.is_own(Xid::new(creator))
+}
+
 /// Checked rows on their way into the table. The vectors are reused from batch to batch.
 #[derive(Default)]
 struct Batch {
@@ -167,6 +174,7 @@ struct Batch {
     keys: Vec<Option<Key>>,
     tids: Vec<Tid>,
     ahead: ReadAhead,
+    appends: bool,
     freezes: bool,
 }
 
@@ -271,8 +279,9 @@ impl Batch {
         let heap = target.table.table.heap.clone();
         self.tids.clear();
         let rows = &mut self.tuples[..self.rows];
+        let options = InsertOptions { appends: self.appends, ..target.insert_options() };
         let insert = if self.freezes { Heap::multi_insert_frozen } else { Heap::multi_insert };
-        insert(&heap, x.ctx.storage.txn, rows, target.insert_options(), &mut self.tids)?;
+        insert(&heap, x.ctx.storage.txn, rows, options, &mut self.tids)?;
         x.count_changes(&heap, Changes::inserted(self.rows as u64));
         // Per index: the first row that has no entry yet.
         let mut next = vec![0; node.indexes.len()];
