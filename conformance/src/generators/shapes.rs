@@ -113,11 +113,9 @@ impl Run<'_> {
                 (theirs - ours).abs() <= tolerance * theirs.abs().max(1.0)
             }
             (Agreement::PointSet(tolerance), ..) => {
-                rows(
-                    &self.both.theirs.query(&format!(
-                        "SELECT same_points(filled('{theirs}'), filled('{ours}'), {tolerance})"
-                    )),
-                ) == ["t"]
+                let same = format!("SELECT same_points(filled('{theirs}'), filled('{ours}'), {tolerance})");
+                // A comparison that timed out would count as a difference.
+                rows(&self.both.theirs.query(&format!("SET LOCAL statement_timeout = 0; {same}"))) == ["t"]
             }
             _ => false,
         }
