@@ -4,7 +4,7 @@
 \set VERBOSITY terse
 create schema s;
 create table s.page (id int primary key, rank int, body text);
-insert into s.page select i, 10 - i, repeat(md5(i::text), 200) from generate_series(1, 5) i;
+insert into s.page select i, 10 - i, repeat(md5(i::text), 300) from generate_series(1, 5) i;
 create index page_rank on s.page (rank);
 create materialized view totals as select 1 as n;
 create temp table scratch as select 1 as n;

@@ -84,7 +84,7 @@ reset role;
 select n, body = long(1) from parted;
 -- A loop keeps each row's own long value if its body asks for a rewrite of the table, whether or not that is refused.
 create table page (id int primary key, rank int, body text);
-insert into page select i, 10 - i, repeat(md5(i::text), 200) from generate_series(1, 5) i;
+insert into page select i, 10 - i, repeat(md5(i::text), 300) from generate_series(1, 5) i;
 create index page_rank on page (rank);
 create function read_pages() returns table (id int, has_own_body boolean) language plpgsql as $$
 declare
@@ -98,7 +98,7 @@ begin
       end;
     end if;
     id := found_page.id;
-    has_own_body := found_page.body = repeat(md5(found_page.id::text), 200);
+    has_own_body := found_page.body = repeat(md5(found_page.id::text), 300);
     return next;
   end loop;
 end $$;

@@ -11,7 +11,7 @@ const ROWS: &str = "
         CASE g % 30 WHEN 0 THEN 'NaN' WHEN 1 THEN '-0' ELSE (g % 21 - 10)::float8 END AS f,
         CASE g % 70 WHEN 0 THEN 'infinity' ELSE date '2000-01-01' + (g % 40 - 20) END AS d,
         timestamp '2000-01-01' + (g - 900) * interval '1 hour' AS ts, md5(g::text)::uuid AS u, nullif(g % 3, 2) = 1 AS yes,
-        repeat(chr(60 + g % 60), CASE g % 97 WHEN 0 THEN 9000 WHEN 1 THEN 200 ELSE g % 3 END)::varchar AS s,
+        repeat(chr(60 + g % 60), CASE g % 97 WHEN 0 THEN 9000 WHEN 1 THEN 200 WHEN 2 THEN 3000 ELSE g % 3 END)::varchar AS s,
         chr(97 + g % 5)::char(4) AS c, ARRAY[g] AS a FROM generate_series(1, 2000) g;
     ALTER TABLE t DROP dropped, ADD late int DEFAULT 5;
     CREATE TABLE parent (i int2, k int); CREATE TABLE child AS TABLE t; ALTER TABLE child INHERIT parent;

@@ -6,8 +6,14 @@
 //!
 //! No value has the tag 51, so the first byte tells whether stored bytes are compressed.
 
+mod reuse;
+
+pub use reuse::Reuse;
+pub(crate) use reuse::{reusable, unremembered};
+
 use redoubt_buffer::fields::u32_at;
 use redoubt_error::{PgError, PgResult, code};
+use std::borrow::Cow;
 
 const TAG: u8 = 0x51;
 const HEADER_BYTES: usize = 6;
@@ -37,9 +43,30 @@ pub(crate) fn claim_value(len: usize) -> PgResult<()> {
 }
 
 /// The value in stored bytes, compressed or not.
-pub(crate) fn expand(stored: Vec<u8>) -> PgResult<Vec<u8>> {
+pub(crate) fn expand(stored: Cow<'_, [u8]>) -> PgResult<Vec<u8>> {
+    if method_of(&stored).is_none() {
+        return Ok(stored.into_owned());
+    }
+    decompress(&stored).inspect(|value| reuse::remember(value, stored))
+}
+
+/// Whether stored bytes, compressed or not, are this value.
+pub(crate) fn holds(stored: &[u8], value: &[u8]) -> PgResult<bool> {
+    if method_of(stored).is_none() {
+        return Ok(stored == value);
+    }
+    Ok(expanded_bytes(stored) == value.len() && decompress(stored)? == value)
+}
+
+/// The length that compressed bytes claim for their value.
+pub fn expanded_bytes(compressed: &[u8]) -> usize {
+    compressed.first_chunk::<HEADER_BYTES>().map_or(0, |header| u32_at(header, 2) as usize)
+}
+
+fn decompress(stored: &[u8]) -> PgResult<Vec<u8>> {
+    let corrupt = || PgError::new(code::DATA_CORRUPTED, "compressed data is corrupt");
     let Some((header @ [TAG, method, ..], bytes)) = stored.split_first_chunk::<HEADER_BYTES>() else {
-        return Ok(stored);
+        return Err(corrupt());
     };
     let len = u32_at(header, 2) as usize;
     let value = match method {
@@ -47,9 +74,7 @@ pub(crate) fn expand(stored: Vec<u8>) -> PgResult<Vec<u8>> {
         b'l' => claim_value(len).map(|()| lz4_flex::block::decompress(bytes, len).ok())?,
         _ => claim_value(len).map(|()| pglz_decompress(bytes, len, true))?,
     };
-    value
-        .filter(|value| value.len() == len)
-        .ok_or_else(|| PgError::new(code::DATA_CORRUPTED, "compressed data is corrupt"))
+    value.filter(|value| value.len() == len).ok_or_else(corrupt)
 }
 
 // In pglz a byte of flags, lowest first, precedes every eight items. An item is a literal byte, or a copy: 12 bits of
@@ -59,14 +84,16 @@ const MIN_COPY: usize = 3;
 const LONG_COPY: usize = MIN_COPY + 0xf;
 const MAX_COPY: usize = LONG_COPY + 0xff;
 
-/// Compresses in the format pglz. Gives up on bytes whose beginning does not get shorter.
+/// Compresses in the format pglz. Gives up on bytes whose beginning has no repetition, or does not get shorter.
 pub fn pglz_compress(input: &[u8]) -> Option<Vec<u8>> {
-    const TRIAL_BYTES: usize = 2048;
+    const FIRST_COPY_BYTES: usize = 2048;
+    const TRIAL_BYTES: usize = 16 * 1024;
     const HASH_BITS: u32 = 12;
     let (mut latest, mut out, mut at) = ([0_u32; 1 << HASH_BITS], Vec::with_capacity(input.len() / 2), 0);
     while at < input.len() {
         let flags = out.len();
-        if at > TRIAL_BYTES && flags > at {
+        let is_all_literals = flags == at / 8 * 9;
+        if at > FIRST_COPY_BYTES && is_all_literals || at > TRIAL_BYTES && flags > at {
             return None;
         }
         out.push(0);

@@ -70,7 +70,7 @@ pub(crate) mod mask {
     pub(crate) const KEYS_UPDATED: u16 = 4;
     /// It replaced another version.
     pub(crate) const UPDATED: u16 = 8;
-    /// Some of its values are references to where they are.
+    /// Some of its values are references to where they are, or are compressed.
     pub(crate) const EXTERNAL: u16 = 16;
     /// Its command is a combo command id: one transaction has made and ended it.
     pub(crate) const COMBO: u16 = 32;
@@ -236,7 +236,7 @@ pub fn deform_needed(
     Ok(())
 }
 
-/// Says whether some of a row's values are references.
+/// Says whether some of a row's values are references or compressed.
 pub(crate) fn set_external(tuple: &mut [u8], external: bool) {
     let infomask = u16_at(tuple, AT_INFOMASK) & !mask::EXTERNAL | if external { mask::EXTERNAL } else { 0 };
     tuple[AT_INFOMASK..AT_INFOMASK + 2].copy_from_slice(&infomask.to_le_bytes());

@@ -14,7 +14,7 @@
 //! 10..18      int8 in 0 to 8 bytes     41 text     43 bits   45 record   47 jsonpath   48 geometry
 //! 20..24      oid in 0 to 4 bytes      49 tsvector 4a tsquery  4b range   4c multirange
 //!                                      4d an extension's type: length of its key, its bytes
-//!                                      each of 40 to 4d: length, then so many bytes
+//! 4e          a compressed value       each of 40 to 4e: length, then so many bytes
 //! 28..2c      date in 0 to 4 bytes     3c macaddr  3d macaddr8   3e inet
 //! 50          reference to a value elsewhere, 10 bytes
 //! 80..ff      text of 0 to 127 bytes
@@ -28,6 +28,7 @@ use redoubt_functions::{
     JsonbValue, RecordValue, TidValue, TimeTz, TsQuery, TsVector, TupleDesc,
 };
 
+pub(crate) mod compressed;
 pub(crate) mod filter;
 mod in_place;
 mod numeric;
@@ -77,6 +78,8 @@ const TSQUERY: u8 = 0x4a;
 const RANGE: u8 = 0x4b;
 const MULTIRANGE: u8 = 0x4c;
 const EXTENSION: u8 = 0x4d;
+/// A value that is compressed inside its row. Only a [`crate::PartialTuple`] has them.
+pub(crate) const COMPRESSED: u8 = 0x4e;
 /// A reference to a value stored elsewhere, 10 bytes. Only a [`crate::PartialTuple`] has them.
 pub(crate) const EXTERNAL: u8 = 0x50;
 const SHORT_TEXT: u8 = 0x80;

@@ -144,6 +144,7 @@ fn collect_with_long_values(
 ) -> PgResult<(usize, usize)> {
     let size = |value: &StoredValue<'_>| match value {
         StoredValue::Inline(bytes) => bytes.len(),
+        StoredValue::Compressed(form) => redoubt_access::compression::expanded_bytes(form),
         StoredValue::Unread(unread) => unread.stored_bytes as usize * ASSUMED_COMPRESSION,
     };
     let values = heap.stored_values(row)?;

@@ -134,7 +134,7 @@ impl BTree {
         let mut stored = Vec::new();
         self.visit_prefix(&chunks_of(tid), |item| stored.extend_from_slice(item.payload))?;
         let Some((digest, rest)) = stored.split_at_checked(DIGEST_BYTES) else { return Ok(None) };
-        let plain = redoubt_error::unless_transient(expand(rest.to_vec()))?.unwrap_or_default();
+        let plain = redoubt_error::unless_transient(expand(rest.into()))?.unwrap_or_default();
         Ok(plain.get(1..).filter(|key| Sha256::digest(key)[..] == *digest).map(<[u8]>::to_vec))
     }
 }

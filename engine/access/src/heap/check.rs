@@ -13,7 +13,7 @@ use crate::heap::fetch::visible_in_chain;
 use crate::heap::page::{Item, SPECIAL_BYTES, item, tuple};
 use crate::heap::visibility_map::is_all_visible;
 use crate::tuple::{Tid, TupleRef, mask};
-use crate::value::{EXTERNAL, Values};
+use crate::value::{COMPRESSED, EXTERNAL, Values};
 
 /// What to check.
 pub struct HeapCheck<'a> {
@@ -183,11 +183,11 @@ impl Heap {
 
     fn check_value(&self, row: TupleRef<'_>, value: &[u8], check: &HeapCheck<'_>) -> PgResult<()> {
         match value.first() {
-            Some(&EXTERNAL) if !row.has(mask::EXTERNAL) => {
+            Some(&(EXTERNAL | COMPRESSED)) if !row.has(mask::EXTERNAL) => {
                 Err(PgError::internal("value is external, but the tuple header says that none is"))
             }
-            Some(&EXTERNAL) if check.long_values => Values::new(&self.long_value(value)?).read().map(drop),
-            Some(&EXTERNAL) => Ok(()),
+            Some(&EXTERNAL) if !check.long_values => Ok(()),
+            Some(&(EXTERNAL | COMPRESSED)) => Values::new(&self.long_value(value)?).read().map(drop),
             _ => Values::new(value).read().map(drop),
         }
     }

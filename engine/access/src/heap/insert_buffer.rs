@@ -5,7 +5,7 @@ use redoubt_functions::{Datum, TupleDesc};
 use redoubt_page::PAGE_BYTES;
 use redoubt_txn::Txn;
 
-use crate::heap::overflow::INLINE_BYTES;
+use crate::heap::shorten::INLINE_BYTES;
 use crate::heap::{Heap, InsertOptions};
 use crate::tuple::{Tid, form_tuple};
 

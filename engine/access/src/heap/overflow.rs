@@ -12,56 +12,29 @@
 //! piece       a row version without columns: u32 block and u16 slot of the next (slot 0: none), then bytes
 //! ```
 
+use crate::census::visit_blocks;
 use crate::compression;
 use crate::heap::FetchBuf;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use redoubt_buffer::fields::{u16_at, u32_at};
-use redoubt_buffer::{Fork, RelKey};
+use redoubt_buffer::{Access, Fork, RelKey};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_page::{Op, PatchTarget};
-use redoubt_txn::{Txn, Xid};
+use redoubt_page::{Op, Page, PageId, PatchTarget};
+use redoubt_txn::{Snapshot, Txn, ViewCache, Xid, XidState};
 
 use crate::heap::free_space::STEP_BYTES;
 use crate::heap::page::{note_prunable, tuple};
 use crate::heap::{Heap, InsertOptions, MAX_TUPLE_BYTES};
 use crate::tuple::{AT_XMAX, HEADER_BYTES, Tid, TupleRef, encode_end, mask, set_external};
-use crate::value::EXTERNAL;
+use crate::value::{COMPRESSED, EXTERNAL, compressed};
 
-/// Rows up to this length keep all their values.
-pub(super) const INLINE_BYTES: usize = 4000;
-/// Shorter values stay in their row, whatever its length: a reference would not save much.
-const MIN_EXTERNAL_BYTES: usize = 64;
-const REFERENCE_BYTES: usize = 11;
+pub(super) const REFERENCE_BYTES: usize = 11;
 const NEXT_BYTES: usize = 6;
 /// A piece fills a page but for one step of the free-space map, which rounds down: else it would never find an empty
 /// page again.
 const PIECE_BYTES: usize = MAX_TUPLE_BYTES - HEADER_BYTES - NEXT_BYTES - STEP_BYTES;
-
-/// How a table wants its long values stored.
-#[derive(Clone, Debug)]
-pub struct LongValues {
-    /// `attstorage` and `attcompression` of each column.
-    pub columns: Arc<[(char, char)]>,
-    /// The compression method of columns that name none.
-    pub default_method: char,
-    /// `toast_tuple_target`: how short a long row is to become.
-    pub target_bytes: Option<usize>,
-}
-
-impl LongValues {
-    /// The length of row above which a column's value leaves it, and the method that compresses it then.
-    fn rule(&self, column: usize) -> (usize, Option<char>) {
-        let (storage, method) = self.columns.get(column).copied().unwrap_or(('x', '\0'));
-        let target = if matches!(storage, 'p' | 'm') {
-            MAX_TUPLE_BYTES
-        } else {
-            self.target_bytes.unwrap_or(INLINE_BYTES)
-        };
-        let method = if method == '\0' { self.default_method } else { method };
-        (target.min(MAX_TUPLE_BYTES), matches!(storage, 'x' | 'm').then_some(method))
-    }
-}
 
 /// Where a value's pieces are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,17 +61,6 @@ impl Reference {
     }
 }
 
-/// A row made to fit, with what has to be ended along with the version it replaces, or with itself if it is not
-/// stored after all.
-pub(super) struct Shortened {
-    /// The row with references; nothing when it is stored as it came.
-    pub(super) row: Option<Vec<u8>>,
-    /// Values stored for it.
-    pub(super) made: Vec<Reference>,
-    /// Values of the version it replaces that it does not refer to.
-    pub(super) left_behind: Vec<Reference>,
-}
-
 impl Heap {
     /// The method that a value of a row version is compressed by. Columns are counted from 0.
     ///
@@ -109,8 +71,8 @@ impl Heap {
         if !self.fetch_short(tid, &mut row)? {
             return Ok(None);
         }
-        let found = references(row.bytes())?.into_iter().find(|(at, _)| *at == column);
-        found.map_or(Ok(None), |(_, reference)| Ok(compression::method_of(&self.load(reference)?)))
+        let Some(value) = raw_values(row.bytes())?.get(column).copied() else { return Ok(None) };
+        Ok(self.stored_form(value)?.and_then(|stored| compression::method_of(&stored)))
     }
 
     /// How many blocks the long values take.
@@ -121,69 +83,43 @@ impl Heap {
         Ok(self.overflow()?.map_or(0, |overflow| overflow.nblocks()))
     }
 
-    /// Moves the longest values of a row elsewhere until it is short enough. `old` is the version that it replaces,
-    /// whose stored values are used again where they are the same.
-    pub(super) fn shorten(
-        &self,
-        txn: &Txn,
-        row: &[u8],
-        old: Option<&[u8]>,
-        wanted: Option<&LongValues>,
-    ) -> PgResult<Shortened> {
-        let mut result = Shortened { row: None, made: Vec::new(), left_behind: Vec::new() };
-        if old.is_none()
-            && row.len() <= INLINE_BYTES
-            && TupleRef::new(row).is_some_and(|row| !row.has(mask::EXTERNAL))
-        {
-            return Ok(result);
-        }
-        let mut old_references = old.map(references).transpose()?.unwrap_or_default();
-        for passed in references(row)? {
-            let at = old_references.iter().position(|old| *old == passed);
-            old_references.remove(at.expect("a new row has only references of the version that it replaces"));
-        }
-        if row.len() > INLINE_BYTES && !self.is_overflow {
-            let values = raw_values(row)?;
-            let mut len = row.len();
-            let mut by_length: Vec<usize> = (0..values.len()).collect();
-            let rule = |at| wanted.map_or((INLINE_BYTES, None), |wanted| wanted.rule(at));
-            by_length.sort_by_key(|&at| (rule(at).0, std::cmp::Reverse(values[at].len())));
-            let mut replaced: Vec<Option<Reference>> = vec![None; values.len()];
-            for at in by_length {
-                let (target, method) = rule(at);
-                if len <= target || values[at].len() < MIN_EXTERNAL_BYTES {
-                    continue;
-                }
-                let reference = match self.same_value(&old_references, at, values[at])? {
-                    Some(reference) => reference,
-                    None => {
-                        let compressed = method.and_then(|method| compression::compress(values[at], method));
-                        let made = self.store(txn, compressed.as_deref().unwrap_or(values[at]))?;
-                        result.made.push(made);
-                        made
+    /// Checks that each piece of a long value leads to its next. If it `waits` for the transactions that have
+    /// changed pieces, their values are checked too.
+    ///
+    /// # Errors
+    /// `XX001` for a broken link; those of waiting and of reading pages.
+    pub fn verify_pieces(&self, txn: &Txn, waits: bool) -> PgResult<()> {
+        let Some(overflow) = self.overflow()? else { return Ok(()) };
+        visit_blocks(&self.space, &overflow.main, 0..overflow.nblocks(), Access::Once, |block, page| {
+            for piece in (1..=page.slot_count()).filter_map(|slot| tuple(page, slot)) {
+                for xid in [piece.xmin(), piece.xmax()].into_iter().filter(|xid| waits && xid.is_valid()) {
+                    if matches!(self.retry(|| txn.state_of(xid))?, XidState::Running(_)) && !txn.is_own(xid) {
+                        txn.wait_for(xid)?;
                     }
-                };
-                replaced[at] = Some(reference);
-                len = len - values[at].len() + REFERENCE_BYTES;
+                }
             }
-            result.row = Some(with_references(row, &values, &replaced));
-            let kept = |reference: &Reference| replaced.contains(&Some(*reference));
-            result.left_behind =
-                old_references.iter().map(|&(_, old)| old).filter(|old| !kept(old)).collect();
-        } else {
-            result.left_behind = old_references.into_iter().map(|(_, old)| old).collect();
+            overflow.verify_links(block, &txn.latest_snapshot()?)
+        })
+    }
+
+    /// The block is read after the snapshot was taken, which keeps the successors of the pieces that it sees.
+    fn verify_links(&self, block: u32, snapshot: &Snapshot) -> PgResult<()> {
+        let (mut page, mut cache) = (Page::absent(PageId::new(0)), ViewCache::default());
+        page.copy_from(&self.pin_for(block, Access::Once)?.read());
+        for piece in (1..=page.slot_count()).filter_map(|slot| tuple(&page, slot)) {
+            let next = next_of(piece)?;
+            if next.is_valid() && self.retry(|| snapshot.sees(&piece.stamps(), &mut cache))? {
+                let pin = self.pin_for(next.block, Access::Once)?;
+                let maker = tuple(&pin.read(), next.slot).map(TupleRef::xmin);
+                if maker != Some(piece.xmin()) {
+                    return Err(missing_piece());
+                }
+            }
         }
-        Ok(result)
+        Ok(())
     }
 
-    /// The reference of the old version's column `at`, if what it refers to is `value`.
-    fn same_value(&self, old: &[(usize, Reference)], at: usize, value: &[u8]) -> PgResult<Option<Reference>> {
-        let Some(&(_, reference)) = old.iter().find(|(column, _)| *column == at) else { return Ok(None) };
-        let is_same = reference.len <= value.len() && compression::expand(self.load(reference)?)? == value;
-        Ok(is_same.then_some(reference))
-    }
-
-    /// Replaces the references in a row by what they refer to. Not to be called under a latch.
+    /// Replaces the references and compressed values in a row by plain ones. Not to be called under a latch.
     pub(super) fn complete(&self, row: &mut Vec<u8>) -> PgResult<()> {
         let is_short = TupleRef::new(row).is_none_or(|row| !row.has(mask::EXTERNAL));
         if is_short {
@@ -196,14 +132,11 @@ impl Heap {
     pub(super) fn resolve(&self, row: &[u8], is_wanted: &dyn Fn(usize) -> bool) -> PgResult<Vec<u8>> {
         let (mut whole, mut has_references) = (row[..HEADER_BYTES].to_vec(), false);
         for (column, value) in raw_values(row)?.into_iter().enumerate() {
-            match Reference::decode(value) {
-                Some(reference) if is_wanted(column) => {
-                    whole.extend(compression::expand(self.load(reference)?)?)
-                }
-                unwanted => {
-                    has_references |= unwanted.is_some();
-                    whole.extend_from_slice(value);
-                }
+            if is_indirect(value) && is_wanted(column) {
+                whole.extend(self.long_value(value)?);
+            } else {
+                has_references |= is_indirect(value);
+                whole.extend_from_slice(value);
             }
         }
         set_external(&mut whole, has_references);
@@ -243,7 +176,7 @@ impl Heap {
     }
 
     /// Stores a value's bytes, last piece first, so that each knows the next.
-    fn store(&self, txn: &Txn, value: &[u8]) -> PgResult<Reference> {
+    pub(super) fn store(&self, txn: &Txn, value: &[u8]) -> PgResult<Reference> {
         let overflow = self.overflow_or_create()?;
         if u32::try_from(value.len()).is_err() {
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "value is too long to be stored"));
@@ -261,9 +194,17 @@ impl Heap {
         Ok(Reference { len: value.len(), first: next })
     }
 
-    /// The stored value that a reference leads to.
-    pub(super) fn long_value(&self, reference: &[u8]) -> PgResult<Vec<u8>> {
-        compression::expand(self.load(Reference::decode(reference).ok_or_else(missing_piece)?)?)
+    /// The value that a reference or a compressed value stands for.
+    pub(super) fn long_value(&self, value: &[u8]) -> PgResult<Vec<u8>> {
+        compression::expand(self.stored_form(value)?.ok_or_else(missing_piece)?)
+    }
+
+    /// The same before it is expanded. Nothing for a plain value.
+    pub(super) fn stored_form<'a>(&self, value: &'a [u8]) -> PgResult<Option<Cow<'a, [u8]>>> {
+        match Reference::decode(value) {
+            Some(reference) => Ok(Some(self.load(reference)?.into())),
+            None => Ok(compressed::decode(value).map(Cow::Borrowed)),
+        }
     }
 
     /// Puts a value's pieces together.
@@ -324,7 +265,7 @@ impl Heap {
 }
 
 /// The references in a row, with their columns.
-fn references(row: &[u8]) -> PgResult<Vec<(usize, Reference)>> {
+pub(super) fn references(row: &[u8]) -> PgResult<Vec<(usize, Reference)>> {
     let Some(row) = TupleRef::new(row).filter(|row| row.has(mask::EXTERNAL)) else { return Ok(Vec::new()) };
     let (mut values, mut found) = (row.values(), Vec::new());
     for column in 0..row.natts() {
@@ -338,24 +279,15 @@ pub(super) fn references_of(row: TupleRef<'_>) -> PgResult<Vec<Reference>> {
     Ok(references(row.bytes())?.into_iter().map(|(_, reference)| reference).collect())
 }
 
-fn raw_values(row: &[u8]) -> PgResult<Vec<&[u8]>> {
+pub(super) fn raw_values(row: &[u8]) -> PgResult<Vec<&[u8]>> {
     let tuple = TupleRef::new(row).ok_or_else(missing_piece)?;
     let mut values = tuple.values();
     (0..tuple.natts()).map(|_| values.raw()).collect()
 }
 
-fn with_references(row: &[u8], values: &[&[u8]], replaced: &[Option<Reference>]) -> Vec<u8> {
-    let mut short = row[..HEADER_BYTES].to_vec();
-    for (value, reference) in values.iter().zip(replaced) {
-        match reference {
-            Some(reference) => short.extend_from_slice(&reference.encode()),
-            None => short.extend_from_slice(value),
-        }
-    }
-    if replaced.iter().any(Option::is_some) {
-        set_external(&mut short, true);
-    }
-    short
+/// Whether a row's value is a reference, or compressed.
+pub(super) fn is_indirect(value: &[u8]) -> bool {
+    matches!(value, [EXTERNAL | COMPRESSED, ..])
 }
 
 fn next_of(piece: TupleRef<'_>) -> PgResult<Tid> {

@@ -13,9 +13,9 @@ use crate::compression;
 use crate::heap::overflow::Reference;
 use crate::heap::{FetchBuf, Heap};
 use crate::tuple::{Tid, TupleRef, append_value, begin_tuple, mask, set_external};
-use crate::value::{self, Values};
+use crate::value::{self, Values, compressed};
 
-/// A row version with references in the places of some long values.
+/// A row version with references or compressed bytes in the places of some long values.
 #[derive(Clone, Copy, Debug)]
 pub struct PartialTuple<'a>(TupleRef<'a>);
 
@@ -24,6 +24,8 @@ pub struct PartialTuple<'a>(TupleRef<'a>);
 pub enum StoredValue<'a> {
     /// Its bytes, for [`Values`].
     Inline(&'a [u8]),
+    /// Its bytes, compressed.
+    Compressed(&'a [u8]),
     /// Where they are.
     Unread(UnreadValue),
 }
@@ -66,6 +68,12 @@ impl<'a> PartialTuple<'a> {
             if !is_marked || stored == Some(bytes) {
                 continue;
             }
+            if let Some(form) = stored.and_then(compressed::decode) {
+                if !compression::holds(form, bytes)? {
+                    return Ok(false);
+                }
+                continue;
+            }
             let old = match stored {
                 None => attr.missing.clone().unwrap_or(Datum::Null),
                 // A value of an earlier type has another tag.
@@ -101,7 +109,7 @@ impl Heap {
             Some(Reference { len, first: Tid { block, slot } }) => {
                 StoredValue::Unread(UnreadValue { storage, stored_bytes: len as u32, block, slot })
             }
-            None => StoredValue::Inline(bytes),
+            None => compressed::decode(bytes).map_or(StoredValue::Inline(bytes), StoredValue::Compressed),
         };
         (0..row.0.natts()).map(|_| values.raw().map(classify)).collect()
     }
@@ -113,8 +121,9 @@ impl Heap {
     pub fn bytes_of<'a>(&self, value: StoredValue<'a>) -> PgResult<Cow<'a, [u8]>> {
         match value {
             StoredValue::Inline(bytes) => Ok(bytes.into()),
+            StoredValue::Compressed(form) => Ok(compression::expand(form.into())?.into()),
             StoredValue::Unread(unread) => {
-                Ok(compression::expand(self.load(self.reference_to(unread)?)?)?.into())
+                Ok(compression::expand(self.load(self.reference_to(unread)?)?.into())?.into())
             }
         }
     }
@@ -139,7 +148,7 @@ impl Heap {
         let found = self.fetch_short(tid, buf)?;
         if found && buf.tuple().whole().is_none() {
             let row = buf.bytes_mut();
-            *row = self.resolve(row, &is_wanted)?;
+            *row = compression::unremembered(|| self.resolve(row, &is_wanted))?;
         }
         Ok(found)
     }

@@ -12,9 +12,9 @@ use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
 use crate::heap::insert::{InsertOptions, OP_BYTES, check_size};
 use crate::heap::modify::{RowQueue, Stop, TmResult, check, no_such_row};
-use crate::heap::overflow::INLINE_BYTES;
 use crate::heap::page::{free_slot, has_room, note_prunable, prune_hint, tuple};
 use crate::heap::prune::{MAX_SPARE_PERCENT, PRUNING_BYTES, Pruning, is_worthwhile, spare_bytes};
+use crate::heap::shorten::INLINE_BYTES;
 use crate::heap::visibility_map::ChangeTarget;
 use crate::tuple::{AT_XMAX, Tid, encode_end, mask, stamp_new};
 

@@ -147,7 +147,7 @@ impl<'a> Values<'a> {
         for _ in 0..count {
             let bytes = match (self.rest.first().map_or(0, |tag| STORED_BYTES[usize::from(*tag)]), self.rest)
             {
-                (0, [NUMERIC..=EXTENSION, length @ ..0x80, ..]) => 2 + usize::from(*length),
+                (0, [NUMERIC..=COMPRESSED, length @ ..0x80, ..]) => 2 + usize::from(*length),
                 (0, rest) => counted_bytes(rest)?,
                 (bytes, _) => usize::from(bytes),
             };
@@ -161,7 +161,7 @@ impl<'a> Values<'a> {
 #[inline(never)]
 fn counted_bytes(stored: &[u8]) -> PgResult<usize> {
     let mut values = Values::new(stored);
-    let NUMERIC..=EXTENSION = values.byte()? else { return Err(damaged("unknown tag")) };
+    let NUMERIC..=COMPRESSED = values.byte()? else { return Err(damaged("unknown tag")) };
     values.long().map(|_| stored.len() - values.rest.len())
 }
 

@@ -252,6 +252,7 @@ impl Node for ModifyTableState {
                 kept.begin_run(x, node);
             }
         }
+        let _reuse = redoubt_access::compression::Reuse::begin();
         let found = self.next_changed(x, node)?;
         if !found {
             x.end_statement_part(node);

@@ -68,6 +68,7 @@ pub fn create_table_as(
     let scope = StatementScope::current(tx)?;
     let (relation, target) = (scope.relation(table)?, scope.open(table)?);
     let mut buffer = InsertBuffer::new(&target.heap, tx.txn(), target.insert_options().appending());
+    let _reuse = redoubt_access::compression::Reuse::begin();
     let may_gather = redoubt_exec::is_self_contained(&planned.plan, &scope)?;
     let rows = fill_from(tx, table, &planned, &values, before, explained, &mut |row| {
         buffer.push(&relation.desc, row)?;

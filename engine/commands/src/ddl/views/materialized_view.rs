@@ -118,6 +118,7 @@ fn refill(tx: Transaction<'_>, view: Oid, explained: Option<&mut Explained>) -> 
         let planned = plan_of_view(tx, &relation)?;
         let scope = StatementScope::current(tx)?;
         let (old, heap, mut tuple) = (scope.open(view)?, scope.new_heap_for(view)?, Vec::new());
+        let _reuse = redoubt_access::compression::Reuse::begin();
         let rows = fill_from(tx, view, &planned, &[], None, explained, &mut |row| {
             form_tuple(&relation.desc, row, &mut tuple)?;
             heap.insert_frozen(tx.txn(), &mut tuple, old.insert_options().appending()).map(drop)

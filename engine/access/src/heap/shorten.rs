@@ -1,0 +1,187 @@
+//! Making a long row short: its values are compressed, and then moved to the overflow fork, the longest first.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use redoubt_error::PgResult;
+use redoubt_page::PAGE_BYTES;
+use redoubt_txn::Txn;
+
+use crate::compression;
+use crate::heap::overflow::{REFERENCE_BYTES, Reference, is_indirect, raw_values, references};
+use crate::heap::{Heap, MAX_TUPLE_BYTES};
+use crate::tuple::{HEADER_BYTES, TupleRef, mask, set_external};
+use crate::value::compressed;
+
+/// Rows up to this length are stored as they are: four fit a page, as in PostgreSQL.
+pub(super) const INLINE_BYTES: usize = 2032;
+/// The target without [`LongValues`]. Catalogs' rows may be overwritten in place, so they stay whole for longer.
+const CATALOG_TARGET_BYTES: usize = 4000;
+/// Shorter values stay as they are, whatever their row's length: little would be saved.
+const MIN_VALUE_BYTES: usize = 64;
+/// A longer value leaves its row however well it compresses, so that scans and updates can leave it unread.
+const MAX_EXPANDED_BYTES: usize = PAGE_BYTES;
+
+/// How a table wants its long values stored.
+#[derive(Clone, Debug)]
+pub struct LongValues {
+    /// `attstorage` and `attcompression` of each column.
+    pub columns: Arc<[(char, char)]>,
+    /// The compression method of columns that name none.
+    pub default_method: char,
+    /// `toast_tuple_target`: how short a long row is to become.
+    pub target_bytes: Option<usize>,
+}
+
+impl LongValues {
+    /// Whether a column's values stay in any row that fits a page, and the method that compresses them.
+    fn rule(&self, column: usize) -> (bool, Option<char>) {
+        let (storage, method) = self.columns.get(column).copied().unwrap_or(('x', '\0'));
+        let method = if method == '\0' { self.default_method } else { method };
+        (matches!(storage, 'p' | 'm'), matches!(storage, 'x' | 'm').then_some(method))
+    }
+}
+
+/// A row made to fit, with what has to be ended along with the version it replaces, or with itself if it is not
+/// stored after all.
+#[derive(Default)]
+pub(super) struct Shortened {
+    /// The row with references and compressed values; nothing when it is stored as it came.
+    pub(super) row: Option<Vec<u8>>,
+    /// Values stored for it.
+    pub(super) made: Vec<Reference>,
+    /// Values of the version it replaces that it does not refer to.
+    pub(super) left_behind: Vec<Reference>,
+}
+
+impl Heap {
+    /// `old` is the version that the row replaces, whose stored values are used again where they are the same.
+    #[inline]
+    pub(super) fn shorten(
+        &self,
+        txn: &Txn,
+        row: &[u8],
+        old: Option<&[u8]>,
+        wanted: Option<&LongValues>,
+    ) -> PgResult<Shortened> {
+        let is_plain = old.is_none()
+            && row.len() <= INLINE_BYTES
+            && TupleRef::new(row).is_some_and(|row| !row.has(mask::EXTERNAL));
+        if is_plain || self.is_overflow {
+            return Ok(Shortened::default());
+        }
+        self.shorten_long(txn, row, old, wanted)
+    }
+
+    #[inline(never)]
+    fn shorten_long(
+        &self,
+        txn: &Txn,
+        row: &[u8],
+        old: Option<&[u8]>,
+        wanted: Option<&LongValues>,
+    ) -> PgResult<Shortened> {
+        let old_references = old.map(references).transpose()?.unwrap_or_default();
+        let is_passed_on = references(row)?.iter().all(|passed| old_references.contains(passed));
+        assert!(is_passed_on, "a new row has only references of the version that it replaces");
+        let mut result = Shortened::default();
+        if row.len() > INLINE_BYTES {
+            let values = raw_values(row)?.into_iter().map(Cow::Borrowed).collect();
+            let old = old.map(raw_values).transpose()?.unwrap_or_default();
+            let mut draft = Draft { heap: self, txn, values, old, bytes: row.len(), made: Vec::new() };
+            draft.shorten(wanted)?;
+            result.row = (draft.bytes < row.len()).then(|| draft.to_row(&row[..HEADER_BYTES]));
+            result.made = draft.made;
+        }
+        let kept = references(result.row.as_deref().unwrap_or(row))?;
+        result.left_behind =
+            old_references.into_iter().filter(|old| !kept.contains(old)).map(|(_, old)| old).collect();
+        Ok(result)
+    }
+}
+
+/// A row on its way to being short. Every change makes it shorter.
+struct Draft<'a> {
+    heap: &'a Heap,
+    txn: &'a Txn,
+    values: Vec<Cow<'a, [u8]>>,
+    /// The values of the version that it replaces.
+    old: Vec<&'a [u8]>,
+    bytes: usize,
+    made: Vec<Reference>,
+}
+
+impl<'a> Draft<'a> {
+    fn shorten(&mut self, wanted: Option<&LongValues>) -> PgResult<()> {
+        let rule = |at: usize| wanted.map_or((false, None), |wanted| wanted.rule(at));
+        let target =
+            wanted.map_or(CATALOG_TARGET_BYTES, |wanted| wanted.target_bytes.unwrap_or(INLINE_BYTES));
+        let target = target.min(MAX_TUPLE_BYTES);
+        for (stays, limit) in [(false, target), (true, MAX_TUPLE_BYTES)] {
+            let mut columns = Vec::from_iter(0..self.values.len());
+            columns.retain(|&at| self.values[at].len() >= MIN_VALUE_BYTES && rule(at).0 == stays);
+            columns.sort_by_key(|&at| Reverse(self.values[at].len()));
+            for &at in &columns {
+                if self.bytes <= target {
+                    return Ok(());
+                }
+                let is_huge = !stays && self.values[at].len() > MAX_EXPANDED_BYTES;
+                self.compress(at, rule(at).1)?;
+                // It has to leave anyway, and then the others may not need compressing.
+                if is_huge || self.values[at].len() > limit {
+                    self.move_out(at)?;
+                }
+            }
+            columns.sort_by_key(|&at| Reverse(self.values[at].len()));
+            for at in columns {
+                if self.bytes > limit {
+                    self.move_out(at)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a value the form that it was read in, or that the old version has for it, or else compresses it.
+    fn compress(&mut self, at: usize, method: Option<char>) -> PgResult<()> {
+        let (value, old) = (&*self.values[at], self.old.get(at).copied().unwrap_or_default());
+        let is_longer = Reference::decode(old).is_some_and(|reference| reference.len > value.len());
+        let own = if is_longer { None } else { self.heap.stored_form(old)? };
+        let read = method.map_or(Ok(None), |method| compression::reusable(value, own.as_deref(), method))?;
+        let is_unchanged = match (own.as_deref(), read.as_deref()) {
+            (Some(own), Some(read)) => own == read,
+            (Some(own), None) => compression::holds(own, value)?,
+            (None, _) => false,
+        };
+        if is_unchanged {
+            self.replace(at, old.into());
+        } else if let Some(form) = read.or_else(|| compression::compress(value, method?)) {
+            self.replace(at, compressed::encode(&form).into());
+        }
+        Ok(())
+    }
+
+    fn move_out(&mut self, at: usize) -> PgResult<()> {
+        let value = &*self.values[at];
+        if value.len() > REFERENCE_BYTES {
+            let reference = self.heap.store(self.txn, compressed::decode(value).unwrap_or(value))?;
+            self.made.push(reference);
+            self.replace(at, reference.encode().to_vec().into());
+        }
+        Ok(())
+    }
+
+    fn replace(&mut self, at: usize, value: Cow<'a, [u8]>) {
+        self.bytes = self.bytes - self.values[at].len() + value.len();
+        self.values[at] = value;
+    }
+
+    fn to_row(&self, header: &[u8]) -> Vec<u8> {
+        let mut row = Vec::with_capacity(self.bytes);
+        row.extend_from_slice(header);
+        self.values.iter().for_each(|value| row.extend_from_slice(value));
+        set_external(&mut row, self.values.iter().any(|value| is_indirect(value)));
+        row
+    }
+}
