@@ -57,7 +57,7 @@ fn orders_that_keys_cannot_have_are_refused() {
     for sql in [
         "CREATE INDEX ON t (n back_ops)",
         "CREATE INDEX ON t (two)",
-        "CREATE TABLE p (n int) PARTITION BY RANGE (n back_ops)",
+        "CREATE TYPE back_span AS RANGE (subtype = int, subtype_opclass = back_ops)",
         "CREATE OPERATOR CLASS one_ops DEFAULT FOR TYPE json USING hash AS FUNCTION 1 one",
         "CREATE TYPE span AS RANGE (subtype = text, collation = \"de-x-icu\")",
         "CREATE COLLATION greek_first (provider = icu, locale = 'und-u-kr-grek')",

@@ -68,6 +68,6 @@ pub use system::{SystemCatalog, SystemIndex, is_system_relation, system_catalog,
 pub use trigger::{TriggerEvent, TriggerTiming};
 pub use version::postgres_version;
 pub use view::{
-    BTREE, Catalog, CatalogState, CatalogView, Dependencies, GIST, HASH, RdsRole, Recording, SPGIST,
-    SessionCatalog, SortOperators, Type,
+    BTREE, BorrowedOrder, Catalog, CatalogState, CatalogView, Dependencies, GIST, HASH, RdsRole, Recording,
+    SPGIST, SessionCatalog, SortOperators, Type,
 };

@@ -1,6 +1,7 @@
 //! The catalogs as one statement sees them.
 
 mod access;
+mod class_order;
 mod cluster;
 mod collations;
 mod dependencies;
@@ -15,6 +16,7 @@ mod text_search;
 mod types;
 
 pub use access::{BTREE, GIST, HASH, SPGIST, SortOperators};
+pub use class_order::BorrowedOrder;
 pub use dependencies::{Dependencies, Recording};
 pub use rds_roles::RdsRole;
 pub use types::Type;

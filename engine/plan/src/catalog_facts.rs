@@ -214,33 +214,6 @@ impl<'a> CatalogFacts<'a> {
         Ok(functions.into())
     }
 
-    /// The operators of the exclusion constraint that an index enforces, if it does.
-    fn exclusion_operators(&self, relation: &Relation, index: &Index) -> PgResult<Vec<ExclusionOperator>> {
-        if !index.row.indisexclusion {
-            return Ok(Vec::new());
-        }
-        let operators = relation.exclusion_operators(index.oid).unwrap_or_default();
-        if operators.len() != index.key_columns {
-            let message = format!("index \"{}\" lacks the operators of its constraint", index.name);
-            return Err(PgError::internal(message));
-        }
-        let columns = index.columns.iter().zip(operators);
-        columns
-            .map(|(column, &oid)| {
-                let lost = || PgError::internal(format!("cache lookup failed for operator {oid}"));
-                let operator = self.view.operator_by_oid(oid)?.ok_or_else(lost)?;
-                let member = self.view.strategy_in_family(oid, column.opfamily)?.ok_or_else(lost)?;
-                let (symbol, _) = self.symbol(operator.oprcode)?;
-                let function = self.host.function(&symbol).map(|function| (function, operator.oprcode));
-                Ok(ExclusionOperator {
-                    strategy: self.is_searchable(&member)?.then_some(member.amopstrategy),
-                    function: function.ok_or_else(|| PgError::unsupported(format!("function {symbol}")))?,
-                    type_oid: column.type_oid,
-                })
-            })
-            .collect()
-    }
-
     /// An index as the planner and DML know it.
     fn index_facts(&self, relation: &Relation, index: &Index) -> PgResult<IndexFacts> {
         let shape = self.shape(relation);
@@ -270,16 +243,17 @@ impl<'a> CatalogFacts<'a> {
                 self.env.notice(warning);
                 is_current = false;
             }
+            let (family, is_reversed) = self.key_family(index.method, column)?;
             columns.push(IndexColumn {
                 collator,
                 attno: column.attnum,
                 expr,
                 text: text.map(Arc::from),
                 type_oid: column.type_oid,
-                family: column.opfamily,
+                family,
                 class_type: column.input_type,
                 collation: column.collation,
-                descending: column.descending,
+                descending: column.descending != is_reversed,
                 nulls_first: column.nulls_first,
             });
         }
@@ -480,6 +454,10 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
                 right_type: row.amoprighttype,
             })
             .collect())
+    }
+
+    fn user_comparison(&self, family: Oid, type_oid: Oid) -> PgResult<Option<SupportFunction>> {
+        self.view.user_comparison(family, type_oid)?.map(|oid| self.support_function(oid)).transpose()
     }
 
     fn strategy(&self, operator: Oid, family: Oid) -> PgResult<Option<i16>> {

@@ -503,6 +503,11 @@ pub trait PlanCatalog {
     fn operator(&self, oid: Oid) -> PgResult<Option<Arc<OperatorFacts>>>;
     /// The B-tree families that an operator belongs to.
     fn btree_members(&self, operator: Oid) -> PgResult<Vec<BtreeMember>>;
+
+    /// The function by which a B-tree family compares values of a type, if it is a user's.
+    fn user_comparison(&self, _family: Oid, _type_oid: Oid) -> PgResult<Option<SupportFunction>> {
+        Ok(None)
+    }
     /// All B-tree families of an operator, also that of `*=`, which joins cannot use.
     fn btree_families(&self, operator: Oid) -> PgResult<Vec<Oid>>;
     /// An operator's strategy in an index's operator family, whatever the access method; none if it is no member, or one that no index can serve.

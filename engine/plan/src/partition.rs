@@ -1,6 +1,10 @@
 //! How partitioned tables are cut: their keys, the bounds of partitions, and which one a row belongs to
 //! (PostgreSQL's src/backend/partitioning/partbounds.c).
 
+mod user_order;
+
+pub use user_order::UserOrder;
+
 use redoubt_analyze::query::Expr;
 use redoubt_functions::collation::{Collator, ValueOrder};
 use redoubt_functions::{Datum, Oid};
@@ -68,12 +72,15 @@ pub struct PartitionColumn {
     pub class_type: Oid,
     /// The order of its strings, unless it is that of code points.
     pub collator: Option<&'static Collator>,
+    /// What orders its values in the place of [`PartitionColumn::order`].
+    pub user_order: Option<UserOrder>,
 }
 
 impl PartitionColumn {
     /// Whether stored rows lie where the values that a query computes and compares would put them.
     pub(crate) fn tells_partition(&self, env: &dyn redoubt_functions::Env) -> redoubt_error::PgResult<bool> {
-        Ok(!redoubt_functions::collation::nests_loose_domain(env, self.type_oid)?
+        Ok(self.user_order.is_none()
+            && !redoubt_functions::collation::nests_loose_domain(env, self.type_oid)?
             && !redoubt_analyze::properties::has_varying_cast(&self.expr, env)?)
     }
 
@@ -188,6 +195,8 @@ pub struct PartitionTable {
     order: Vec<usize>,
     /// Per partition: its place in `order`.
     ranks: Vec<usize>,
+    /// The columns for which it holds ranks and not values.
+    user_ranks: Vec<user_order::Ranks>,
 }
 
 impl PartitionTable {
@@ -207,6 +216,7 @@ impl PartitionTable {
             default: None,
             order: Vec::new(),
             ranks: vec![usize::MAX; bounds.len()],
+            user_ranks: Vec::new(),
         };
         let mut hashes: Vec<(i32, i32, usize)> = Vec::new();
         for (at, bound) in bounds.iter().enumerate() {

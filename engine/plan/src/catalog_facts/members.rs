@@ -5,11 +5,11 @@
 //! one, which came with the server or with an extension: the same function under the same number, for the same code.
 
 use super::CatalogFacts;
-use crate::facts::PlanCatalog;
+use crate::facts::{ExclusionOperator, PlanCatalog, SupportFunction};
 use crate::prune::EQUAL;
 use redoubt_catalog::rows::PgAmop;
-use redoubt_catalog::{BLOOM, BTREE, GIN, HASH, IndexMethod};
-use redoubt_error::PgResult;
+use redoubt_catalog::{BLOOM, BTREE, GIN, HASH, Index, IndexMethod, Relation};
+use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
 use std::sync::Arc;
@@ -47,6 +47,53 @@ impl CatalogFacts<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// The family in whose order an index column's keys lie, and whether its class reverses that.
+    pub(super) fn key_family(
+        &self,
+        method: Oid,
+        column: &redoubt_catalog::IndexColumn,
+    ) -> PgResult<(Oid, bool)> {
+        let is_users = method == BTREE && !is_built_in(column.opclass);
+        let order =
+            if is_users { self.view.borrowed_order(column.opfamily, column.input_type)? } else { None };
+        Ok(order.map_or((column.opfamily, false), |order| (order.family, order.is_reversed)))
+    }
+
+    pub(super) fn support_function(&self, oid: Oid) -> PgResult<SupportFunction> {
+        let (symbol, _) = self.symbol(oid)?;
+        let function = self.host.function(&symbol).map(|function| (function, oid));
+        function.ok_or_else(|| PgError::unsupported(format!("function {symbol}")))
+    }
+
+    /// The operators of the exclusion constraint that an index enforces, if it does.
+    pub(super) fn exclusion_operators(
+        &self,
+        relation: &Relation,
+        index: &Index,
+    ) -> PgResult<Vec<ExclusionOperator>> {
+        if !index.row.indisexclusion {
+            return Ok(Vec::new());
+        }
+        let operators = relation.exclusion_operators(index.oid).unwrap_or_default();
+        if operators.len() != index.key_columns {
+            let message = format!("index \"{}\" lacks the operators of its constraint", index.name);
+            return Err(PgError::internal(message));
+        }
+        let columns = index.columns.iter().zip(operators);
+        columns
+            .map(|(column, &oid)| {
+                let lost = || PgError::internal(format!("cache lookup failed for operator {oid}"));
+                let operator = self.view.operator_by_oid(oid)?.ok_or_else(lost)?;
+                let member = self.view.strategy_in_family(oid, column.opfamily)?.ok_or_else(lost)?;
+                Ok(ExclusionOperator {
+                    strategy: self.is_searchable(&member)?.then_some(member.amopstrategy),
+                    function: self.support_function(operator.oprcode)?,
+                    type_oid: column.type_oid,
+                })
+            })
+            .collect()
     }
 
     /// The distance by which the indexes of a family of vectors order rows, or 0.

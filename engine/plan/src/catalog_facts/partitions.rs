@@ -68,17 +68,20 @@ impl CatalogFacts<'_> {
             };
             let class = self.view.opclass_by_oid(row.partclass[at])?;
             let class = class.ok_or_else(|| PgError::internal("a partition key has no operator class"))?;
+            let function = if row.partstrat == 'h' {
+                None
+            } else {
+                self.user_comparison(class.opcfamily, class.opcintype)?
+            };
+            let (type_oid, collation) = (expr.ty().type_oid, row.partcollation[at]);
             columns.push(PartitionColumn {
+                user_order: function.map(|function| UserOrder { function, type_oid, collation }),
                 attno: *attno,
                 text,
-                type_oid: expr.ty().type_oid,
+                type_oid,
                 typmod: expr.ty().typmod,
-                collation: row.partcollation[at],
-                collator: self.view.key_collator(
-                    class.opcfamily,
-                    expr.ty().type_oid,
-                    row.partcollation[at],
-                )?,
+                collation,
+                collator: self.view.key_collator(class.opcfamily, type_oid, collation)?,
                 family: class.opcfamily,
                 class_type: class.opcintype,
                 expr,
@@ -107,8 +110,7 @@ impl CatalogFacts<'_> {
             bounds.push(self.cached_bound(&key, &partition)?);
             tables.push(partition);
         }
-        let types = key.columns.iter().map(PartitionColumn::order).collect();
-        let table = PartitionTable::new(key.strategy, types, &bounds);
+        let table = PartitionTable::for_key(self.env, &key, &mut bounds.clone(), bounds.len())?;
         Ok(Partitions { key, tables, bounds, table })
     }
 
@@ -246,7 +248,6 @@ impl CatalogFacts<'_> {
                     multidim: false,
                     ty: ColumnType { type_oid: array, ..element },
                 };
-                call.arg_types[1] = array;
                 Expr::ScalarArrayOp { call, any: true }
             }
         };
@@ -263,7 +264,11 @@ impl CatalogFacts<'_> {
         // Columns in which both ends are the same have just that value.
         while let (Some(RangeEnd::Value(low)), Some(RangeEnd::Value(high))) = (from.get(start), to.get(start))
         {
-            if start + 1 == key.columns.len() || key.columns[start].order().compare(low, high).is_ne() {
+            let order = || match key.columns[start].user_order {
+                Some(order) => order.compare(self.env, low, high),
+                None => Ok(key.columns[start].order().compare(low, high)),
+            };
+            if start + 1 == key.columns.len() || order()?.is_ne() {
                 break;
             }
             parts.push(self.compare(&key.columns[start], 3, low)?);

@@ -212,7 +212,9 @@ fn range_collation(scope: &StatementScope<'_>, name: Option<&ObjectName>, of_sub
 
 fn range_class(scope: &StatementScope<'_>, name: Option<&ObjectName>, subtype: Oid) -> PgResult<Oid> {
     if name.is_some() {
-        return class_of(scope, BTREE, name, subtype).map(|class| class.oid);
+        let class = class_of(scope, BTREE, name, subtype)?;
+        return crate::ddl::indexes::operator_class::check_makes_keys(scope, &class, false)
+            .map(|()| class.oid);
     }
     if let Some(class) = scope.catalog().default_opclass(BTREE, subtype)? {
         return Ok(class.oid);

@@ -120,6 +120,9 @@ impl IndexColumns {
                 );
             }
         };
+        if element.opclass.is_some() {
+            super::operator_class::check_makes_keys(scope, &class, true)?;
+        }
         if matches!(method.oid, HNSW | IVFFLAT) {
             crate::ddl::index_builds::index_nearest::check_dimensions(
                 scope,
@@ -388,7 +391,6 @@ pub(crate) fn class_of(
     if !same && class.opcnamespace == PG_CATALOG && wanted.ends_with("image_ops") {
         return Err(PgError::unsupported(format!("operator class \"{wanted}\" of indexes")));
     }
-    super::operator_class::check_makes_keys(scope, class)?;
     Ok(class.clone())
 }
 

@@ -50,9 +50,17 @@ pub(crate) fn find(scope: &StatementScope<'_>, catalog: Oid, target: &ObjectRef)
     named(scope, catalog, method_of(scope, target)?, &target.name).map(|oid| ObjectAddress::new(catalog, oid))
 }
 
-/// A user's B-tree class makes keys only if it compares with the function of the type's built-in class.
-pub(crate) fn check_makes_keys(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<()> {
+/// A user's B-tree class makes keys only if it has its type's built-in order, or the reverse where that `may_be_reversed`.
+pub(crate) fn check_makes_keys(
+    scope: &StatementScope<'_>,
+    class: &PgOpclass,
+    may_be_reversed: bool,
+) -> PgResult<()> {
     if is_built_in(class.oid) || class.opcmethod != BTREE || is_native(scope, class)? {
+        return Ok(());
+    }
+    let order = scope.catalog().borrowed_order(class.opcfamily, class.opcintype)?;
+    if order.is_some_and(|order| may_be_reversed || !order.is_reversed) {
         return Ok(());
     }
     Err(PgError::unsupported(format!("a key in the order of operator class \"{}\"", class.opcname))
@@ -225,7 +233,11 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
         .add(&create.members)?;
     // A domain is sorted and hashed by the class of its base type, so its own default is never consulted.
     let is_consulted = create.is_default && scope.catalog().base_type(input, -1)?.0 == input;
-    if is_consulted && matches!(method.oid, BTREE | HASH) && !is_native(scope, &row)? {
+    if is_consulted
+        && matches!(method.oid, BTREE | HASH)
+        && !is_native(scope, &row)?
+        && !is_for_keys_only(scope, &row)?
+    {
         return Err(PgError::unsupported(format!(
             "a default {} operator class with a function of its own",
             method.name
@@ -234,19 +246,15 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
     Ok(())
 }
 
-/// Whether a B-tree or hash class has the first support function that the type's values are built to agree with.
+/// Whether a hash class has another equality than the one that groups its type. Then only indexes and partition keys
+/// use it, and those call its functions.
+fn is_for_keys_only(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
+    let (catalog, input) = (scope.catalog(), class.opcintype);
+    let (own, grouping) =
+        (catalog.family_operator(class.opcfamily, input, input, 1)?, catalog.sort_operators(input)?);
+    Ok(class.opcmethod == HASH && own != 0 && grouping.btree_family != 0 && own != grouping.equal)
+}
+
 fn is_native(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
-    let catalog = scope.catalog();
-    let symbol = |class: &PgOpclass| -> PgResult<_> {
-        let function = catalog.family_proc(class.opcfamily, class.opcintype, class.opcintype, 1)?;
-        Ok(catalog.proc_by_oid(function)?.map(|row| row.prosrc.clone()))
-    };
-    let info = catalog.type_info_must(class.opcintype)?;
-    if info.extension.is_some() {
-        return Ok(symbol(class)?.is_some_and(|symbol| redoubt_functions::extension::code(&symbol).is_some()));
-    }
-    match catalog.default_opclass(class.opcmethod, if info.alike == 0 { info.oid } else { info.alike })? {
-        Some(built_in) if is_built_in(built_in.oid) => Ok(symbol(&built_in)? == symbol(class)?),
-        _ => Ok(false),
-    }
+    scope.catalog().is_native_family(class.opcmethod, class.opcfamily, class.opcintype)
 }

@@ -6,6 +6,7 @@ use redoubt_analyze::analyze_partition_value;
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::stored::{BoundEnd, StoredBound};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{Datum, io, quote_literal, types};
 use redoubt_plan::Partitions;
 use redoubt_plan::partition::*;
@@ -54,6 +55,8 @@ pub(crate) fn resolve_bound(
                 let known = |other: &Datum| match (other, &value) {
                     (Datum::Null, Datum::Null) => true,
                     (Datum::Null, _) | (_, Datum::Null) => false,
+                    // A user's function may tell values apart that are equal otherwise.
+                    _ if key.columns[0].user_order.is_some() => false,
                     _ => redoubt_functions::compare::eq(key.columns[0].type_oid, other, &value),
                 };
                 if !list.iter().any(known) {
@@ -130,9 +133,12 @@ pub(crate) fn check_new_bound(
     raw: &ast::PartitionBound,
 ) -> PgResult<()> {
     let refuse = |message: String| PgError::new(code::INVALID_OBJECT_DEFINITION, message);
-    let types: Vec<_> = others.key.columns.iter().map(PartitionColumn::order).collect();
+    let (mut all, count) = ([&others.bounds[..], std::slice::from_ref(bound)].concat(), others.bounds.len());
+    let table = PartitionTable::for_key(&scope.env(), &others.key, &mut all, count)?;
+    let (types, comparable) = (table.orders(), &all[count]);
     if let PartitionBound::Range { from, to } = bound
-        && compare_ends(&types, from, to).is_ge()
+        && let PartitionBound::Range { from: low, to: high } = comparable
+        && compare_ends(types, low, high).is_ge()
     {
         let shown = |end| print_end(scope, &others.key, end);
         let detail = format!(
@@ -141,18 +147,22 @@ pub(crate) fn check_new_bound(
             shown(to)?
         );
         let message = format!("empty range bound specified for partition \"{name}\"");
-        return Err(refuse(message).detail(detail).at(position_in(raw, 0, false)));
+        return Err(refuse(message).detail(detail).at(position_in(
+            raw,
+            deciding_column(types, low, high).unwrap_or(low.len() - 1),
+            false,
+        )));
     }
     if let PartitionBound::Hash { modulus, .. } = bound {
         check_modulus(others, *modulus)?;
     }
-    let Some(other) = others.table.overlapping(bound) else { return Ok(()) };
+    let Some(other) = table.overlapping(comparable) else { return Ok(()) };
     let known = &others.tables[other].name;
     if bound.is_default() {
         let message = format!("partition \"{name}\" conflicts with existing default partition \"{known}\"");
         return Err(refuse(message).at(Some(raw.pos)));
     }
-    let at = match (bound, &others.bounds[other]) {
+    let at = match (comparable, &all[other]) {
         (PartitionBound::List(values), PartitionBound::List(known)) => {
             let shared = values.iter().position(|value| match value {
                 Datum::Null => known.iter().any(Datum::is_null),
@@ -164,12 +174,25 @@ pub(crate) fn check_new_bound(
             position_in(raw, shared.unwrap_or(0), false)
         }
         // What begins in the middle of another one is wrong at its beginning, else at its end.
-        (PartitionBound::Range { from, .. }, PartitionBound::Range { from: start, .. }) => {
-            position_in(raw, 0, compare_ends(&types, from, start).is_lt())
+        (PartitionBound::Range { from, to }, PartitionBound::Range { from: start, .. }) => {
+            let is_upper = compare_ends(types, from, start).is_lt();
+            let column = deciding_column(types, if is_upper { to } else { from }, start);
+            // An equal end differs from the end of the range before it only in being included, after its last column.
+            let follows = |bound: &PartitionBound| matches!(bound, PartitionBound::Range { to, .. } if compare_ends(types, to, from).is_eq());
+            position_in(
+                raw,
+                column.unwrap_or(if all.iter().any(follows) { from.len() - 1 } else { 0 }),
+                is_upper,
+            )
         }
         _ => Some(raw.pos),
     };
     Err(refuse(format!("partition \"{name}\" would overlap partition \"{known}\"")).at(at))
+}
+
+/// The first column in which two ends differ.
+fn deciding_column(types: &[ValueOrder], a: &[RangeEnd], b: &[RangeEnd]) -> Option<usize> {
+    (0..types.len()).find(|at| compare_ends(&types[..=*at], a, b).is_ne())
 }
 
 /// A bound as the catalogs keep it.

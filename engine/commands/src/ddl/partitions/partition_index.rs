@@ -266,6 +266,15 @@ pub(crate) fn check_key_covers_partitions(
             own.attnum == column.attno
                 && (own.collation == column.collation || !Behavior::UniqueKeysMatchPartitionCollation.is_on())
         });
+        let found = match found {
+            Some(at)
+                if exclusion_operators.is_none()
+                    && !has_equality_of(scope, index.columns[at].opclass, &column)? =>
+            {
+                None
+            }
+            found => found,
+        };
         let Some(at) = found else {
             let message = "unique constraint on partitioned table must include all partitioning columns";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(format!(
@@ -318,4 +327,19 @@ fn is_alike(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult
         && parent.row.indimmediate == own.row.indimmediate
         && parent.row.indnullsnotdistinct == own.row.indnullsnotdistinct
         && expressions(parent, &one)? == expressions(own, &other)?)
+}
+
+/// Whether values that an index's class takes for equal are sure to lie in one partition.
+fn has_equality_of(
+    scope: &StatementScope<'_>,
+    class: Oid,
+    column: &redoubt_plan::partition::PartitionColumn,
+) -> PgResult<bool> {
+    const EQUAL: i16 = 3;
+    let catalog = scope.catalog();
+    let Some(class) = catalog.opclass_by_oid(class)?.filter(|_| column.user_order.is_some()) else {
+        return Ok(true);
+    };
+    let equality = |family, input| catalog.family_operator(family, input, input, EQUAL);
+    Ok(equality(class.opcfamily, class.opcintype)? == equality(column.family, column.class_type)?)
 }

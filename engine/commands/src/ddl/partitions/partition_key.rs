@@ -5,13 +5,13 @@ use redoubt_analyze::properties::may_be_stored;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{Place, References, analyze_expression, references_of, without_position};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
-use redoubt_catalog::rows::PgPartitionedTable;
+use redoubt_catalog::rows::{PgOpclass, PgPartitionedTable};
 use redoubt_catalog::{BTREE, HASH, Relation, join_expressions, split_expressions};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_plan::facts::column_type;
 use redoubt_plan::partition::PartitionStrategy;
-use redoubt_sql::tree::{IndexElement, PartitionSpec};
+use redoubt_sql::tree::{self as ast, IndexElement, PartitionSpec};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
@@ -63,8 +63,13 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
             let message = format!("partition key column {} has pseudo-type {name}", at + 1);
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }
+        if part.columns.is_empty() {
+            let message = "cannot use constant expression as partition key";
+            return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+        }
         let opclass = class_of(&scope, method, element.opclass.as_ref(), part.ty.type_oid)
             .map_err(|error| about_partitions(error, method))?;
+        objects.extend(comparison_member(&scope, &opclass)?);
         let collation = key_collation(&scope, element, part.ty)?;
         objects.push(ObjectAddress::new(class::OPCLASS, opclass.oid));
         objects.push(ObjectAddress::new(class::COLLATION, collation));
@@ -118,6 +123,27 @@ pub(crate) fn check_not_in_key(
     Err(PgError::new(code::INVALID_TABLE_DEFINITION, message))
 }
 
+/// The member of a user's B-tree class that has to stay for rows to find their partitions.
+fn comparison_member(scope: &StatementScope<'_>, opclass: &PgOpclass) -> PgResult<Option<ObjectAddress>> {
+    let (catalog, input) = (scope.catalog(), opclass.opcintype);
+    if opclass.opcmethod != BTREE
+        || redoubt_version::is_built_in(opclass.oid)
+        || catalog.is_native_family(BTREE, opclass.opcfamily, input)?
+    {
+        return Ok(None);
+    }
+    for row in catalog.procs_of_family(opclass.opcfamily)?.iter() {
+        if (row.amprocnum, row.amproclefttype, row.amprocrighttype) == (1, input, input) {
+            return Ok(Some(ObjectAddress::new(class::AMPROC, row.oid)));
+        }
+    }
+    let (name, input) = (&opclass.opcname, catalog.format_type(input, None, &scope.path)?);
+    let message = format!(
+        "operator class \"{name}\" of access method btree is missing support function 1 for type {input}"
+    );
+    Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message))
+}
+
 fn strategy_of(spec: &PartitionSpec) -> PgResult<PartitionStrategy> {
     match spec.strategy.as_str() {
         "list" => Ok(PartitionStrategy::List),
@@ -153,7 +179,12 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
         analyze_expression(&element.expr, Place::PartitionKey, Some(&shape), context)
     })
     .map_err(without_position)?;
-    let ty = expr.ty();
+    let mut ty = expr.ty();
+    // Analysis has taken it for text.
+    if matches!(element.expr, ast::Expr::Literal { value: ast::Literal::String(_) | ast::Literal::Null, .. })
+    {
+        ty.type_oid = redoubt_functions::types::UNKNOWN;
+    }
     if let Expr::Var(var) = &expr
         && var.attno > 0
     {
@@ -175,9 +206,6 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
     }
     if !may_be_stored(&expr) && !redoubt_functions::Env::is_immutable_when_inlined(&scope.env(), &expr)? {
         return Err(refuse("functions in partition key expression must be marked IMMUTABLE".into()));
-    }
-    if references.columns.is_empty() {
-        return Err(refuse("cannot use constant expression as partition key".into()));
     }
     let text = store_expression(scope, &expr)?;
     let References { columns, objects } = references;

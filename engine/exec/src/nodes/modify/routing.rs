@@ -84,7 +84,7 @@ pub(super) fn find_leaf<'a>(x: &mut Exec<'a>, mut router: &'a Router) -> PgResul
         let mut key: Vec<Datum> = router.keys.iter().map(|key| x.get(key.slot).clone()).collect();
         key.iter_mut().try_for_each(|value| value.conform(x.ctx.env))?;
         let hash = hash_of(x, router, &key)?;
-        match router.table.find(&key, hash).map(|place| &router.places[place]) {
+        match router.table.route(x.ctx.env, &key, hash)?.map(|place| &router.places[place]) {
             Some(RouterPlace::Leaf(at)) => return Ok(*at),
             Some(RouterPlace::Further(further)) => router = further,
             None => return Err(no_partition(x, router, &key)),

@@ -7,6 +7,7 @@
 use super::clause::operator_of;
 use super::equivalence::strip_relabel;
 use crate::equal::same;
+use crate::partition::UserOrder;
 use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::TruthTable;
@@ -95,17 +96,31 @@ impl LevelPlanner<'_, '_> {
             }
             _ => return Ok(None),
         };
-        // A user's function may order values in any way, and a time zone does not keep the order of local times.
-        if value.is_null() || !call.properties.is_native || !call.properties.is_immutable() {
+        // A time zone does not keep the order of local times.
+        if value.is_null() || !call.properties.is_immutable() {
             return Ok(None);
         }
         let Some(member) = catalog.btree_members(operator)?.first().copied() else { return Ok(None) };
+        let user_order = catalog.user_comparison(member.family, member.right_type)?.map(|function| {
+            UserOrder { function, type_oid: member.right_type, collation: call.input_collation }
+        });
+        // A user's operator may order values in any way. Only its family's function knows how, and only for one plain type.
+        let is_known = match user_order {
+            Some(_) => {
+                member.left_type == member.right_type && !redoubt_analyze::is_polymorphic(member.right_type)
+            }
+            None => call.properties.is_native,
+        };
+        if !is_known {
+            return Ok(None);
+        }
         let collation = if collation::is_pattern_family(member.family) { 0 } else { call.input_collation };
         let Ok(collator) = collation::for_order(self.builder.ctx.env, collation) else { return Ok(None) };
         Ok(Some(Comparison {
             family: member.family,
             strategy: member.strategy,
             order: ValueOrder { type_oid: member.right_type, collator },
+            user_order,
             column: column.clone(),
             value: value.clone(),
         }))
@@ -117,6 +132,8 @@ pub(crate) struct Comparison {
     pub family: redoubt_functions::Oid,
     pub strategy: u8,
     pub order: ValueOrder,
+    /// What orders the constants in the place of `order`.
+    pub user_order: Option<UserOrder>,
     pub column: Expr,
     pub value: Datum,
 }
@@ -129,6 +146,11 @@ pub(crate) fn order_of_values(
 ) -> Option<Ordering> {
     match (&a.value, &b.value) {
         _ if a.order.collator != b.order.collator => None,
+        _ if a.user_order.is_some() || b.user_order.is_some() => {
+            let (own, other) = a.user_order.zip(b.user_order)?;
+            let is_same = (own.function.1, own.collation) == (other.function.1, other.collation);
+            is_same.then(|| own.compare(env, &a.value, &b.value).ok()).flatten()
+        }
         (Datum::Record(_), Datum::Record(_)) | (Datum::Array(_), Datum::Array(_)) => {
             b.order.compare_in(env, &a.value, &b.value).ok()
         }

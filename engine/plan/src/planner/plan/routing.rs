@@ -83,7 +83,9 @@ impl Builder<'_> {
 
     /// The partition that all rows go to, if their key is constant: the others need not be opened and locked.
     fn only_partition(&self, facts: &PartitionFacts, target: &Target, row: &[TargetEntry]) -> Option<usize> {
-        if facts.key.strategy == crate::partition::PartitionStrategy::Hash {
+        if facts.key.strategy == crate::partition::PartitionStrategy::Hash
+            || facts.key.columns.iter().any(|column| column.user_order.is_some())
+        {
             return None;
         }
         let mut key = Vec::new();

@@ -1,0 +1,61 @@
+-- Partition keys and indexes in the order of a user's operator class.
+\pset format unaligned
+create function by_size(a int, b int) returns int language sql immutable return btint4cmp(abs(a), abs(b));
+create function smaller(a int, b int) returns bool language plpgsql immutable strict as 'begin return abs(a) < abs(b); end';
+create function as_large(a int, b int) returns bool language plpgsql immutable strict as 'begin return abs(a) = abs(b); end';
+create function no_smaller(a int, b int) returns bool language plpgsql immutable strict as 'begin return abs(a) >= abs(b); end';
+create operator |<| (function = smaller, leftarg = int, rightarg = int);
+create operator |=| (function = as_large, leftarg = int, rightarg = int);
+create operator |>=| (function = no_smaller, leftarg = int, rightarg = int);
+create operator class size_ops for type int using btree as operator 1 |<|, operator 3 |=|, operator 4 |>=|, function 1 by_size;
+create table swing (n int) partition by range (n size_ops);
+create table wild partition of swing for values from (10) to (-100);
+create table calm partition of swing for values from (0) to (-10);
+create table wrong partition of swing for values from (-300) to (200);
+create table wrong partition of swing for values from (-50) to (200);
+insert into swing values (-100);
+create table rest partition of swing default;
+insert into swing values (-3), (9), (-10), (99), (100), (-500), (null);
+insert into swing values (-20);
+insert into calm values (-20);
+insert into swing values (-2147483648);
+update swing set n = -30 where n = 9;
+create table wrong partition of swing for values from (400) to (600);
+select tableoid::regclass, n from swing order by n;
+select n from swing where n < 0 order by n;
+select n from swing where n |=| 10;
+explain (costs off) select n from swing where n |=| -3;
+create unique index on swing (n);
+create table pick (n int) partition by list (n size_ops);
+create table ones partition of pick for values in (1, null);
+create table twos (n int);
+insert into twos values (2), (3);
+alter table pick attach partition twos for values in (-2, -1);
+alter table pick attach partition twos for values in (-2);
+alter table pick attach partition twos for values in (-2, -3);
+insert into pick values (-1), (null), (-3) returning tableoid::regclass;
+-- Built-in functions under other operators do not give a class the built-in order.
+create function backwards(a int, b int) returns int language sql immutable return btint4cmp(b, a);
+create operator <<< (function = int4gt, leftarg = int, rightarg = int);
+create operator >>= (function = int4le, leftarg = int, rightarg = int);
+create operator class mirror_ops for type int using btree as operator 1 <<<, operator 4 >>=, function 1 backwards;
+create table checked (n int check (n <<< 5));
+insert into checked values (7);
+set constraint_exclusion = on;
+select n from checked where n >>= 10;
+reset constraint_exclusion;
+-- The built-in operators in reverse.
+create operator class reverse_ops for type int using btree
+  as operator 1 >, operator 2 >=, operator 3 =, operator 4 <=, operator 5 <, function 1 backwards;
+create table score (game int, points int) partition by range (game, points reverse_ops);
+create table high partition of score for values from (1, minvalue) to (1, 50);
+create table low partition of score for values from (1, 50) to (3, 0);
+insert into score values (1, 51), (1, 50), (2, 70), (1, 7), (3, 1), (2, 5) returning tableoid::regclass;
+create unique index on score (game, points reverse_ops);
+insert into score values (2, 70);
+set enable_seqscan = off;
+set enable_bitmapscan = off;
+select * from low where game = 1 and points < 60;
+select * from score where points > 7 order by game, points desc nulls last;
+cluster low using low_game_points_idx;
+select ctid, * from low order by ctid;

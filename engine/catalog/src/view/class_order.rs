@@ -1,0 +1,78 @@
+//! How the order of a user's operator class relates to the built-in order of its type.
+
+use super::{BTREE, CatalogView};
+use crate::rows::PgAmop;
+use redoubt_error::PgResult;
+use redoubt_functions::Oid;
+use redoubt_version::is_built_in;
+use std::sync::Arc;
+
+const LESS: i16 = 1;
+const EQUAL: i16 = 3;
+const GREATER: i16 = 5;
+
+/// A user's B-tree class that is made of its type's built-in operators. Its function has to agree with them.
+#[derive(Debug)]
+pub struct BorrowedOrder {
+    /// The family that the operators come from.
+    pub family: Oid,
+    /// Its "less" is that family's "greater".
+    pub is_reversed: bool,
+    /// Its "less" and its "equal".
+    pub members: [Arc<PgAmop>; 2],
+}
+
+impl CatalogView<'_> {
+    /// Whether a B-tree or hash family has the first support function that a type's values are built to agree with.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn is_native_family(&self, method: Oid, family: Oid, type_oid: Oid) -> PgResult<bool> {
+        let symbol = |family: Oid, input: Oid| -> PgResult<Option<Arc<str>>> {
+            Ok(self.proc_by_oid(self.family_proc(family, input, input, 1)?)?.map(|row| row.prosrc.clone()))
+        };
+        let (info, own) = (self.type_info_must(type_oid)?, symbol(family, type_oid)?);
+        if info.extension.is_some() {
+            return Ok(own.is_some_and(|symbol| redoubt_functions::extension::code(&symbol).is_some()));
+        }
+        match self.default_opclass(method, if info.alike == 0 { info.oid } else { info.alike })? {
+            Some(class) if is_built_in(class.oid) => Ok(symbol(class.opcfamily, class.opcintype)? == own),
+            _ => Ok(false),
+        }
+    }
+
+    /// The function by which a B-tree family compares values of a type, if it is a user's.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn user_comparison(&self, family: Oid, type_oid: Oid) -> PgResult<Option<Oid>> {
+        if is_built_in(family) && is_built_in(type_oid) {
+            return Ok(None);
+        }
+        let function = self.family_proc(family, type_oid, type_oid, 1)?;
+        Ok((function != 0 && !self.is_native_family(BTREE, family, type_oid)?).then_some(function))
+    }
+
+    /// The order of such a family, if its operators tell it.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn borrowed_order(&self, family: Oid, type_oid: Oid) -> PgResult<Option<BorrowedOrder>> {
+        if is_built_in(family) || self.is_native_family(BTREE, family, type_oid)? {
+            return Ok(None);
+        }
+        let Some(default) = self.default_opclass(BTREE, type_oid)? else { return Ok(None) };
+        let member = |built_in: i16, own: i16| -> PgResult<Option<Arc<PgAmop>>> {
+            let operator = self.family_operator(default.opcfamily, type_oid, type_oid, built_in)?;
+            Ok(self.strategy_in_family(operator, family)?.filter(|row| row.amopstrategy == own))
+        };
+        let reversed = member(GREATER, LESS)?;
+        let is_reversed = reversed.is_some();
+        let found = member(LESS, LESS)?.or(reversed).zip(member(EQUAL, EQUAL)?);
+        Ok(found.map(|(less, equal)| BorrowedOrder {
+            family: default.opcfamily,
+            is_reversed,
+            members: [less, equal],
+        }))
+    }
+}

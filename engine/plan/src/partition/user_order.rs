@@ -1,0 +1,122 @@
+//! Keys that a user's function orders. That function may fail, and needs a session. So the values of all bounds are sorted
+//! once, and a [`PartitionTable`] holds their ranks. A row's key is ranked before it is looked up.
+
+use super::{PartitionBound, PartitionColumn, PartitionKey, PartitionTable, RangeEnd};
+use crate::facts::SupportFunction;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::collation::ValueOrder;
+use redoubt_functions::{CallContext, Datum, Env, Oid, types};
+use std::cmp::Ordering;
+
+/// The comparison function of a user's operator class, for values of one type and collation.
+#[derive(Clone, Copy, Debug)]
+pub struct UserOrder {
+    pub(crate) function: SupportFunction,
+    pub(crate) type_oid: Oid,
+    pub(crate) collation: Oid,
+}
+
+impl UserOrder {
+    pub(crate) fn compare(&self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<Ordering> {
+        let ((call, function), arg_types) = (self.function, [self.type_oid; 2]);
+        let context = CallContext::new(env).with_types(&arg_types, types::INT4);
+        match call(&CallContext { collation: self.collation, function, ..context }, &[a.clone(), b.clone()])?
+        {
+            Datum::Null => Err(PgError::internal(format!("function {function} returned NULL"))),
+            sign => Ok(sign.as_int4()?.cmp(&0)),
+        }
+    }
+}
+
+/// The different values that bounds have in one column, in order.
+#[derive(Clone, Debug)]
+pub(super) struct Ranks {
+    column: usize,
+    order: UserOrder,
+    values: Vec<Datum>,
+}
+
+impl Ranks {
+    /// 2n + 1 for the value in place n, and 2n for what lies just before it.
+    fn rank_of(&self, env: &dyn Env, value: &Datum) -> PgResult<usize> {
+        let (mut low, mut high) = (0, self.values.len());
+        while low < high {
+            let middle = usize::midpoint(low, high);
+            match self.order.compare(env, &self.values[middle], value)? {
+                Ordering::Less => low = middle + 1,
+                Ordering::Equal => return Ok(2 * middle + 1),
+                Ordering::Greater => high = middle,
+            }
+        }
+        Ok(2 * low)
+    }
+
+    fn replace(&self, env: &dyn Env, value: &mut Datum) -> PgResult<()> {
+        if !value.is_null() {
+            *value = Datum::Int8(self.rank_of(env, value)? as i64);
+        }
+        Ok(())
+    }
+}
+
+impl PartitionTable {
+    /// The table of the first `count` bounds. All the bounds are changed into what it can be compared with.
+    ///
+    /// # Errors
+    /// Those of users' comparison functions.
+    pub fn for_key(
+        env: &dyn Env,
+        key: &PartitionKey,
+        bounds: &mut [PartitionBound],
+        count: usize,
+    ) -> PgResult<Self> {
+        let mut orders = Vec::from_iter(key.columns.iter().map(PartitionColumn::order));
+        let mut user_ranks = Vec::new();
+        for (column, order) in
+            key.columns.iter().enumerate().filter_map(|(at, part)| Some((at, part.user_order?)))
+        {
+            let mut ranks = Ranks { column, order, values: Vec::new() };
+            let values = Vec::from_iter(bounds.iter_mut().flat_map(|bound| values_of(bound, column)));
+            for value in values.iter().filter(|value| !value.is_null()) {
+                let rank = ranks.rank_of(env, value)?;
+                if rank.is_multiple_of(2) {
+                    ranks.values.insert(rank / 2, Datum::clone(value));
+                }
+            }
+            values.into_iter().try_for_each(|value| ranks.replace(env, value))?;
+            orders[column] = ValueOrder::plain(types::INT8);
+            user_ranks.push(ranks);
+        }
+        Ok(Self { user_ranks, ..Self::new(key.strategy, orders, &bounds[..count]) })
+    }
+
+    /// How the values that it holds compare.
+    pub fn orders(&self) -> &[ValueOrder] {
+        &self.types
+    }
+
+    /// As [`PartitionTable::find`], for a key as a row has it.
+    ///
+    /// # Errors
+    /// Those of users' comparison functions.
+    #[inline]
+    pub fn route(&self, env: &dyn Env, key: &[Datum], hash: u64) -> PgResult<Option<usize>> {
+        if self.user_ranks.is_empty() {
+            return Ok(self.find(key, hash));
+        }
+        let mut ranked = key.to_vec();
+        self.user_ranks.iter().try_for_each(|ranks| ranks.replace(env, &mut ranked[ranks.column]))?;
+        Ok(self.find(&ranked, hash))
+    }
+}
+
+fn values_of(bound: &mut PartitionBound, column: usize) -> Vec<&mut Datum> {
+    match bound {
+        PartitionBound::List(values) => values.iter_mut().collect(),
+        PartitionBound::Range { from, to } => {
+            let ends = from.get_mut(column).into_iter().chain(to.get_mut(column));
+            ends.filter_map(|end| if let RangeEnd::Value(value) = end { Some(value) } else { None }).collect()
+        }
+        PartitionBound::Default | PartitionBound::Hash { .. } => Vec::new(),
+    }
+}
