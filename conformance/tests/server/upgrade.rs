@@ -36,6 +36,9 @@ fn check(name: &str, arguments: &[&str]) {
         "newer functions are added"
     );
     assert_eq!(server.psql("SELECT cpu >= 0 FROM aurora_replica_status()"), "t", "and newer columns");
+    let unindexed =
+        "SELECT count(*) FROM pg_class WHERE relkind = 't' AND oid NOT IN (SELECT indrelid FROM pg_index)";
+    assert_eq!(server.psql(unindexed), "0", "TOAST tables get their indexes");
     for (sql, error) in [
         ("INSERT INTO shop.customers (name) VALUES ('customer 7')", "violates unique constraint"),
         ("INSERT INTO shop.orders VALUES (0, 999, '2026-05-05', 1)", "violates foreign key constraint"),

@@ -2,7 +2,6 @@
 
 use crate::nodes::{has_system_node, node_of, system_node, unshared_system_relations};
 use crate::pages::{PageStore, open_catalog, scan_heap};
-use crate::relation::has_storage;
 use crate::rows::{CatalogRow, PgClass};
 use crate::store::{WriteStore, catalog_of};
 use redoubt_access::{Engine, visit_blocks};
@@ -126,7 +125,7 @@ pub fn database_relations(store: &PageStore<'_>, database: Oid) -> PgResult<Vec<
         &store.snapshot(),
         &mut |_, row| {
             let row = PgClass::from_datums(row)?;
-            let node = has_storage(row.relkind).then(|| node_of(&row, database));
+            let node = row.has_storage().then(|| node_of(&row, database));
             relations.push((row, node));
             Ok(())
         },
@@ -142,7 +141,7 @@ fn user_relations(engine: &Engine, database: Oid, snapshot: &Snapshot) -> PgResu
     scan_heap(heap, catalog, snapshot, &mut |_, row| {
         let row = PgClass::from_datums(row)?;
         let node = node_of(&row, database);
-        if has_storage(row.relkind) && !row.relisshared && !has_system_node(&row) {
+        if row.has_storage() && !row.relisshared && !has_system_node(&row) {
             relations.push((row, node));
         }
         Ok(())

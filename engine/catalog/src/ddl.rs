@@ -29,6 +29,7 @@ mod roles;
 mod schemas;
 mod sequences;
 mod statistics;
+mod toast;
 mod types;
 mod views;
 

@@ -75,7 +75,22 @@ pub struct ColumnDefault {
     pub expression: Arc<str>,
 }
 
-/// `relkind`s with pages of their own.
+/// `pg_namespace.oid` of `pg_toast`.
+pub(crate) const PG_TOAST: Oid = 99;
+
+impl PgClass {
+    /// Whether it is a TOAST table or the index of one.
+    pub fn is_toast(&self) -> bool {
+        self.relkind == 't' || (self.relkind, self.relnamespace, self.relfilenode) == ('i', PG_TOAST, 0)
+    }
+
+    /// Whether the relation has pages of its own.
+    pub fn has_storage(&self) -> bool {
+        has_storage(self.relkind) && !self.is_toast()
+    }
+}
+
+/// `relkind`s with pages of their own. The indexes of TOAST tables are the exception.
 pub fn has_storage(kind: char) -> bool {
     matches!(kind, 'r' | 'i' | 'S' | 'm')
 }
@@ -166,7 +181,7 @@ impl Relation {
 
     /// Whether the relation has pages.
     pub fn has_storage(&self) -> bool {
-        has_storage(self.kind)
+        self.class.has_storage()
     }
 
     /// The default or generation expression of the column with this attribute number.

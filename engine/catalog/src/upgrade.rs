@@ -7,7 +7,6 @@ use crate::ddl::class;
 use crate::facts;
 use crate::nodes::TEMPLATE1;
 use crate::pages::PageStore;
-use crate::relation::has_storage;
 use crate::rows::{CatalogRow, PgClass, PgDatabase, PgNamespace};
 use crate::store::{RowId, Store, WriteStore};
 use crate::system::{SystemCatalog, SystemIndex, named};
@@ -32,6 +31,7 @@ const COMPARED: &[(&str, &[&str])] = &[
     ("pg_amproc", &[]),
     ("pg_aggregate", &[]),
     ("pg_attribute", &[]),
+    ("pg_index", &[]),
     ("pg_cast", &[]),
     ("pg_collation", &[]),
     ("pg_constraint", &[]),
@@ -120,7 +120,7 @@ impl Upgrade<'_> {
     /// A user's object keeps its name, a dropped schema stays empty, and a dropped table has no pages to come back to.
     fn can_add(&self, catalog: &'static SystemCatalog, fact: &[Datum]) -> PgResult<bool> {
         if fact.iter().any(|value| matches!(value, Datum::Oid(oid) if self.absent.contains(oid)))
-            || catalog.oid == class::RELATION && has_storage(PgClass::from_datums(fact)?.relkind)
+            || catalog.oid == class::RELATION && PgClass::from_datums(fact)?.has_storage()
         {
             return Ok(false);
         }

@@ -51,9 +51,9 @@ impl<'a> Target<'a> {
     fn open(tx: Transaction<'a>, oid: Oid) -> PgResult<Self> {
         let scope = StatementScope::latest(tx)?;
         let relation = scope.relation(oid)?;
-        let table = match relation.kind {
-            't' => relation.name.strip_prefix("pg_toast_").and_then(|oid| oid.parse().ok()),
-            _ => scope.catalog().index_by_oid(oid)?.map(|index| index.table),
+        let table = match scope.catalog().owner_of_toast(&relation)? {
+            Some(owner) => Some(owner.oid),
+            None => scope.catalog().index_by_oid(oid)?.map(|index| index.table),
         };
         let table = scope.relation(table.unwrap_or(oid))?;
         tx.check_not_others_temporary(&scope, &table)?;

@@ -86,12 +86,7 @@ pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
     for target in &targets {
         if statement.is_vacuum {
             steps.tx().ensure_transaction()?;
-            // The storage of catalogs is found by number, before there is a catalog to look into.
-            let stays = is_built_in(target.relid);
-            let is_done = match options.full && options.process_main && !stays {
-                true => vacuum_full(steps.tx(), target, options)?,
-                false => vacuum_table(steps.tx(), target, options)?,
-            };
+            let is_done = vacuum_target(steps.tx(), target, options)?;
             steps.commit()?;
             if !is_done {
                 continue;
@@ -104,6 +99,25 @@ pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
         }
     }
     Ok(())
+}
+
+/// False if it was passed over. A TOAST table stands for the long values of its owner.
+fn vacuum_target(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<bool> {
+    // The storage of catalogs is found by number, before there is a catalog to look into.
+    let moves = options.full && options.process_main && !is_built_in(target.relid);
+    let scope = StatementScope::current(tx)?;
+    let toast = scope.catalog().relation_by_oid(target.relid)?.filter(|relation| relation.kind == 't');
+    let owner = toast.map_or(Ok(None), |toast| scope.catalog().owner_of_toast(&toast))?;
+    drop(scope);
+    let owner =
+        owner.map(|owner| Target { relid: owner.oid, name: target.name.clone(), columns: Vec::new() });
+    let (target, options) = match &owner {
+        Some(owner) => {
+            (owner, Options { process_main: false, process_toast: options.process_main, ..options })
+        }
+        None => (target, options),
+    };
+    if moves { vacuum_full(tx, target, options) } else { vacuum_table(tx, target, options) }
 }
 
 /// ANALYZE in a transaction that does more.

@@ -257,13 +257,10 @@ impl<'a> CatalogFacts<'a> {
                 nulls_first: column.nulls_first,
             });
         }
-        let predicate = match &index.predicate {
-            None => None,
-            Some(text) => {
-                let raw = redoubt_sql::parse_expression(text)?;
-                Some(redoubt_analyze::analyze_index_predicate(&raw, &shape, self.analysis())?)
-            }
-        };
+        let raw = index.predicate.as_ref().map(|text| redoubt_sql::parse_expression(text)).transpose()?;
+        let predicate = raw
+            .map(|raw| redoubt_analyze::analyze_index_predicate(&raw, &shape, self.analysis()))
+            .transpose()?;
         let (pages, height) = if relation.kind == 'p' { (0, 0) } else { self.host.index_size(index)? };
         let deduplicates = index.options.iter().find_map(|option| option.strip_prefix("deduplicate_items="));
         Ok(IndexFacts {

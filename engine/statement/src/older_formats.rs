@@ -28,16 +28,19 @@ pub enum Migration {
     OidvectorKeys = 3,
     /// Up to format 4, `pg_rewrite` did not show the origins of views' columns.
     ViewOrigins = 4,
+    /// Up to format 5, TOAST tables had no columns and no index.
+    ToastIndexes = 5,
 }
 
 impl Migration {
     /// In the order in which they are made.
-    pub const ALL: [Migration; 5] = [
+    pub const ALL: [Migration; 6] = [
         Self::BoundDefinitions,
         Self::JsonbPartitions,
         Self::JsonbHashes,
         Self::OidvectorKeys,
         Self::ViewOrigins,
+        Self::ToastIndexes,
     ];
 
     /// Whether some database may still need it.
@@ -75,7 +78,7 @@ impl Migration {
                 }
                 Self::JsonbHashes => index.method == HASH && holds(types::JSONB)?,
                 Self::OidvectorKeys => index.method != HASH && holds(types::OIDVECTOR)?,
-                Self::JsonbPartitions | Self::ViewOrigins => false,
+                Self::JsonbPartitions | Self::ViewOrigins | Self::ToastIndexes => false,
             };
             if is_changed {
                 return Ok(true);

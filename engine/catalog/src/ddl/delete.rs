@@ -7,7 +7,6 @@
 use super::describe::object_row;
 use super::{Ddl, DependencyKind, ObjectAddress, class};
 use crate::index_oids as index;
-use crate::relation::has_storage;
 use crate::rows::*;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
@@ -412,7 +411,7 @@ impl Ddl<'_> {
         let relation = self.view().relation_by_oid(oid)?;
         let relation =
             relation.ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {oid}")))?;
-        if has_storage(relation.kind) {
+        if relation.has_storage() {
             self.store.drop_storage(relation.node)?;
         }
         match relation.kind {

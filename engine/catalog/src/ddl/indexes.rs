@@ -102,11 +102,14 @@ impl Ddl<'_> {
                 table.owner,
             )
         };
-        if !partitioned {
+        let mut class = class_row(&relation, oid, 0);
+        if table.kind == 't' {
+            class.relfilenode = 0;
+        } else if !partitioned {
             let kind = self.index_kind(new.method)?;
             self.store.create_storage(RelNode(oid), oid, Some(kind))?;
         }
-        self.insert(&class_row(&relation, oid, 0))?;
+        self.insert(&class)?;
         for (at, column) in relation.columns.iter().enumerate() {
             self.insert(&self.attribute_row(oid, at as i16 + 1, column)?)?;
         }
@@ -207,6 +210,13 @@ impl Ddl<'_> {
         for column in &new.columns {
             referenced.push(ObjectAddress::new(class::COLLATION, column.collation));
             referenced.push(ObjectAddress::new(class::OPCLASS, column.opclass));
+            // The order of the keys is read from these.
+            if new.method == BTREE
+                && let Some(row) = self.view().opclass_by_oid(column.opclass)?
+                && let Some(order) = self.view().borrowed_order(row.opcfamily, row.opcintype)?
+            {
+                referenced.extend(order.members.map(|member| ObjectAddress::new(class::AMOP, member.oid)));
+            }
         }
         self.record_dependencies(ObjectAddress::relation(oid), &referenced, DependencyKind::Normal)
     }

@@ -260,7 +260,7 @@ impl Ddl<'_> {
             row.relowner = owner;
             row.relacl = acl.clone();
         })?;
-        if !matches!(old.relkind, 'i' | 'I' | 'c') {
+        if !matches!(old.relkind, 'i' | 'I' | 'c' | 't') {
             let address = ObjectAddress::relation(oid);
             self.change_owner_note(address, owner)?;
             if let Some(acl) = &acl {
@@ -268,7 +268,7 @@ impl Ddl<'_> {
             }
         }
         if old.reltoastrelid != 0 {
-            self.change_relation(old.reltoastrelid, |row| row.relowner = owner)?;
+            self.change_relation_owner(old.reltoastrelid, owner)?;
         }
         if old.reltype != 0 {
             self.change_type_owner_rows(old.reltype, owner)?;
@@ -404,7 +404,7 @@ pub(super) fn class_row(new: &NewRelation, oid: Oid, row_type: Oid) -> PgClass {
         relallvisible: 0,
         relallfrozen: 0,
         reltoastrelid: 0,
-        relhasindex: false,
+        relhasindex: new.kind == 't',
         relisshared: false,
         relpersistence: new.persistence,
         relkind: new.kind,

@@ -52,14 +52,9 @@ impl Ddl<'_> {
                 self.remove(id, &column)?;
             }
         }
-        if table.class.reltoastrelid != 0 {
-            let toast = ObjectAddress::relation(table.class.reltoastrelid);
-            self.forget_dependencies(toast, None, None)?;
-            self.drop_objects(&[toast], super::Behavior::Restrict)?;
-        }
+        self.drop_toast_table(table)?;
         self.set_tablespace(table.oid, 0)?;
         self.change_relation(table.oid, |row| {
-            row.reltoastrelid = 0;
             (row.relkind, row.relam, row.relfilenode, row.relreplident) = ('v', 0, 0, 'n');
             (row.relpages, row.reltuples, row.relallvisible, row.relfrozenxid, row.relminmxid) =
                 (0, -1.0, 0, 0, 0);

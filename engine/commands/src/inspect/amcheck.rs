@@ -21,6 +21,12 @@ pub fn check_index(tx: Transaction<'_>, args: &[Datum], parents: bool) -> PgResu
             let message = "cannot execute bt_index_parent_check() during recovery";
             return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
+        if target.relation.class.is_toast() {
+            return target
+                .heap()?
+                .map_or(Ok(()), |heap| heap.verify_pieces(tx.txn(), false))
+                .map(|()| Datum::Void);
+        }
         let tree = target.scope.engine().btree(index.node)?;
         tree.verify(TreeCheck { parents, descents: parents && is_set(2) }, &mut |_, _| ())
             .map_err(|error| error.context(format!("while checking index \"{name}\"")))?;

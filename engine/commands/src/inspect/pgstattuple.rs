@@ -79,6 +79,7 @@ pub fn pages(tx: Transaction<'_>, oid: Oid) -> PgResult<Datum> {
             format!("cannot get page count of relation \"{name}\"")
         })?;
         let blocks = match target.index()? {
+            Some(_) if !target.relation.has_storage() => 0,
             Some(index) => index.open(target.scope.engine())?.nblocks(),
             None => target.heap()?.map_or(0, |heap| heap.nblocks()),
         };
@@ -109,6 +110,7 @@ fn check_method(target: &Target<'_>, method: Oid, word: &str) -> PgResult<()> {
 fn census(target: &Target<'_>) -> PgResult<Census> {
     let engine = target.scope.engine();
     match valid_index(target)? {
+        Some(_) if !target.relation.has_storage() => Ok(Census::default()),
         Some(index)
             if matches!(
                 IndexMethod::by_oid(index.method).and_then(IndexMethod::kind),

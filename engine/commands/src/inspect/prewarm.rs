@@ -44,7 +44,7 @@ pub fn prewarm(tx: Transaction<'_>, args: &[Datum]) -> PgResult<Datum> {
             }
         };
         match space.relation(RelKey { node, fork })? {
-            None if fork == Fork::Overflow => Ok(Datum::Int8(0)),
+            None if name == "main" && relation.class.is_toast() => Ok(Datum::Int8(0)),
             Some(stored) if fork == Fork::Overflow || relation.has_storage() => {
                 let blocks = block_range(&args[3], &args[4], stored.nblocks())?;
                 visit_blocks(space, &stored, blocks.clone(), Access::Normal, |_, _| Ok(()))?;

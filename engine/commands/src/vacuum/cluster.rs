@@ -27,14 +27,18 @@ pub fn cluster_table(
     index: Option<&Ident>,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
+    let named = StatementScope::current(tx)?.relation_named(name)?;
+    crate::ddl::tables::toast::lock_owner(tx, name, lock_for_owner(named.oid))?;
     let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
-    if !matches!(table.kind, 'r' | 'm' | 'p') {
+    if !matches!(table.kind, 'r' | 'm' | 'p' | 't') {
         let message = format!("\"{}\" is not a table or materialized view", table.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
     let scope = StatementScope::current(tx)?;
     check_may_maintain(&scope, &table)?;
-    check_not_system(&table)?;
+    if table.kind != 't' {
+        check_not_system(&table)?;
+    }
     let index = match index {
         Some(index) => named_index(&scope, &table, index)?,
         None => remembered_index(&scope, &table)?,
@@ -76,13 +80,17 @@ pub fn cluster_all(steps: &mut dyn Steps, verbose: bool) -> PgResult<()> {
         let table = scope.catalog().relation_by_oid(index.indrelid)?;
         let Some(table) = table.filter(|table| table.kind != 'p') else { continue };
         if may_cluster(&scope, &table)? {
-            tables.push((index.indrelid, index.indexrelid));
+            let owner = scope.catalog().owner_of_toast(&table)?.map(|owner| owner.oid);
+            tables.push((index.indrelid, index.indexrelid, owner));
         }
     }
     drop(scope);
-    for (table, index) in tables {
+    for (table, index, owner) in tables {
         steps.commit()?;
         steps.tx().ensure_transaction()?;
+        if let Some(owner) = owner {
+            steps.tx().lock_relation(&StatementScope::current(steps.tx())?, owner, lock_for_owner(table))?;
+        }
         steps.tx().lock_relation(&StatementScope::current(steps.tx())?, table, LockMode::AccessExclusive)?;
         let scope = StatementScope::current(steps.tx())?;
         // It may have gone, or have been clustered otherwise, while the lock was waited for.
@@ -141,6 +149,10 @@ fn mark_clustered(tx: Transaction<'_>, table: &Relation, chosen: Option<Oid>) ->
 fn order_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
     check_storage_not_in_use(tx, table, "CLUSTER")?;
     check_clusterable(index)?;
+    if table.kind == 't' {
+        mark_clustered(tx, table, Some(index.oid))?;
+        return compact_long_values(tx, table);
+    }
     if is_built_in(table.oid) {
         // The storage of catalogs is found by number, before there is a catalog to look into.
         return Err(PgError::unsupported("CLUSTER of system catalogs"));
@@ -151,6 +163,23 @@ fn order_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &
     }
     mark_clustered(tx, table, Some(index.oid))?;
     move_table(tx, table.oid, Some(index.oid)).map(drop)
+}
+
+/// Rows name the places of their long values, so those move only with their table. A catalog's storage cannot move, and
+/// is vacuumed where it is, as by VACUUM FULL.
+fn compact_long_values(tx: Transaction<'_>, toast: &Relation) -> PgResult<()> {
+    let Some(owner) = StatementScope::current(tx)?.catalog().owner_of_toast(toast)? else { return Ok(()) };
+    if owner.is_built_in() {
+        let heap = StatementScope::current(tx)?.open(owner.oid)?.heap;
+        return redoubt_buffer::blocking(|| heap.vacuum_long_values(&tx.facts.backend, Default::default()));
+    }
+    check_storage_not_in_use(tx, &owner, "CLUSTER")?;
+    move_table(tx, owner.oid, None).map(drop)
+}
+
+/// The lock that [`compact_long_values`] needs on a TOAST table's owner.
+fn lock_for_owner(toast: Oid) -> LockMode {
+    if is_built_in(toast) { LockMode::ShareUpdateExclusive } else { LockMode::AccessExclusive }
 }
 
 /// The index of this name in the table's schema.

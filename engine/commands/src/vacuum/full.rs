@@ -81,6 +81,7 @@ pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) ->
     drop(scope);
     tx.facts.backend.progress.set(Param::CLUSTER_PHASE, REBUILDING_INDEX);
     rebuild_indexes(tx, table)?;
+    crate::ddl::tables::toast::after_rewrite(tx, table)?;
     Ok(moved)
 }
 
@@ -106,6 +107,7 @@ fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<
             false => Ok(()),
         }
     };
+    let _reuse = redoubt_access::compression::Reuse::begin();
     let mut rows = RowVersions::new(old.heap.clone(), scope.tx.txn());
     match order {
         None => {

@@ -36,20 +36,15 @@ type Context<'a> = CallContext<'a>;
 const PAGE_BYTES: i64 = 8192;
 const DEFAULT_TABLESPACE: Oid = 1663;
 
-/// The table whose overflow fork a TOAST relation names.
-pub(super) fn table_of_toast(env: &Env<'_>, toast: &Relation) -> PgResult<Option<Arc<Relation>>> {
-    let table = toast.name.strip_prefix("pg_toast_").and_then(|oid| oid.parse().ok());
-    // A rule may have turned its table into a view.
-    Ok(env.catalog.relation_by_oid(table.unwrap_or(0))?.filter(|table| table.has_storage()))
-}
-
 /// Pages of a relation's main fork; a view has none.
 fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     if relation.kind == 't' {
-        return table_of_toast(env, relation)?
+        return env
+            .catalog
+            .owner_of_toast(relation)?
             .map_or(Ok(0), |table| Ok(env.scope.overflow_blocks_of(&table)?.into()));
     }
-    if !has_storage(relation.kind) {
+    if !relation.has_storage() {
         return Ok(0);
     }
     if matches!(relation.kind, 'i' | 'I') {
@@ -155,7 +150,7 @@ fn sum_sizes(env: &Env<'_>, wanted: impl Fn(&PgClass) -> bool) -> PgResult<i64> 
     let mut sum = 0;
     for class in env.catalog.scan::<PgClass>()? {
         if wanted(&class)
-            && has_storage(class.relkind)
+            && class.has_storage()
             && let Some(relation) = env.catalog.relation_by_oid(class.oid)?
         {
             sum += pages(env, &relation)?;

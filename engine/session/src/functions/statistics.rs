@@ -188,8 +188,9 @@ fn scanned(env: &Env<'_>, args: &[Datum]) -> PgResult<redoubt_exec::Scanned> {
 /// Storage that nobody has opened has not been read.
 fn with_reads<T>(env: &Env<'_>, relation: Oid, look: impl FnOnce(&Reads) -> T) -> PgResult<Option<T>> {
     let key = match env.catalog.relation_by_oid(relation)? {
-        Some(toast) if toast.kind == 't' => super::sizes::table_of_toast(env, &toast)?
-            .map(|table| RelKey { node: table.node, fork: Fork::Overflow }),
+        Some(toast) if toast.kind == 't' => {
+            env.catalog.owner_of_toast(&toast)?.map(|table| RelKey { node: table.node, fork: Fork::Overflow })
+        }
         other => other.filter(|relation| relation.has_storage()).map(|relation| RelKey::main(relation.node)),
     };
     let storage = key.and_then(|key| env.facts.shared.engine.space().opened(key));

@@ -41,7 +41,7 @@ macro_rules! parameters {
 
 parameters! {
     AllowInPlaceTablespaces "allow_in_place_tablespaces" Kind::Bool, "off", Superuser, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
-    AllowSystemTableMods "allow_system_table_mods" Kind::Only(&Kind::Bool, &["off"]), "off", Superuser, [NotInSample], "Developer Options", "Lets DDL change system tables.";
+    AllowSystemTableMods "allow_system_table_mods" Kind::Bool, "off", Superuser, [NotInSample], "Developer Options", "Lets TOAST tables and their indexes be renamed.";
     ApplicationName "application_name" Kind::Text, "", User, [Report NotInSample], "Reporting and Logging / What to Log", "Name the client gives itself, shown in pg_stat_activity.";
     ArchiveCleanupCommand "archive_cleanup_command" Kind::Text, "", Sighup, [Inert], "Write-Ahead Log / Archive Recovery", NO_REPLICATION;
     ArchiveCommand "archive_command" Kind::Text, "", Sighup, [Inert], "Write-Ahead Log / Archiving", NO_REPLICATION;

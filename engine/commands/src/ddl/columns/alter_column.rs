@@ -15,6 +15,7 @@ use crate::ddl::tables::alter_table::current;
 use crate::ddl::tables::rewrite::{Versions, evaluate, rebuild_indexes, rewrite_table};
 use crate::ddl::tables::row_check::check_no_nulls;
 use crate::ddl::tables::row_type::check_no_member_of_itself;
+use crate::ddl::tables::toast;
 use redoubt_analyze::properties::is_volatile;
 use redoubt_analyze::query::Expr as Analyzed;
 use redoubt_analyze::{analyze_column_default, analyze_default, analyze_type_default};
@@ -53,12 +54,12 @@ pub(crate) fn add_table_column(
     let has_rows = has_rows && new.generated != 'v';
     let mut computed =
         new.generated != '\0' || !constraints.serials.is_empty() || !constraints.identities.is_empty();
-    if has_rows
+    if (has_rows || toast::is_needless(&relation))
         && !computed
         && let Some(expr) = default_of_new(&scope, &new, constraints.defaults.first().map(|(_, raw)| raw))?
     {
         computed = is_volatile(&expr);
-        if !computed {
+        if has_rows && !computed {
             new.missing = Some(evaluate(&scope, &expr)?).filter(|value| !value.is_null());
         }
     }
@@ -88,7 +89,10 @@ pub(crate) fn add_table_column(
     for key in &constraints.foreign_keys {
         add_foreign_key(tx, table, key, true)?;
     }
-    if may_need_toast { crate::ddl::tables::toast::settle(tx, table, &[], false) } else { Ok(()) }
+    if computed {
+        toast::after_rewrite(tx, table)?;
+    }
+    if may_need_toast { toast::settle(tx, table, &[], false) } else { Ok(()) }
 }
 
 /// Gives a column its values in the rows that are there, each row its own.

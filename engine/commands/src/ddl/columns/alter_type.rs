@@ -17,7 +17,7 @@ use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgAttrdef;
 use redoubt_catalog::{Index, Relation, index_oids};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{ErrorClass, PgError, PgResult, code};
 use redoubt_functions::{Attribute, Oid, TupleDesc};
 use redoubt_sql::tree::AlterTableCommand;
 use redoubt_sql::tree::{Expr, Ident, ObjectName, SequenceOption, SequenceOptionKind, TypeName};
@@ -70,9 +70,19 @@ impl TypeChanges {
             .map(|root| super::inherited_columns::tree_to_retype(tx, *root, name, only))
             .collect::<PgResult<Vec<_>>>()
             .map_err(|error| crate::ddl::revised_position(error.at(Some(name.pos))))?;
+        // A parent's row goes by a name that means nothing in its children.
+        let mut reads_row = false;
         for (at, table) in trees.concat().into_iter().enumerate() {
             crate::ddl::objects::lookup::check_child_owner(tx, table)?;
-            let change = prepare(tx, table, name, type_name, collation.as_ref(), using.as_ref())?;
+            let change =
+                prepare(tx, table, name, type_name, collation.as_ref(), using.as_ref()).map_err(|error| {
+                    if !reads_row || error.class() != ErrorClass::SyntaxOrAccessRule {
+                        return error;
+                    }
+                    PgError::new(code::FEATURE_NOT_SUPPORTED, "cannot convert whole-row table reference")
+                        .detail("USING expression contains a whole-row table reference.")
+                })?;
+            reads_row |= change.cast.as_ref().is_some_and(|cast| references_of(cast).columns.contains(&0));
             match self.tables.get_mut(at) {
                 Some((_, changes)) => changes.push(change),
                 None => self.tables.push((current(tx, table)?, vec![change])),
@@ -139,6 +149,7 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
     }
     if rewrites {
         rebuild_indexes(tx, relation.oid)?;
+        crate::ddl::tables::toast::after_rewrite(tx, relation.oid)?;
     }
     super::reshape::rebuild_row_indexes(tx, relation.oid)?;
     crate::ddl::tables::statistics::retype_expressions(tx, relation.oid, &columns)

@@ -37,7 +37,8 @@ pub(crate) fn set_storage(tx: Transaction<'_>, table: Oid, column: &Ident, mode:
             ddl.change_column(index.oid, at as i16 + 1, |row| row.attstorage = letter)?;
         }
     }
-    ddl.change_column(table, attnum, |row| row.attstorage = letter)
+    ddl.change_column(table, attnum, |row| row.attstorage = letter)?;
+    crate::ddl::tables::toast::settle(tx, table, &[], false)
 }
 
 pub(crate) fn set_compression(

@@ -116,6 +116,9 @@ impl Recreated {
         self.indexes.iter().try_for_each(|create| tx.recreating(|| make_index(tx, create)).map(drop))?;
         for (row, constraint, comment) in &self.constraints {
             tx.recreating(|| add_constraint(tx, row.conrelid, constraint, false))?;
+            if row.contype == 'c' && row.conislocal && row.coninhcount > 0 {
+                crate::ddl::constraints::check_constraint::note_merge(tx, &row.conname);
+            }
             let scope = StatementScope::current(tx)?;
             let ddl = Ddl::new(scope.store(), &scope.path);
             if let Some(made) = ddl.find_constraint(row.conrelid, 0, &row.conname)?

@@ -30,7 +30,13 @@ pub(crate) fn add_constraint(
     // A CHECK may be one that is inherited already.
     if let Some(name) = constraint.name.as_ref().filter(|_| constraints.checks.is_empty()) {
         let scope = StatementScope::current(tx)?;
-        Ddl::new(scope.store(), &scope.path).check_constraint_name(table, 0, name.as_str())?;
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        if !constraints.exclusions.is_empty()
+            || constraints.keys.iter().any(|key| key.index.existing_index.is_none())
+        {
+            ddl.check_relation_name(scope.relation(table)?.namespace, name.as_str())?;
+        }
+        ddl.check_constraint_name(table, 0, name.as_str())?;
     }
     add_checks(tx, table, &constraints.checks, true).map_err(|error| {
         if error.fields().position.is_some() { redoubt_analyze::without_position(error) } else { error }

@@ -147,8 +147,7 @@ fn merge_check(
             format!("constraint \"{name}\" conflicts with {kind} constraint on relation \"{}\"", table.name);
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
-    let message = format!("merging constraint \"{name}\" with inherited definition");
-    scope.tx.note(code::SUCCESSFUL_COMPLETION, message);
+    note_merge(scope.tx, name);
     let validate = enforced && !old.conenforced && !spec.attributes.not_valid;
     if validate {
         check_rows_satisfy(scope.tx, table, name, text)?;
@@ -178,4 +177,9 @@ fn columns_as_named(expr: &redoubt_analyze::query::Expr) -> Vec<i16> {
         true
     });
     columns
+}
+
+/// Tells the client that a table's own constraint and its parent's have become one.
+pub(crate) fn note_merge(tx: Transaction<'_>, name: &str) {
+    tx.note(code::SUCCESSFUL_COMPLETION, format!("merging constraint \"{name}\" with inherited definition"));
 }

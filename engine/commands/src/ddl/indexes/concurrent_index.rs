@@ -107,6 +107,9 @@ pub fn reindex_concurrently(
     if kind == ReindexKind::System {
         return Err(of_catalogs());
     }
+    if crate::ddl::tables::toast::reindex(steps.tx(), kind, name, options)? {
+        return Ok(());
+    }
     let scope = StatementScope::current(steps.tx())?;
     let found = scope.relation_named(name)?;
     let indexes = match kind {

@@ -29,13 +29,15 @@ pub fn reindex(
         return Err(redoubt_statement::transaction::not_from_inside("REINDEX CONCURRENTLY"));
     }
     let name = &or_database(tx, name);
-    match kind {
-        ReindexKind::Index => {
-            tx.ensure_transaction()?;
-            reindex_index(tx, options, name)
+    if matches!(kind, ReindexKind::Index | ReindexKind::Table) {
+        tx.ensure_transaction()?;
+        if crate::ddl::tables::toast::reindex(tx, kind, name, options)? {
+            return Ok(());
         }
+    }
+    match kind {
+        ReindexKind::Index => reindex_index(tx, options, name),
         ReindexKind::Table => {
-            tx.ensure_transaction()?;
             let table = lock_for_reindex(tx, name)?;
             if !matches!(table.kind, 'r' | 'm' | 'p') {
                 let message = format!("\"{}\" is not a table or materialized view", table.name);

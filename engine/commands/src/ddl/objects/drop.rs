@@ -10,7 +10,6 @@ use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_sql::tree::{Drop, DropBehavior, ObjectRef, ObjectType};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::{Transaction, not_from_inside};
-use redoubt_version::is_built_in;
 
 /// DROP of objects inside a database.
 pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
@@ -128,11 +127,10 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
 
 /// The owner of an object, or of its schema, may drop it.
 pub(crate) fn check_may_drop(scope: &StatementScope<'_>, address: ObjectAddress) -> PgResult<()> {
-    if address.class == class::RELATION && is_built_in(address.object) {
-        let relation = scope.catalog().relation_by_oid(address.object)?;
-        let name = relation.map_or_else(String::new, |relation| relation.name.to_string());
-        let message = format!("permission denied: \"{name}\" is a system catalog");
-        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+    if address.class == class::RELATION
+        && let Some(relation) = scope.catalog().relation_by_oid(address.object)?
+    {
+        super::lookup::check_not_system(&relation)?;
     }
     check_object_owner(scope, address, true)
 }

@@ -70,7 +70,7 @@ pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()>
 
 /// System catalogs are changed by nobody.
 pub(crate) fn check_not_system(relation: &Relation) -> PgResult<()> {
-    if !is_built_in(relation.oid) && relation.kind != 't' {
+    if !is_built_in(relation.oid) && !relation.class.is_toast() {
         return Ok(());
     }
     let message = format!("permission denied: \"{}\" is a system catalog", relation.name);

@@ -14,6 +14,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{ObjectName, ObjectType, Rename};
 use redoubt_statement::object_names::not_for;
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -54,12 +55,18 @@ pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
 }
 
 fn rename_relation(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
-    // An index is read by number: whoever uses it need not be kept out.
-    let mode = match rename.object {
-        ObjectType::Index => LockMode::ShareUpdateExclusive,
-        _ => LockMode::AccessExclusive,
-    };
     let name = &rename.target.name;
+    let seen = StatementScope::current(tx)?.find_relation(name)?;
+    if seen.as_ref().is_some_and(|seen| seen.class.is_toast() && !seen.is_built_in())
+        && matches!(rename.object, ObjectType::Table | ObjectType::Index)
+        && tx.settings.bool(Parameter::AllowSystemTableMods)
+    {
+        return rename_toast(tx, name, rename.new_name.as_str());
+    }
+    // An index is read by number: whoever uses it need not be kept out.
+    let is_index =
+        rename.object == ObjectType::Index && seen.is_none_or(|seen| matches!(seen.kind, 'i' | 'I'));
+    let mode = if is_index { LockMode::ShareUpdateExclusive } else { LockMode::AccessExclusive };
     let Some(relation) = relation_to_alter(tx, name, rename.object, mode, rename.if_exists)? else {
         return Ok(());
     };
@@ -70,6 +77,15 @@ fn rename_relation(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     scope.check_may_create_in(relation.namespace)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.rename_relation(relation.oid, rename.new_name.as_str())
+}
+
+fn rename_toast(tx: Transaction<'_>, name: &ObjectName, new_name: &str) -> PgResult<()> {
+    crate::ddl::tables::toast::lock_owner(tx, name, LockMode::ShareUpdateExclusive)?;
+    let scope = StatementScope::current(tx)?;
+    let toast = scope.relation_named(name)?;
+    check_object_owner(&scope, ObjectAddress::relation(toast.oid), false)?;
+    scope.check_may_create_in(toast.namespace)?;
+    Ddl::new(scope.store(), &scope.path).rename_relation(toast.oid, new_name)
 }
 
 fn rename_column(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {

@@ -37,8 +37,7 @@ pub(crate) fn make_table(
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    let position = Some(create.name.pos());
-    let place = place_for_relation(&scope, &create.name, create.persistence).map_err(|e| e.at(position))?;
+    let place = place_of(&scope, create)?;
     if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
         crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
         tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
@@ -164,4 +163,11 @@ fn place_rows(tx: Transaction<'_>, table: Oid, create: &CreateTable, kind: char)
     } else {
         crate::ddl::databases::tablespace::place(tx, table, create.tablespace.as_ref())
     }
+}
+
+fn place_of(scope: &StatementScope<'_>, create: &CreateTable) -> PgResult<crate::ddl::Place> {
+    place_for_relation(scope, &create.name, create.persistence).map_err(|error| {
+        // Only the refusal of `pg_catalog` has a detail, and PostgreSQL gives that no position.
+        if error.fields().detail.is_some() { error } else { error.at(Some(create.name.pos())) }
+    })
 }

@@ -87,6 +87,9 @@ pub(crate) fn add_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectNam
     check_may_change_parents(child)?;
     let parent = lock_existing(tx, name, LockMode::ShareUpdateExclusive)?;
     let scope = StatementScope::current(tx)?;
+    if parent.class.relispartition && parent.kind != 'p' {
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, "cannot inherit from a partition"));
+    }
     check_parent(&scope, &parent, child.persistence)?;
     if scope.catalog().tree_of(child.oid)?.iter().any(|(oid, _)| *oid == parent.oid) {
         return Err(PgError::new(code::DUPLICATE_TABLE, "circular inheritance not allowed")

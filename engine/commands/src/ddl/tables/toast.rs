@@ -1,17 +1,20 @@
 //! TOAST tables. A table's long values lie in a fork of its own storage. The TOAST table is that fork's name in the
 //! catalogs, by which tools ask for its size and `pg_dump` finds its parameters.
 
+use super::alter_table::current;
 use super::storage_options::toast_options;
+use crate::ddl::ReindexOptions;
+use crate::ddl::objects::lookup::check_may_maintain;
 use redoubt_catalog::Relation;
-use redoubt_catalog::ddl::{Ddl, DependencyKind, NewRelation, ObjectAddress};
-use redoubt_error::PgResult;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
 use redoubt_functions::{Oid, types};
-use redoubt_sql::tree::DefElem;
+use redoubt_sql::tree::{DefElem, ObjectName, ReindexKind};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 
-const PG_TOAST: Oid = 99;
 /// PostgreSQL gives a TOAST table to a table whose rows can be longer.
 const SHORT_ROW_BYTES: i64 = 2000;
 
@@ -29,33 +32,79 @@ pub(crate) fn settle(tx: Transaction<'_>, table: Oid, options: &[DefElem], reset
         if new == (old.persistence, old.class.relam, old.class.reloptions.clone()) {
             return Ok(());
         }
+        for index in &old.indexes {
+            ddl.change_relation(*index, |row| row.relpersistence = persistence)?;
+        }
         return ddl.change_relation(old.oid, |row| (row.relpersistence, row.relam, row.reloptions) = new);
     }
     if !matches!(table.kind, 'r' | 'm') || !can_be_long(&table) {
         return Ok(());
     }
-    let plain = NewRelation::new('t', PG_TOAST, format!("pg_toast_{}", table.oid), table.owner);
-    let toast = ddl.create_relation(&NewRelation {
-        persistence,
-        method,
-        options: toast_options(None, options, reset),
-        ..plain
+    ddl.create_toast_table(&table, toast_options(None, options, reset))
+}
+
+/// Whether a table has a TOAST table that a new table with its columns would not get.
+pub(crate) fn is_needless(table: &Relation) -> bool {
+    table.class.reltoastrelid != 0 && !table.is_built_in() && !can_be_long(table)
+}
+
+/// Drops such a TOAST table if a rewrite has left it empty.
+pub(crate) fn after_rewrite(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let table = scope.relation(table)?;
+    if is_needless(&table) && scope.overflow_blocks_of(&table)? == 0 {
+        Ddl::new(scope.store(), &scope.path).drop_toast_table(&table)?;
+    }
+    Ok(())
+}
+
+/// If the name is a TOAST table's or its index's, locks the table that owns the storage, and returns it.
+pub(crate) fn lock_owner(tx: Transaction<'_>, name: &ObjectName, mode: LockMode) -> PgResult<Option<Oid>> {
+    let scope = StatementScope::current(tx)?;
+    let owners = scope.lock_listed(mode, || {
+        let named = scope.relation_named(name)?;
+        let Some(owner) = scope.catalog().owner_of_toast(&named)? else { return Ok(Vec::new()) };
+        check_may_maintain(&scope, &named)?;
+        tx.check_not_others_temporary(&scope, &owner)?;
+        Ok(vec![owner.oid])
     })?;
-    ddl.record_dependency(
-        ObjectAddress::relation(toast),
-        ObjectAddress::relation(table.oid),
-        DependencyKind::Internal,
-    )?;
-    ddl.change_relation(table.oid, |row| row.reltoastrelid = toast)
+    Ok(owners.first().copied())
+}
+
+/// REINDEX of a TOAST table or its index; false if the statement names something else. Pieces are found by their links,
+/// so there is no tree to build. The links are checked instead.
+pub(crate) fn reindex(
+    tx: Transaction<'_>,
+    kind: ReindexKind,
+    name: &ObjectName,
+    options: &ReindexOptions,
+) -> PgResult<bool> {
+    let named = StatementScope::current(tx)?.relation_named(name)?;
+    if !named.class.is_toast() || (named.kind == 'i') != (kind == ReindexKind::Index) {
+        return Ok(false);
+    }
+    let Some(owner) = lock_owner(tx, name, LockMode::AccessShare)? else { return Ok(true) };
+    let refuse = |message: String| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    if options.concurrently && named.is_built_in() {
+        return refuse("cannot reindex system catalogs concurrently".into());
+    }
+    let index = current(tx, named.indexes.first().copied().unwrap_or(named.oid))?;
+    if options.tablespace.is_some() {
+        return refuse(format!("cannot move system relation \"{}\"", index.name));
+    }
+    let heap = StatementScope::current(tx)?.open(owner)?.heap;
+    redoubt_buffer::blocking(|| heap.verify_pieces(tx.txn(), true))?;
+    options.finish(tx, index.oid).map(|()| true)
 }
 
 fn can_be_long(table: &Relation) -> bool {
     let columns = table.attributes.iter().filter(|column| !column.attisdropped && column.attlen < 0);
+    let may_leave = columns.clone().any(|column| column.attstorage != 'p');
     let most_bytes = columns.map(|column| match (column.atttypid, i64::from(column.atttypmod)) {
         (types::VARCHAR | types::BPCHAR, letters @ 0..) => letters * 4,
         (types::NUMERIC, modifier @ 0..) => (modifier >> 16) / 2,
         (types::BIT | types::VARBIT, bits @ 0..) => bits / 8,
         _ => SHORT_ROW_BYTES,
     });
-    most_bytes.sum::<i64>() >= SHORT_ROW_BYTES
+    may_leave && most_bytes.sum::<i64>() >= SHORT_ROW_BYTES
 }

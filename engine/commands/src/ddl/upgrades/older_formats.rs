@@ -29,6 +29,10 @@ pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<b
         Migration::BoundDefinitions => crate::ddl::bind_texts(tx, FIRST_NORMAL_OID),
         Migration::JsonbPartitions => keep_partition_hashes(tx).map(|()| true),
         Migration::ViewOrigins => show_view_origins(tx).map(|()| true),
+        Migration::ToastIndexes => {
+            let scope = StatementScope::current(tx)?;
+            Ddl::new(scope.store(), &scope.path).complete_toast_tables().map(|()| true)
+        }
         Migration::JsonbHashes | Migration::OidvectorKeys => Ok(true),
     }
 }

@@ -1,0 +1,110 @@
+//! TOAST tables and their indexes. Neither has storage of its own: the table names its owner's overflow fork, and the
+//! index stands for the links between that fork's pieces.
+
+use super::{Behavior, Ddl, DependencyKind, NewColumn, NewIndex, NewIndexColumn, NewRelation, ObjectAddress};
+use crate::index_oids as index;
+use crate::relation::{PG_TOAST, Relation};
+use crate::rows::{PgClass, PgDepend};
+use crate::view::CatalogView;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid, types};
+use std::sync::Arc;
+
+const OID_OPS: Oid = 1981;
+const INT4_OPS: Oid = 1978;
+const COLUMNS: [(&str, Oid); 3] =
+    [("chunk_id", types::OID), ("chunk_seq", types::INT4), ("chunk_data", types::BYTEA)];
+
+impl Ddl<'_> {
+    /// Gives a table a TOAST table with these parameters.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn create_toast_table(&self, table: &Relation, options: Option<Vec<Arc<str>>>) -> PgResult<()> {
+        let new = NewRelation {
+            persistence: table.persistence,
+            method: table.class.relam,
+            columns: columns().into(),
+            options,
+            ..NewRelation::new('t', PG_TOAST, format!("pg_toast_{}", table.oid), table.owner)
+        };
+        let toast = self.create_relation(&new)?;
+        self.create_toast_index(toast, &new.name)?;
+        let [part, whole] = [toast, table.oid].map(ObjectAddress::relation);
+        self.record_dependency(part, whole, DependencyKind::Internal)?;
+        self.change_relation(table.oid, |row| row.reltoastrelid = toast)
+    }
+
+    /// Takes a table's TOAST table away, if it has one.
+    ///
+    /// # Errors
+    /// Those of dropping objects.
+    pub fn drop_toast_table(&self, table: &Relation) -> PgResult<()> {
+        if table.class.reltoastrelid == 0 {
+            return Ok(());
+        }
+        let toast = ObjectAddress::relation(table.class.reltoastrelid);
+        self.forget_dependencies(toast, None, None)?;
+        self.drop_objects(&[toast], Behavior::Restrict)?;
+        self.change_relation(table.oid, |row| row.reltoastrelid = 0)
+    }
+
+    /// Gives columns and indexes to the TOAST tables of formats up to 5. Built-in ones have got theirs from the facts.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn complete_toast_tables(&self) -> PgResult<()> {
+        let classes = self.view().scan::<PgClass>()?;
+        for toast in classes.iter().filter(|class| class.relkind == 't' && !class.relhasindex) {
+            // In this transaction, unlike a new index's hint, so that a failure takes it back.
+            self.change_relation(toast.oid, |row| row.relhasindex = true)?;
+            if toast.relnatts == 0 {
+                columns().iter().try_for_each(|column| self.add_column(toast.oid, column).map(drop))?;
+                self.create_toast_index(toast.oid, &toast.relname)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn create_toast_index(&self, toast: Oid, table_name: &str) -> PgResult<()> {
+        let key = [(1_i16, OID_OPS), (2, INT4_OPS)].map(|(attnum, opclass)| NewIndexColumn {
+            name: COLUMNS[attnum as usize - 1].0.into(),
+            attnum,
+            expression: None,
+            opclass,
+            collation: 0,
+            descending: false,
+            nulls_first: false,
+            options: None,
+        });
+        let plain = NewIndex::btree(format!("{table_name}_index"), toast, key.into());
+        self.create_index(&NewIndex { unique: true, primary: true, ..plain }, None).map(drop)
+    }
+}
+
+impl CatalogView<'_> {
+    /// The table whose long values a TOAST table or its index stands for. Nothing for other relations.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn owner_of_toast(&self, relation: &Relation) -> PgResult<Option<Arc<Relation>>> {
+        if !relation.class.is_toast() {
+            return Ok(None);
+        }
+        let owner: Option<Oid> = if relation.is_built_in() {
+            // These have no dependencies, and keep their names.
+            relation.name.split('_').find_map(|part| part.parse().ok())
+        } else {
+            let toast = self.index_by_oid(relation.oid)?.map_or(relation.oid, |index| index.table);
+            let key = [super::class::RELATION, toast].map(Datum::Oid);
+            let rows = self.probe::<PgDepend>(index::DEPEND_DEPENDER, &key)?;
+            rows.iter().find(|row| row.deptype == 'i').map(|row| row.refobjid)
+        };
+        // In earlier releases a table that a rule turned into a view kept its TOAST table.
+        Ok(self.relation_by_oid(owner.unwrap_or(0))?.filter(|table| table.has_storage()))
+    }
+}
+
+fn columns() -> [NewColumn; 3] {
+    COLUMNS.map(|(name, type_oid)| NewColumn { storage: Some('p'), ..NewColumn::new(name, type_oid, -1, 0) })
+}
