@@ -14,8 +14,8 @@ use super::ring::{BLOCK_PAYLOAD_BYTES, MIN_CHUNK_BYTES};
 
 /// Fewer bytes of records are stored as they are.
 pub const WORTHWHILE_BYTES: usize = 8 * 1024;
-/// Of zstd's levels the fastest that halves rows of text.
-const LEVEL: i32 = -1;
+/// The fastest of zstd's levels that also shortens text and digits that do not repeat.
+pub(crate) const ZSTD_LEVEL: i32 = 1;
 
 thread_local! {
     /// Making one costs a third of what unpacking a block does.
@@ -30,7 +30,7 @@ pub struct Packer {
 
 impl Default for Packer {
     fn default() -> Self {
-        let compressor = Compressor::new(LEVEL).expect("zstd has this level");
+        let compressor = Compressor::new(ZSTD_LEVEL).expect("zstd has this level");
         Self { compressor, space: Vec::new() }
     }
 }

@@ -6,18 +6,15 @@ use redoubt_page::PAGE_BYTES;
 use zstd::bulk::{Compressor, Decompressor};
 
 use crate::log::bytes::{u32_at, u64_at};
+use crate::log::packing::ZSTD_LEVEL;
 
 /// Bytes of a reference in a superblock.
 pub(super) const REF_BYTES: usize = 16;
 /// Fewer bytes are not worth compressing.
 const MIN_COMPRESSED_BYTES: usize = 256;
-/// This level of zstd only finds repetitions, and decompresses twice as fast as the next.
-const FAST_LEVEL: i32 = -1;
-/// This one also shortens text and digits that do not repeat.
-const ENTROPY_LEVEL: i32 = 1;
 
 thread_local! {
-    static COMPRESSOR: RefCell<Compressor<'static>> = RefCell::default();
+    static COMPRESSOR: RefCell<Compressor<'static>> = Compressor::new(ZSTD_LEVEL).expect("zstd has this level").into();
     static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
 }
 
@@ -88,17 +85,11 @@ impl Blob {
         Self { bytes, encoding: Encoding::Plain }
     }
 
-    /// Each level has to save an eighth. The slower one is tried only on what is still longer than half a page.
+    /// Plain, unless compression saves an eighth.
     pub fn compressed(contents: &[u8]) -> Self {
         assert!(contents.len() <= PAGE_BYTES, "no more than a page is decompressed");
-        let mut best: Option<Vec<u8>> = None;
-        for (level, min_bytes) in [(FAST_LEVEL, MIN_COMPRESSED_BYTES), (ENTROPY_LEVEL, PAGE_BYTES / 2)] {
-            let len = best.as_ref().map_or(contents.len(), Vec::len);
-            if len >= min_bytes {
-                best = compress(contents, level, len / 8 * 7).or(best);
-            }
-        }
-        best.map_or_else(|| Self::plain(contents.to_vec()), |bytes| Self { bytes, encoding: Encoding::Zstd })
+        compress(contents)
+            .map_or_else(|| Self::plain(contents.to_vec()), |bytes| Self { bytes, encoding: Encoding::Zstd })
     }
 
     /// Nothing when it does not decompress.
@@ -112,11 +103,13 @@ impl Blob {
     }
 }
 
-fn compress(contents: &[u8], level: i32, max_bytes: usize) -> Option<Vec<u8>> {
+fn compress(contents: &[u8]) -> Option<Vec<u8>> {
+    if contents.len() < MIN_COMPRESSED_BYTES {
+        return None;
+    }
     COMPRESSOR.with_borrow_mut(|zstd| {
         let mut out = [0; PAGE_BYTES];
-        zstd.set_compression_level(level).ok()?;
         let len = zstd.compress_to_buffer(contents, &mut out[..]).ok()?;
-        (len <= max_bytes).then(|| out[..len].to_vec())
+        (len <= contents.len() / 8 * 7).then(|| out[..len].to_vec())
     })
 }
