@@ -108,6 +108,13 @@ pub(crate) fn memory_ceiling_bytes(start: &Start) -> usize {
     crate::program::mapping_limits().into_iter().flatten().fold(share, u64::min) as usize
 }
 
+/// About how much the kernel could cache now, beside a buffer pool of that size.
+pub(crate) fn page_cache_bytes(buffer_bytes: u64) -> u64 {
+    let Ok(mut system) = System::new() else { return u64::MAX };
+    system.refresh_memory();
+    system.available_memory().min(available_memory_bytes().saturating_sub(buffer_bytes))
+}
+
 /// The machine's memory, or less if a container's or this process's own cgroup says so; 0 where the system does not tell.
 fn available_memory_bytes() -> u64 {
     let (Ok(mut system), Ok(pid)) = (System::new(), sysinfo::get_current_pid()) else { return 0 };
@@ -285,16 +292,28 @@ pub(crate) fn size_node_caches(options: &mut ShardOptions, shards: usize) {
     options.cached_blocks = options.cached_blocks.max(half_bytes / BLOCK_BYTES);
 }
 
+/// One copy in memory of the records that wait for coalescing is smaller than their six in the kernel's cache.
+fn embedded_fresh_bytes(settings: &Settings) -> usize {
+    let bytes = |parameter| usize::try_from(settings.int(parameter) * 1024).ok().filter(|bytes| *bytes > 0);
+    let buffer_bytes = settings.int(Parameter::SharedBuffers) as usize * redoubt_page::PAGE_BYTES;
+    (bytes(Parameter::LogLazySize).unwrap_or(0) / 5)
+        .min(buffer_bytes / 3)
+        .min(bytes(Parameter::MemoryLimit).unwrap_or(usize::MAX) / 16)
+}
+
 /// How an embedded cluster is made and run.
 pub(crate) fn embedded_options(
     segment_pages: Option<u64>,
     settings: &Settings,
     device: &Choice,
 ) -> Result<EmbeddedOptions> {
+    let (mut shard, shards) =
+        (shard_options(settings)?, shards(settings, redoubt_protocol::Copies::Six.count()));
+    shard.fresh_bytes = shard.fresh_bytes.max(embedded_fresh_bytes(settings) / shards);
     Ok(EmbeddedOptions {
         segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
-        shard: shard_options(settings)?,
-        shards: shards(settings, redoubt_protocol::Copies::Six.count()),
+        shard,
+        shards,
         device: device.device,
         ..EmbeddedOptions::default()
     })

@@ -6,7 +6,7 @@ pub mod boxcar;
 pub mod bytes;
 pub mod entry;
 pub mod error;
-mod fresh;
+pub mod fresh;
 mod layout;
 pub mod lookup;
 pub mod open;

@@ -14,6 +14,7 @@ mod gossip;
 mod held;
 mod imaging;
 mod listing;
+mod loading;
 mod materialise;
 mod mending;
 mod open;
@@ -212,6 +213,8 @@ pub struct Shard<S: Storage> {
     asked: RefCell<BTreeMap<SegmentId, gossip::Asked>>,
     /// The nudge after which images were last made only because there was time, and how many more may be.
     idle_work_left: Cell<(u64, usize)>,
+    /// The record of a load for which the writer was last asked to announce its positions.
+    load_awaits: Cell<Lsn>,
     closed: Cell<bool>,
     #[cfg(feature = "planted-bugs")]
     planted: Cell<redoubt_protocol::Planted>,

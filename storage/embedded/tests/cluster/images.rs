@@ -1,5 +1,6 @@
 //! When page images are written, and how often.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use redoubt_client::Volume;
@@ -9,6 +10,7 @@ use redoubt_io::{Storage, block_on};
 use redoubt_node::ShardOptions;
 use redoubt_page::PageId;
 
+use crate::counting::Counting;
 use crate::kills::Seeded;
 use crate::model::{Model, small_options};
 
@@ -214,5 +216,36 @@ fn one_busy_group_uses_all_shards() {
     storage.kill(1);
     drop((volume, cluster));
     let (volume, _cluster) = EmbeddedCluster::open_on(storage, options).expect("opened again");
+    model.check_all(&volume, volume.vdl());
+}
+
+#[test]
+fn a_load_is_stored_without_reading_its_log_back() {
+    const LOADED_PAGES: u64 = 1500;
+    const PAGES_IN_MEMORY: u64 = 128;
+    let shard = ShardOptions {
+        log_bytes: 32 << 20,
+        lazy_chunks: LAZY_CHUNKS as usize,
+        fresh_bytes: PAGES_IN_MEMORY as usize * redoubt_page::PAGE_BYTES,
+        ..small_options().shard
+    };
+    let (options, storage) =
+        (EmbeddedOptions { shard, segment_pages: 512, ..small_options() }, Counting::default());
+    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    let (mut model, before) = (Model::default(), storage.log_bytes.load(Ordering::Relaxed));
+    for page in 0..LOADED_PAGES {
+        let last = model.put(&volume, &[PageId::new(page)], &[page as u8; 7800]);
+        volume.wait_durable_blocking(last).expect("durable");
+        volume.set_read_floor(last);
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while cluster.counters().images_written / STORES + PAGES_IN_MEMORY * 3 / 4 < page {
+            assert!(Instant::now() < deadline, "at page {page}: {:?}", cluster.counters());
+            std::thread::yield_now();
+        }
+    }
+    let (counters, read_bytes) = (cluster.counters(), storage.log_bytes.load(Ordering::Relaxed) - before);
+    assert!(counters.chunks_recycled > 3 * LAZY_CHUNKS, "{counters:?}");
+    assert!(counters.images_written <= LOADED_PAGES * STORES, "{counters:?}");
+    assert!(read_bytes < LOADED_PAGES * 7800 / 8, "{read_bytes} bytes are more than the chunks' indexes");
     model.check_all(&volume, volume.vdl());
 }

@@ -63,6 +63,7 @@ impl<S: Storage> Shard<S> {
             self.shed().await?;
             self.recycle_empty();
             self.reclaim_space().await?;
+            self.store_filled_pages().await?;
             self.coalesce_if_due().await?;
             self.shorten_chains().await?;
             self.scrub_some().await?;

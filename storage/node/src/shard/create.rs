@@ -206,6 +206,7 @@ impl<S: Storage> Shard<S> {
             is_shed_due: Default::default(),
             is_all_trusted: Default::default(),
             guessed_at: Default::default(),
+            load_awaits: Default::default(),
             idle_work_left: Default::default(),
             closed: Default::default(),
             #[cfg(feature = "planted-bugs")]

@@ -21,7 +21,7 @@ use crate::log::lookup::{BlockCopy, Found};
 use crate::page_work::PageWork;
 
 /// Reads under way at once.
-const CONCURRENT_READS: usize = 32;
+const CONCURRENT_READS: usize = 128;
 
 /// A read that was admitted.
 pub(super) enum Job {

@@ -62,7 +62,7 @@ impl<S: Storage> Shard<S> {
             if self.awaits_progress.take() | self.was_filled.take() | self.starved.get() | is_idle {
                 self.background_wanted.set();
             }
-            if self.is_reclaim_due() {
+            if self.is_reclaim_due() || self.are_filled_pages_due() {
                 self.background_wanted.set();
             }
         }

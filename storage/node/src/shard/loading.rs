@@ -1,0 +1,41 @@
+//! The pages that a large load fills get their images while their records are still in memory. When their chunk is
+//! coalesced, nothing has to be read back. Pages that miss their turn wait for that, like any other.
+
+use std::collections::BTreeMap;
+
+use redoubt_io::Storage;
+
+use super::Shard;
+use super::imaging::Wanted;
+use crate::error::ShardError;
+use crate::log::fresh::FilledPage;
+
+impl<S: Storage> Shard<S> {
+    /// Whether there are such pages, and images may go as far as their records.
+    pub(super) fn are_filled_pages_due(&self) -> bool {
+        let Some(last) = self.log.last_filled_page().filter(|_| !self.reclaim.is_disk_low.get()) else {
+            return false;
+        };
+        let is_ready = self.present_limit(last.pg).is_none_or(|limit| last.lsn <= limit);
+        // A group that the load has left gets no further batch that would tell it.
+        if !is_ready && self.load_awaits.replace(last.lsn) != last.lsn {
+            self.handle.want_positions(last.lsn);
+        }
+        is_ready
+    }
+
+    pub(super) async fn store_filled_pages(&self) -> Result<(), ShardError> {
+        if !self.are_filled_pages_due() || self.closed.get() {
+            return Ok(());
+        }
+        let mut limits = BTreeMap::new();
+        let with_limit = |FilledPage { pg, page, lsn }| {
+            let limit = (*limits.entry(pg).or_insert_with(|| self.present_limit(pg)))?;
+            (lsn <= limit).then_some((page, Wanted { pg, needed: lsn, limit }))
+        };
+        let pages = self.log.take_filled_pages().into_iter().filter_map(with_limit).collect();
+        self.make_images(pages, BTreeMap::new(), usize::MAX).await?;
+        self.background_wanted.set();
+        Ok(())
+    }
+}
