@@ -6,15 +6,18 @@
 //!
 //! Entries that an earlier process saved are *unverified*, and are not read until the pages that changed since are known.
 
+mod compression;
 mod files;
 mod index;
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use redoubt_page::{Lsn, Page, PageId};
 
+use crate::ColdReads;
+use compression::Codec;
 use files::Packed;
 pub use files::{CacheFiles, CacheSlot};
 use index::Index;
@@ -41,6 +44,7 @@ pub struct CachedPage {
 pub(crate) struct FileCache {
     files: CacheFiles,
     shards: Box<[Shard]>,
+    exceeds_memory: AtomicBool,
 }
 
 #[repr(align(128))]
@@ -67,7 +71,22 @@ impl FileCache {
             index.list_free_blocks();
             Shard { index: Mutex::new(index), hits: AtomicU64::new(0) }
         };
-        Self { files, shards: indexes.into_iter().map(shard).collect() }
+        Self {
+            files,
+            shards: indexes.into_iter().map(shard).collect(),
+            exceeds_memory: AtomicBool::new(false),
+        }
+    }
+
+    /// While the kernel can cache the file, a miss should cost little processor time. Beyond that, it should cost one short read.
+    pub(crate) fn set_exceeds_memory(&self, exceeds_memory: bool) {
+        if self.exceeds_memory.swap(exceeds_memory, Ordering::Relaxed) != exceeds_memory {
+            self.files.allow_readahead(!exceeds_memory);
+        }
+    }
+
+    pub(crate) fn exceeds_memory(&self) -> bool {
+        self.exceeds_memory.load(Ordering::Relaxed)
     }
 
     /// Notes the version in which a page leaves the pool. Called before anybody can miss it there: from then on no older
@@ -77,9 +96,11 @@ impl FileCache {
         let entry = index.entries.entry(page.page_id()).or_default();
         let has_changed = std::mem::replace(&mut entry.lsn, page.lsn()) != page.lsn();
         entry.is_unverified = false;
-        (has_changed || entry.slot.is_none() || entry.patched_reads >= PATCHED_READS).then(|| {
+        let may_patch = !self.exceeds_memory();
+        let max_patched_reads = if may_patch { PATCHED_READS } else { 1 };
+        (has_changed || entry.slot.is_none() || entry.patched_reads >= max_patched_reads).then(|| {
             entry.patched_reads = 0;
-            Unwritten { page, older: entry.slot.filter(|_| has_changed) }
+            Unwritten { page, older: entry.slot.filter(|_| has_changed && may_patch) }
         })
     }
 
@@ -88,7 +109,7 @@ impl FileCache {
         let id = page.page_id();
         page.seal(id);
         let written = older.and_then(|slot| self.files.write_patch(slot, &page)).unwrap_or_else(|| {
-            let packed = Packed::of(&page);
+            let packed = Packed::of(&page, if self.exceeds_memory() { Codec::Zstd } else { Codec::Lz4 });
             let slot = self.shard(id).index.lock().place(id, page.lsn(), packed.slots_per_block());
             slot.map_or(Ok(()), |slot| self.files.write(slot, packed))
         });
@@ -110,7 +131,21 @@ impl FileCache {
             entry.patched_reads = entry.patched_reads.saturating_add(1);
         }
         self.shard(id).hits.fetch_add(1, Ordering::Relaxed);
+        if self.exceeds_memory() {
+            ColdReads::note();
+        }
         Some(page)
+    }
+
+    /// Starts to read those of the pages that it has from the disk, all at once.
+    pub(crate) fn prefetch(&self, ids: impl Iterator<Item = PageId>) {
+        self.files.prefetch(ids.filter_map(|id| self.shard(id).index.lock().find_to_prefetch(id)));
+    }
+
+    /// Whether it has the page, probably in the kernel's cache or on its way there.
+    pub(crate) fn has_in_memory(&self, id: PageId) -> bool {
+        let index = self.shard(id).index.lock();
+        index.find(id).is_some() && (!self.exceeds_memory() || index.entries[&id].is_prefetched)
     }
 
     /// The page has changed outside the pool.

@@ -268,7 +268,7 @@ impl BufferPool {
     }
 
     /// Whether a page can be had without asking storage.
-    pub(crate) fn is_local(&self, id: PageId) -> bool {
+    pub fn is_local(&self, id: PageId) -> bool {
         self.shard(id).table.read().places.contains_key(&id)
             || self.inner.file_cache.get().is_some_and(|cache| cache.find(id).is_some())
     }

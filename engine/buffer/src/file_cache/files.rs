@@ -1,7 +1,7 @@
 //! The file cache's two files: whole pages, and for each a *patch* that makes a later version of it.
 //!
 //! A block of either file is divided into one, two or four slots. A page that has a block to itself is stored as it is. Any other
-//! is a length (u16) and the sealed page, compressed by LZ4. So is a patch, with the stored page as its dictionary. A patch's slot
+//! is a length (u16) and the sealed page, compressed. So is a patch, by LZ4 with the stored page as its dictionary. A patch's slot
 //! is an eighth of its page's, so small changes all over the cache make the kernel write an eighth of it, not the whole.
 
 use std::fs::File;
@@ -9,16 +9,20 @@ use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 
-use lz4_flex::block::{compress, compress_with_dict, decompress_into, decompress_into_with_dict};
+use lz4_flex::block::{compress_with_dict, decompress_into_with_dict};
 use redoubt_crypto::{Cipher, ScratchFile, TRAILER_BYTES};
 use redoubt_page::{PAGE_BYTES, Page, PageId};
+use rustix::fs::{Advice, fadvise};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 use super::CachedPage;
+use super::compression::Codec;
 use crate::blocking::blocking;
 
 pub(super) const MAX_SLOTS_PER_BLOCK: u8 = 4;
 const PATCH_BYTES: usize = 1024;
+/// The kernel may cut one request short at 128 KiB.
+const PREFETCH_SLOTS: usize = 15;
 const LENGTH_BYTES: usize = size_of::<u16>();
 
 type Read = fn(&File, &mut [u8], u64) -> io::Result<()>;
@@ -59,12 +63,17 @@ impl CacheSlot {
 /// A sealed page on its way to a slot.
 pub(super) struct Packed<'a> {
     page: &'a Page,
+    codec: Codec,
     compressed: Vec<u8>,
 }
 
 impl<'a> Packed<'a> {
-    pub(super) fn of(page: &'a Page) -> Self {
-        Self { page, compressed: compress(page.bytes()) }
+    pub(super) fn of(page: &'a Page, codec: Codec) -> Self {
+        Self {
+            page,
+            codec,
+            compressed: codec.compress(page.bytes()).unwrap_or_else(|| page.bytes().to_vec()),
+        }
     }
 
     pub(super) fn slots_per_block(&self) -> u8 {
@@ -97,22 +106,22 @@ impl SlotFile {
     }
 
     /// Nothing if it does not fit.
-    fn write_compressed(&self, slot: CacheSlot, compressed: &[u8]) -> Option<io::Result<()>> {
+    fn write_compressed(&self, slot: CacheSlot, codec: Codec, compressed: &[u8]) -> Option<io::Result<()>> {
         let ((view, number, slot_bytes), mut bytes) = (self.locate(slot), [0; PAGE_BYTES / 2]);
         bytes[LENGTH_BYTES..slot_bytes].get_mut(..compressed.len())?.copy_from_slice(compressed);
-        bytes[..LENGTH_BYTES].copy_from_slice(&(compressed.len() as u16).to_le_bytes());
+        bytes[..LENGTH_BYTES].copy_from_slice(&(codec as u16 + compressed.len() as u16).to_le_bytes());
         Some(view.write(number, &bytes[..slot_bytes]))
     }
 
     fn read_compressed(&self, slot: CacheSlot, read: Read, dictionary: Option<&Page>) -> Option<Page> {
         let ((view, number, slot_bytes), mut bytes) = (self.locate(slot), [0; PAGE_BYTES / 2]);
         view.read_by(number, &mut bytes[..slot_bytes], read).ok()?;
-        let (length, rest) = bytes.split_first_chunk()?;
-        let (compressed, mut page) =
-            (rest.get(..usize::from(u16::from_le_bytes(*length)))?, Box::new([0; PAGE_BYTES]));
+        let (header, rest) = bytes.split_first_chunk()?;
+        let (codec, length) = Codec::from_header(u16::from_le_bytes(*header));
+        let (compressed, mut page) = (rest.get(..length)?, Box::new([0; PAGE_BYTES]));
         match dictionary {
             Some(stored) => decompress_into_with_dict(compressed, &mut *page, stored.bytes()).ok()?,
-            None => decompress_into(compressed, &mut *page).ok()?,
+            None => codec.decompress(compressed, &mut page)?,
         };
         Some(Page::from_box(page))
     }
@@ -122,6 +131,9 @@ impl SlotFile {
 pub struct CacheFiles {
     pages: SlotFile,
     patches: SlotFile,
+    /// The file of pages, for advice to the kernel.
+    advised: File,
+    stride_bytes: u64,
 }
 
 impl CacheFiles {
@@ -136,6 +148,8 @@ impl CacheFiles {
         Ok(Self {
             pages: SlotFile::new(pages, PAGE_BYTES, cipher)?,
             patches: SlotFile::new(patches, PATCH_BYTES, cipher)?,
+            advised: pages.try_clone()?,
+            stride_bytes: (PAGE_BYTES + cipher.map_or(0, |_| TRAILER_BYTES)) as u64,
         })
     }
 
@@ -154,14 +168,38 @@ impl CacheFiles {
     pub(super) fn write(&self, slot: CacheSlot, packed: Packed<'_>) -> io::Result<()> {
         match slot.per_block() {
             1 => self.pages.blocks().write(slot.block(), packed.page.bytes()),
-            _ => self.pages.write_compressed(slot, &packed.compressed).expect("the slot was chosen for it"),
+            _ => self
+                .pages
+                .write_compressed(slot, packed.codec, &packed.compressed)
+                .expect("the slot was chosen for it"),
         }
     }
 
     /// Writes a sealed page as a patch. Nothing if that does not fit, or the older version would have to come from the disk.
     pub(super) fn write_patch(&self, slot: CacheSlot, page: &Page) -> Option<io::Result<()>> {
         let stored = self.read_stored(slot, page.page_id(), read_cached)?;
-        self.patches.write_compressed(slot, &compress_with_dict(page.bytes(), stored.bytes()))
+        self.patches.write_compressed(slot, Codec::Lz4, &compress_with_dict(page.bytes(), stored.bytes()))
+    }
+
+    /// Whether the kernel may read more than it is asked for.
+    pub(super) fn allow_readahead(&self, is_allowed: bool) {
+        let _only_advice =
+            fadvise(&self.advised, 0, None, if is_allowed { Advice::Normal } else { Advice::Random });
+    }
+
+    /// Has the kernel begin to read these slots, neighbours in one request.
+    pub(super) fn prefetch(&self, slots: impl Iterator<Item = CacheSlot>) {
+        let range = |slot: CacheSlot| {
+            let slot_bytes = self.stride_bytes / u64::from(slot.per_block());
+            let start = slot.block() * self.stride_bytes + u64::from(slot.in_block()) * slot_bytes;
+            (start, start + slot_bytes)
+        };
+        let mut ranges = Vec::from_iter(slots.map(range));
+        ranges.sort_unstable();
+        for run in ranges.chunk_by(|one, next| one.1 == next.0).flat_map(|run| run.chunks(PREFETCH_SLOTS)) {
+            let (start, end) = (run[0].0, run[run.len() - 1].1);
+            let _only_advice = fadvise(&self.advised, start, NonZeroU64::new(end - start), Advice::WillNeed);
+        }
     }
 
     pub(super) fn clear(&self) -> io::Result<()> {

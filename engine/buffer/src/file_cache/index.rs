@@ -31,6 +31,8 @@ pub(super) struct Entry {
     pub(super) slot: Option<CacheSlot>,
     pub(super) is_unverified: bool,
     pub(super) patched_reads: u8,
+    /// The kernel was asked to read it, and nobody has read it since.
+    pub(super) is_prefetched: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -65,7 +67,7 @@ impl Index {
         let Block { taken, slots, .. } = self.blocks[at];
         if taken == 0 || slots == slot.per_block() && taken & 1 << slot.in_block() == 0 {
             self.occupy(slot, id);
-            self.entries.insert(id, Entry { lsn, slot: Some(slot), is_unverified: true, patched_reads: 0 });
+            self.entries.insert(id, Entry { lsn, slot: Some(slot), is_unverified: true, ..Entry::default() });
         }
     }
 
@@ -93,7 +95,14 @@ impl Index {
         let cached = self.find(id)?;
         let at = self.block_of(cached.slot);
         self.blocks[at].was_read = true;
+        self.entries.get_mut(&id)?.is_prefetched = false;
         Some(cached)
+    }
+
+    pub(super) fn find_to_prefetch(&mut self, id: PageId) -> Option<CacheSlot> {
+        let entry = self.entries.get_mut(&id).filter(|entry| !entry.is_unverified)?;
+        entry.is_prefetched = true;
+        entry.slot
     }
 
     /// A slot of that size for a version that is still the newest: its old one if that will do.

@@ -58,10 +58,6 @@ impl BufferPool {
         found.or_else(|| self.is_local(id).then(|| self.pin(id).ok())?)
     }
 
-    pub(crate) fn is_loading(&self, id: PageId) -> bool {
-        self.shard(id).table.read().loading.contains_key(&id)
-    }
-
     /// Returns when a fetch has ended.
     pub(super) fn await_loading(&self, loading: &Loading) {
         if !uncharged(|| self.finish(loading)) {
@@ -70,6 +66,7 @@ impl BufferPool {
     }
 
     fn start_batches(&self, ids: &[PageId], access: Access) -> Vec<Arc<Loading>> {
+        self.prefetch_from_file(ids);
         let mut missing: Vec<PageId> = ids.iter().copied().filter(|id| !self.is_local(*id)).collect();
         // Neighbours share a request.
         missing.sort_unstable();

@@ -18,13 +18,37 @@ impl BufferPool {
         assert!(self.inner.file_cache.set(cache).is_ok(), "a pool has one file cache");
     }
 
+    /// Says whether the file cache is too large for the kernel to keep in memory.
+    pub fn set_file_cache_exceeds_memory(&self, exceeds_memory: bool) {
+        if let Some(cache) = self.inner.file_cache.get() {
+            cache.set_exceeds_memory(exceeds_memory);
+        }
+    }
+
+    /// Whether a page is neither in memory nor on its way there. Never blocks.
+    pub(crate) fn must_fetch(&self, id: PageId) -> bool {
+        !self.is_cached_or_loading(id)
+            && self.inner.file_cache.get().is_none_or(|cache| !cache.has_in_memory(id))
+    }
+
+    pub(super) fn prefetch_from_file(&self, ids: &[PageId]) {
+        if let Some(cache) = self.inner.file_cache.get().filter(|cache| cache.exceeds_memory()) {
+            cache.prefetch(ids.iter().copied().filter(|id| !self.is_cached_or_loading(*id)));
+        }
+    }
+
+    fn is_cached_or_loading(&self, id: PageId) -> bool {
+        let table = self.shard(id).table.read();
+        table.places.contains_key(&id) || table.loading.contains_key(&id)
+    }
+
     /// Decides on the saved pages, and returns how many stay. `is_current` must know all records that were appended before
     /// the file cache was set. A page with a later one is in memory, or has replaced its entry as it left.
     pub fn verify_file_cache(&self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
         self.inner.file_cache.get().map_or(0, |cache| cache.verify(is_current))
     }
 
-    /// On the writer: a durable position, and the pages in the file that lack no record up to there.
+    /// A durable position, and the pages in the file that lack no record up to there.
     pub fn checkpoint_file_cache(&self) -> (Lsn, Vec<CachedPage>) {
         // Taken first: a page that is current when it is looked at can change only above it.
         let vdl = self.vdl();

@@ -14,7 +14,7 @@ impl Space {
 
     /// Whether a block is neither cached nor on its way. Never blocks.
     pub fn must_fetch(&self, relation: &Relation, block: BlockNo) -> bool {
-        relation.known_page_of(block).is_none_or(|id| !self.pool.is_loading(id) && !self.pool.is_local(id))
+        relation.known_page_of(block).is_none_or(|id| self.pool.must_fetch(id))
     }
 
     /// The pages of those blocks that exist, as far as the extent map can be read.

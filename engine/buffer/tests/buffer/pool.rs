@@ -303,3 +303,32 @@ fn no_change_is_lost_through_a_file_cache_that_is_small_or_cannot_be_written() {
         assert!(file.metadata().expect("a file").len() <= 6 * 8192);
     }
 }
+
+#[test]
+fn a_file_cache_that_exceeds_memory_takes_one_read_for_a_miss() {
+    let [file, patches] = [(); 2].map(|()| tempfile::tempfile().expect("a file"));
+    let (pool, ids) = pool_with_file([&file, &patches], 13, 50);
+    let change_all = || {
+        ids.iter().for_each(|id| add_one(&pool, *id));
+        pool.drop_unpinned();
+    };
+    let check = |value: u64, why: &str| {
+        let (fetched, cold_reads) = (pool.stats().pages_fetched, redoubt_buffer::ColdReads::now());
+        pool.fetch_ahead(&ids, redoubt_buffer::Access::Normal);
+        ids.iter().for_each(|id| assert_eq!(counter(&pool, *id), value, "{why}"));
+        assert_eq!(pool.stats().pages_fetched, fetched, "{why}");
+        pool.drop_unpinned();
+        cold_reads.have_grown()
+    };
+    change_all();
+    pool.set_file_cache_exceeds_memory(true);
+    assert!(check(1, "patches from before"), "scans learn that reading ahead pays");
+    patches.set_len(0).expect("cut");
+    check(1, "written whole after one read");
+    change_all();
+    check(2, "changed");
+    assert_eq!(patches.metadata().expect("a file").len(), 0);
+    pool.set_file_cache_exceeds_memory(false);
+    change_all();
+    assert!(!check(3, "patches on pages that zstd has compressed"));
+}

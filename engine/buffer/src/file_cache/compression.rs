@@ -1,0 +1,50 @@
+//! How pages are compressed in the file cache.
+
+use parking_lot::Mutex;
+use redoubt_page::PAGE_BYTES;
+use zstd::bulk::{Compressor, Decompressor};
+
+/// The fastest level that also shortens text and digits that do not repeat.
+const ZSTD_LEVEL: i32 = 1;
+
+/// Contexts that are not in use. One for each thread would take 200 kB for every session that waits for a page.
+static COMPRESSORS: Mutex<Vec<Compressor<'static>>> = Mutex::new(Vec::new());
+static DECOMPRESSORS: Mutex<Vec<Decompressor<'static>>> = Mutex::new(Vec::new());
+
+/// Its value is added to the length in a slot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[repr(u16)]
+pub(super) enum Codec {
+    Lz4 = 0,
+    Zstd = 1 << 15,
+}
+
+impl Codec {
+    /// The codec and the length.
+    pub(super) fn from_header(header: u16) -> (Self, usize) {
+        let codec = if header < Self::Zstd as u16 { Self::Lz4 } else { Self::Zstd };
+        (codec, usize::from(header - codec as u16))
+    }
+
+    pub(super) fn compress(self, page: &[u8]) -> Option<Vec<u8>> {
+        if self == Self::Lz4 {
+            return Some(lz4_flex::block::compress(page));
+        }
+        let spare = COMPRESSORS.lock().pop();
+        let mut context = spare.or_else(|| Compressor::new(ZSTD_LEVEL).ok())?;
+        let compressed = context.compress(page).ok();
+        COMPRESSORS.lock().push(context);
+        compressed
+    }
+
+    pub(super) fn decompress(self, compressed: &[u8], page: &mut [u8; PAGE_BYTES]) -> Option<usize> {
+        if self == Self::Lz4 {
+            return lz4_flex::block::decompress_into(compressed, page).ok();
+        }
+        let spare = DECOMPRESSORS.lock().pop();
+        let mut context = spare.unwrap_or_default();
+        let length = context.decompress_to_buffer(compressed, &mut page[..]).ok();
+        DECOMPRESSORS.lock().push(context);
+        length
+    }
+}
