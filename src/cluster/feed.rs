@@ -4,7 +4,9 @@
 use super::link::Request;
 use super::state::State;
 use super::stream::{self, ToReader, ToWriter};
+use super::warming;
 use crate::error::Result;
+use crate::instance::caches::{self, Upstream};
 use redoubt_client::{Follower, Volume};
 use redoubt_page::Lsn;
 use redoubt_protocol::{Floors, Roster};
@@ -124,6 +126,7 @@ pub(super) fn start(
     settings: &Settings,
 ) {
     txns.begin_journal();
+    state.warming.begin_lineage();
     let head = Floors { read_point: log.opened_at, snapshot: log.opened_at, xmin: txns.settled().get() };
     let max_lag_bytes = (settings.int(Parameter::LogSize) as u64 * 1024 / 8).min(MAX_LAG_BYTES);
     let mut roster = Roster::new(head, settings.int(Parameter::ReaderTimeout) as u64 * 1000, max_lag_bytes);
@@ -214,11 +217,19 @@ impl Feed {
             Event::Said(reader, ToWriter::Hello { applied, .. }) => {
                 self.greet(reader, applied.map(Lsn::new))?
             }
-            Event::Said(reader, ToWriter::Report { applied, read_point, snapshot, xmin, wants_pages }) => {
-                if let Some(outlet) = self.outlets.get(&reader).filter(|_| wants_pages) {
-                    let list = super::warming::list(self.txns.space().pool());
-                    let _reader_has_gone =
-                        outlet.queue.send(Arc::new(stream::encode(&ToReader::Pages, list.as_bytes())));
+            Event::Said(
+                reader,
+                ToWriter::Report { applied, read_point, snapshot, xmin, wants_pages, wants_changes },
+            ) => {
+                if wants_pages {
+                    let pool = self.txns.space().pool().clone();
+                    self.answer_later(reader, move || {
+                        stream::encode(&ToReader::Pages, caches::list(&pool).as_bytes())
+                    });
+                }
+                if let Some(after) = wants_changes {
+                    let volume = self.log.volume.clone();
+                    self.answer_later(reader, move || warming::changes_message(&volume, Lsn::new(after)));
                 }
                 let floors = Floors { read_point: Lsn::new(read_point), snapshot: Lsn::new(snapshot), xmin };
                 self.roster.on_report(reader, floors, self.state.now_ms());
@@ -248,6 +259,13 @@ impl Feed {
             Event::BarrierLogged => self.roster.on_barrier_logged(),
         }
         Ok(())
+    }
+
+    /// Makes a message on a thread of its own, so that frames go on meanwhile.
+    fn answer_later(&self, reader: u64, message: impl FnOnce() -> Vec<u8> + Send + 'static) {
+        let Some(queue) = self.outlets.get(&reader).map(|outlet| outlet.queue.clone()) else { return };
+        let send = move || drop(queue.send(Arc::new(message())));
+        let _the_reader_stays_cold = std::thread::Builder::new().name("redoubt-warming".into()).spawn(send);
     }
 
     /// The nodes' log is let go at once: a read below the floor fails. Row versions are kept until the barrier.
@@ -297,16 +315,16 @@ impl Feed {
         let (Some(queue), Some(socket)) = (outlet.unsent.take(), outlet.socket.clone()) else {
             return Ok(());
         };
-        let (log, vdl) = (self.log.clone(), self.head.read_point);
+        let (log, vdl, lineage) = (self.log.clone(), self.head.read_point, self.state.lineage());
         let (first, after) = match applied {
-            Some(applied) => (ToReader::Bridge { vdl: log.opened_at.get() }, applied),
+            Some(applied) => (ToReader::Bridge { vdl: log.opened_at.get(), lineage }, applied),
             None => {
                 queue.try_iter().for_each(drop);
                 let sender = Sender { started_us: now_us(), ..Sender::default() };
                 self.state.update(|status| status.senders.extend([(reader, sender)]));
                 let tails = log.volume.status().groups.iter().map(|group| group.tail.get()).collect();
                 let outcomes = self.txns.outcomes_at(Xid::new(self.head.xmin), vdl);
-                (ToReader::Begin { vdl: vdl.get(), outcomes, tails }, vdl)
+                (ToReader::Begin { vdl: vdl.get(), outcomes, tails, lineage }, vdl)
             }
         };
         self.state.spawn("redoubt-sender", move || {

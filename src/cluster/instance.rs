@@ -16,6 +16,7 @@ use crate::datadir::members::{Cluster, MemberLock};
 use crate::datadir::options::Start;
 use crate::datadir::{metadata, owner};
 use crate::error::Result;
+use crate::instance::caches::Sources;
 use crate::instance::server::{self, Front, Server, Services};
 use crate::instance::storage::{Nodes, Storage};
 use crate::{program, signals};
@@ -168,8 +169,11 @@ impl Run {
         let durability = Box::new(Leased { state: self.state.clone(), commits: OnceLock::new() });
         let server = front.assemble(
             &self.start,
-            &self.home,
-            self.state.written.clone(),
+            &Sources {
+                directory: &self.home,
+                written: self.state.written.clone(),
+                upstream: Some(self.state.clone()),
+            },
             engine,
             catalog,
             durability,

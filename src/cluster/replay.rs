@@ -44,7 +44,8 @@ impl Replay {
         read_only: Arc<ReadOnlyVolume>,
         pages: usize,
     ) -> PgResult<Self> {
-        let ToReader::Begin { vdl, outcomes, tails } = first else { return Err(out_of_order()) };
+        let ToReader::Begin { vdl, outcomes, tails, lineage } = first else { return Err(out_of_order()) };
+        state.warming.on_stream(lineage);
         read_only.raise_tails((0..).map(PgId::new).zip(tails.into_iter().map(Lsn::new)));
         state.visible.store(vdl, Ordering::Release);
         let volume = Arc::new(ReaderVolume { state: state.clone(), read_only, read_floor: vdl.into() });
@@ -64,7 +65,10 @@ impl Replay {
         while let Ok((message, records)) = stream::read(&mut input) {
             match message {
                 ToReader::Begin { .. } => return Err(out_of_order()),
-                ToReader::Bridge { vdl } => self.bridge(&records, Lsn::new(vdl))?,
+                ToReader::Bridge { vdl, lineage } => {
+                    self.bridge(&records, Lsn::new(vdl))?;
+                    state.warming.on_stream(lineage);
+                }
                 ToReader::Frame { vdl, outcomes, sent_us, horizon } => {
                     let receiver = Receiver { start_lsn, received_lsn: vdl, sent_us, received_us: now_us() };
                     state.update(|status| status.receiver = Some(receiver));
@@ -83,6 +87,9 @@ impl Replay {
                     self.report();
                 }
                 ToReader::Pages => state.warming.on_list(self.engine.pool(), &records),
+                ToReader::Changes { are_known } => {
+                    state.warming.on_changes(are_known.then_some(&records[..]))
+                }
                 ToReader::Answer(question) => {
                     state.answered.fetch_max(question, Ordering::AcqRel);
                     state.update(|_| ());
@@ -92,6 +99,7 @@ impl Replay {
         }
         // If the writer is still there, it learns from this that its reader is not.
         let _closed_already = stream.shutdown(std::net::Shutdown::Both);
+        state.warming.on_changes(None);
         state.update(|status| status.receiver = None);
         Ok(())
     }
@@ -167,6 +175,7 @@ impl Replay {
             snapshot: horizon.lsn().get(),
             xmin: horizon.xmin().get(),
             wants_pages: self.state.warming.take_wish(),
+            wants_changes: self.state.warming.take_question(),
         })
     }
 }

@@ -9,9 +9,15 @@ use std::io::{self, Read};
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ToReader {
     /// Where a new reader begins, and each group's last record.
-    Begin { vdl: u64, outcomes: Outcomes, tails: Vec<u64> },
+    Begin {
+        vdl: u64,
+        outcomes: Outcomes,
+        tails: Vec<u64>,
+        /// See [`crate::instance::caches::Upstream::lineage`]. Release 0.4.0 has none.
+        lineage: Option<u64>,
+    },
     /// The end of the log of the writers before this one, whose outcomes nobody has told.
-    Bridge { vdl: u64 },
+    Bridge { vdl: u64, lineage: Option<u64> },
     Frame {
         vdl: u64,
         outcomes: Outcomes,
@@ -21,8 +27,10 @@ pub(super) enum ToReader {
     },
     /// Every commit that was acknowledged before this question was asked has been sent.
     Answer(u64),
-    /// In the place of records, the list of the pages that the writer has in memory.
+    /// In the place of records, the list of the pages that the writer has cached.
     Pages,
+    /// In the place of records, each changed page and its last record, as two u64. Nothing is known if the log is gone.
+    Changes { are_known: bool },
 }
 
 /// From a reader.
@@ -43,6 +51,8 @@ pub(super) enum ToWriter {
         /// Asks for [`ToReader::Pages`].
         #[serde(default)]
         wants_pages: bool,
+        /// Asks for the [`ToReader::Changes`] above this position.
+        wants_changes: Option<u64>,
     },
     Question(u64),
 }
@@ -72,9 +82,9 @@ mod tests {
 
     #[test]
     fn a_message_counts_only_whole() {
-        let bytes = encode(&ToReader::Bridge { vdl: 7 }, b"records");
+        let bytes = encode(&ToReader::Bridge { vdl: 7, lineage: None }, b"records");
         assert!(
-            matches!(read(&mut &bytes[..]), Ok((ToReader::Bridge { vdl: 7 }, records)) if records == b"records")
+            matches!(read(&mut &bytes[..]), Ok((ToReader::Bridge { vdl: 7, .. }, records)) if records == b"records")
         );
         assert!((0..bytes.len()).all(|end| read::<ToReader>(&mut &bytes[..end]).is_err()));
     }

@@ -1,12 +1,16 @@
-//! Before a switchover, the next writer fetches the pages that the writer has in memory.
+//! What a reader asks the writer to warm its caches: which pages that has cached, before a switchover and at a first start, and
+//! which have changed while the reader was away.
 //!
-//! Nothing depends on it: whatever fails or takes too long, the switchover goes ahead.
+//! Nothing depends on it: whatever fails or takes too long, the reader is only colder.
 
 use super::link::{Link, Request};
 use super::state::State;
-use crate::instance::caches;
+use super::stream::{self, ToReader};
+use crate::instance::caches::{self, Changes, Upstream};
 use parking_lot::Mutex;
 use redoubt_buffer::{Access, BufferPool};
+use redoubt_client::Volume;
+use redoubt_page::{Lsn, PageId};
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -18,15 +22,48 @@ use std::time::{Duration, Instant};
 const LIMIT: Duration = Duration::from_secs(10);
 /// How long the writer's list is waited for: a reader whose replay is paused gets none.
 const LIST_LIMIT: Duration = Duration::from_secs(2);
+/// How long the writer may take to read its log for the changes.
+const CHANGES_LIMIT: Duration = Duration::from_secs(120);
 
-/// Who waits for the writer's list of pages.
+/// Who waits for the writer's answers.
 #[derive(Default)]
 pub(super) struct Warming {
     is_unasked: AtomicBool,
     waiting: Mutex<Vec<mpsc::Sender<(BufferPool, String)>>>,
+    lineage: Mutex<Option<u64>>,
+    /// Above where changes are wanted, until that has been asked. A run asks once.
+    question: Mutex<Option<u64>>,
+    verifier: Mutex<Option<mpsc::Sender<Changes>>>,
 }
 
 impl Warming {
+    /// A reader that is promoted continues its lineage.
+    pub(super) fn begin_lineage(&self) {
+        let mut lineage = self.lineage.lock();
+        *lineage = lineage.or_else(|| getrandom::u64().ok());
+    }
+
+    pub(super) fn on_stream(&self, lineage: Option<u64>) {
+        *self.lineage.lock() = lineage;
+    }
+
+    pub(super) fn take_question(&self) -> Option<u64> {
+        self.question.lock().take()
+    }
+
+    pub(super) fn on_changes(&self, encoded: Option<&[u8]>) {
+        if let Some((verifier, changes)) = self.verifier.lock().take().zip(encoded.and_then(decode_changes)) {
+            let _gave_up = verifier.send(changes);
+        }
+    }
+
+    fn ask_for_list(&self) -> mpsc::Receiver<(BufferPool, String)> {
+        let (tell, told) = mpsc::channel();
+        self.waiting.lock().push(tell);
+        self.is_unasked.store(true, Ordering::Release);
+        told
+    }
+
     /// Whether the next report is to ask for the list.
     pub(super) fn take_wish(&self) -> bool {
         self.is_unasked.swap(false, Ordering::AcqRel)
@@ -40,9 +77,7 @@ impl Warming {
 
     /// Blocks until this reader has the writer's pages, as many as its own memory holds.
     pub(super) fn run(&self) {
-        let (begun, (tell, told)) = (Instant::now(), mpsc::channel());
-        self.waiting.lock().push(tell);
-        self.is_unasked.store(true, Ordering::Release);
+        let (begun, told) = (Instant::now(), self.ask_for_list());
         let Ok((pool, list)) = told.recv_timeout(LIST_LIMIT) else { return };
         let pages = caches::decode(&list, pool.capacity_pages());
         for some in pages.chunks(caches::PAGES_TOGETHER).take_while(|_| begun.elapsed() < LIMIT) {
@@ -51,11 +86,45 @@ impl Warming {
     }
 }
 
-/// The writer's list.
-pub(super) fn list(pool: &BufferPool) -> String {
-    let mut pages = pool.cached_pages();
-    pages.sort_unstable();
-    caches::encode(&pages)
+impl Upstream for State {
+    fn lineage(&self) -> Option<u64> {
+        *self.warming.lineage.lock()
+    }
+
+    fn changes_since(&self, after: Lsn) -> Option<Changes> {
+        let (tell, told) = mpsc::channel();
+        *self.warming.verifier.lock() = Some(tell);
+        *self.warming.question.lock() = Some(after.get());
+        told.recv_timeout(CHANGES_LIMIT).ok()
+    }
+
+    fn cached_pages(&self) -> Option<String> {
+        let (begun, told) = (Instant::now(), self.warming.ask_for_list());
+        while self.written.get().is_none()
+            && !self.is_stopping.load(Ordering::SeqCst)
+            && begun.elapsed() < LIMIT
+        {
+            if let Ok((_, list)) = told.recv_timeout(LIMIT / 100) {
+                return Some(list);
+            }
+        }
+        None
+    }
+}
+
+/// The writer's answer to a reader that has a file cache as of `after`.
+pub(super) fn changes_message(volume: &Volume, after: Lsn) -> Vec<u8> {
+    let changes = caches::changes_since(volume, after);
+    let numbers = changes.iter().flatten().flat_map(|(page, lsn)| [page.get(), lsn.get()]);
+    stream::encode(
+        &ToReader::Changes { are_known: changes.is_some() },
+        &Vec::from_iter(numbers.flat_map(u64::to_le_bytes)),
+    )
+}
+
+fn decode_changes(encoded: &[u8]) -> Option<Changes> {
+    let pairs = encoded.as_chunks::<8>().0.as_chunks::<2>().0.iter().map(|pair| pair.map(u64::from_le_bytes));
+    pairs.map(|[page, lsn]| Some((PageId::try_new(page)?, Lsn::new(lsn)))).collect()
 }
 
 /// Carries out [`super::link::Order::Warm`]. The answer is this instance's number.

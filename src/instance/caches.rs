@@ -7,10 +7,12 @@ mod file;
 mod saved_index;
 
 use crate::datadir::settings;
+pub(crate) use file::changes_since;
 use redoubt_buffer::{Access, BufferPool};
 use redoubt_client::Volume;
-use redoubt_page::PageId;
+use redoubt_page::{Lsn, PageId};
 use redoubt_session::settings::{Parameter, Settings};
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError, TryRecvError};
 use std::sync::{Arc, OnceLock};
@@ -25,6 +27,27 @@ const SAVE_EVERY: Duration = Duration::from_secs(30);
 const STALE_DIVISOR: u64 = 16;
 pub(crate) const PAGES_TOGETHER: usize = 64;
 
+/// The last record of each page that has changed since some position.
+pub(crate) type Changes = HashMap<PageId, Lsn>;
+
+/// What an instance of a cluster with readers knows of the writer, or can ask it.
+pub(crate) trait Upstream: Send + Sync {
+    /// A random number that a writer draws at its start, and its readers take over. Within one, an LSN has one meaning.
+    fn lineage(&self) -> Option<u64>;
+    /// On a reader: the changes above `after`, at least up to where its stream began. Blocks.
+    fn changes_since(&self, after: Lsn) -> Option<Changes>;
+    /// On a reader: the writer's [`list`]. Blocks.
+    fn cached_pages(&self) -> Option<String>;
+}
+
+/// Where an instance's caches are, and what tells whether they are current.
+pub(crate) struct Sources<'a> {
+    pub(crate) directory: &'a Path,
+    /// The volume, once this is the writer.
+    pub(crate) written: Arc<OnceLock<Volume>>,
+    pub(crate) upstream: Option<Arc<dyn Upstream>>,
+}
+
 /// The threads that record what is cached, for the last time when this is dropped.
 pub(crate) struct Caches {
     _prewarm: Prewarm,
@@ -34,33 +57,36 @@ pub(crate) struct Caches {
 /// Warms the caches, then keeps the list of their pages up to date.
 struct Prewarm(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
 
-/// Gives the pool its file cache, and begins to warm it. `written` is there once this is the writer.
-pub(crate) fn start(
-    pool: &BufferPool,
-    written: Arc<OnceLock<Volume>>,
-    directory: &Path,
-    settings: &Settings,
-) -> io::Result<Caches> {
+/// Gives the pool its file cache, and begins to warm it.
+pub(crate) fn start(pool: &BufferPool, sources: &Sources<'_>, settings: &Settings) -> io::Result<Caches> {
     keep_read_floor_moving(pool.clone())?;
-    let file = file::start(pool, written, directory, settings).unwrap_or_else(|error| {
+    let (verifying, verified) = mpsc::channel();
+    let file = file::start(pool, sources, settings, verifying).unwrap_or_else(|error| {
         tracing::warn!(%error, "there is no file cache");
         None
     });
     let file_pages = file.as_ref().map_or(0, |file| file.capacity_blocks);
-    Ok(Caches { _prewarm: prewarm(pool, file_pages, directory, settings)?, _file: file })
+    Ok(Caches { _prewarm: prewarm(pool, file_pages, verified, sources, settings)?, _file: file })
 }
 
 fn prewarm(
     pool: &BufferPool,
     file_pages: usize,
-    directory: &Path,
+    verified: mpsc::Receiver<()>,
+    sources: &Sources<'_>,
     settings: &Settings,
 ) -> io::Result<Prewarm> {
     if !settings.bool(Parameter::Prewarm) {
         return Ok(Prewarm(None));
     }
     let (keep, stop) = mpsc::channel();
-    let warmer = Warmer { pool: pool.clone(), path: directory.join("prewarm"), stop };
+    let warmer = Warmer {
+        pool: pool.clone(),
+        path: sources.directory.join("prewarm"),
+        upstream: sources.upstream.clone(),
+        verified,
+        stop,
+    };
     // Pages that displace each other would make an idle instance grow.
     let room_pages = match settings::capacity_bounds(settings) {
         Ok(Some((min, _))) => settings::pool_pages(min) / 2,
@@ -94,12 +120,17 @@ fn keep_read_floor_moving(pool: BufferPool) -> io::Result<()> {
 struct Warmer {
     pool: BufferPool,
     path: PathBuf,
+    upstream: Option<Arc<dyn Upstream>>,
+    /// It is closed when the file cache knows which of its pages it keeps.
+    verified: mpsc::Receiver<()>,
     stop: mpsc::Receiver<()>,
 }
 
 impl Warmer {
     fn run(&self, room_pages: usize) {
-        let listed = decode(&fs::read_to_string(&self.path).unwrap_or_default(), room_pages);
+        let own = fs::read_to_string(&self.path).ok();
+        let text = own.or_else(|| self.upstream.as_ref()?.cached_pages());
+        let listed = decode(&text.unwrap_or_default(), room_pages);
         // A list that was not gone through stays for the next start.
         if !listed.is_empty() && !self.warm(&listed) {
             return;
@@ -127,29 +158,38 @@ impl Warmer {
     /// Returns whether the server goes on. Pages are fetched as for a scan, so that none displaces one in use.
     fn warm(&self, pages: &[PageId]) -> bool {
         let fetch = |some: &[PageId]| {
-            self.pool.fetch_ahead(some, Access::Once);
+            let missing = Vec::from_iter(some.iter().copied().filter(|page| !self.pool.is_local(*page)));
+            self.pool.fetch_ahead(&missing, Access::Once);
             self.stop.try_recv() == Err(TryRecvError::Empty)
         };
-        let is_done = self.wait(WARM_AFTER) && pages.chunks(PAGES_TOGETHER).all(fetch);
+        let mut goes_on = self.wait(WARM_AFTER);
+        while goes_on && self.verified.try_recv() == Err(TryRecvError::Empty) {
+            goes_on = self.wait(WARM_AFTER);
+        }
+        let is_done = goes_on && pages.chunks(PAGES_TOGETHER).all(fetch);
         if is_done {
             tracing::info!(pages = pages.len(), "caches are warm");
         }
         is_done
     }
 
-    /// Those in memory come first, and are the first to come back.
     fn save(&self) -> io::Result<()> {
-        let (mut in_memory, mut in_file) = (self.pool.cached_pages(), self.pool.file_cached_pages());
-        in_memory.sort_unstable();
-        in_file.retain(|page| in_memory.binary_search(page).is_err());
-        in_file.sort_unstable();
         let unfinished = self.path.with_extension("tmp");
-        fs::write(&unfinished, encode(&in_memory) + &encode(&in_file))?;
+        fs::write(&unfinished, list(&self.pool))?;
         fs::rename(unfinished, &self.path)
     }
 }
 
-pub(crate) fn encode(pages: &[PageId]) -> String {
+/// The pages that are cached. Those in memory come first, and are the first to come back.
+pub(crate) fn list(pool: &BufferPool) -> String {
+    let (mut in_memory, mut in_file) = (pool.cached_pages(), pool.file_cached_pages());
+    in_memory.sort_unstable();
+    in_file.retain(|page| in_memory.binary_search(page).is_err());
+    in_file.sort_unstable();
+    encode(&in_memory) + &encode(&in_file)
+}
+
+fn encode(pages: &[PageId]) -> String {
     let runs = pages.chunk_by(|a, b| a.get() + 1 == b.get());
     runs.map(|run| format!("{} {}\n", run[0].get(), run.len())).collect()
 }

@@ -119,12 +119,11 @@ impl Front {
         Ok(Self { settings, started, door, listeners, metrics, web, services, runtime })
     }
 
-    /// Puts sessions over an engine, whose local files are in `caches`. `written` is there once this is the writer.
+    /// Puts sessions over an engine.
     pub(crate) fn assemble(
         mut self,
         start: &Start,
-        caches: &Path,
-        written: Arc<OnceLock<Volume>>,
+        caches: &caches::Sources<'_>,
         engine: &Arc<Engine>,
         catalog: Arc<Catalog>,
         durability: Box<dyn Durability>,
@@ -138,8 +137,7 @@ impl Front {
         }
         redoubt_functions::memory::set_ceiling(settings::memory_ceiling_bytes(start));
         engine.pool().check_redo(checks_redo(&self.settings));
-        let _caches =
-            caches::start(engine.pool(), written, caches, &self.settings).map_err(Error::Threads)?;
+        let _caches = caches::start(engine.pool(), caches, &self.settings).map_err(Error::Threads)?;
         let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
         let recording = if self.web.has_console() {
             Recording::start(&instance, engine, &start.directory, self.services.dial_writer).map(Some)

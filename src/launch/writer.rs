@@ -11,6 +11,7 @@ use crate::datadir::options::Start;
 use crate::datadir::requests::{self, Call};
 use crate::datadir::topology::Topology;
 use crate::error::Result;
+use crate::instance::caches::Sources;
 use crate::instance::group_commit::GroupCommit;
 use crate::instance::server::{Front, open_engine, prepare_catalogs};
 use crate::instance::storage::{Nodes, Storage, open_embedded};
@@ -112,7 +113,8 @@ fn serve(
     prepare_catalogs(start, found, mode, &engine)?;
     let durability = Box::new(GroupCommit::new(volume.clone()));
     let written = Arc::new(volume.clone().into());
-    let server = front.assemble(start, &start.directory, written, &engine, Catalog::new(), durability)?;
+    let caches = Sources { directory: &start.directory, written, upstream: None };
+    let server = front.assemble(start, &caches, &engine, Catalog::new(), durability)?;
     let sessions = sessions.expect_at(&server.host);
     let writing = Writing::begin(storage, &engine, &server.instance, start, home)?;
     let (host, upgrades) = (server.host.clone(), serve_upgrades(home, volume.volume_epoch().get()));

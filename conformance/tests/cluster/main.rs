@@ -30,6 +30,7 @@ mod serverless;
 mod space;
 mod supervision;
 mod two_phase;
+mod warm_readers;
 mod without_quorum;
 
 use redoubt_conformance::raw_client::{Message, RawClient, startup};

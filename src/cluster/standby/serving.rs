@@ -4,6 +4,7 @@ use super::following::{End, Following};
 use crate::backup::restore;
 use crate::datadir::options::Start;
 use crate::error::Result;
+use crate::instance::caches::Sources;
 use crate::instance::server::{Front, Server};
 use redoubt_access::Engine;
 use redoubt_archive::Name;
@@ -46,8 +47,7 @@ pub(super) fn assemble(
     engine.txns().begin_standby();
     let server = front.assemble(
         start,
-        &start.directory,
-        Arc::default(),
+        &Sources { directory: &start.directory, written: Arc::default(), upstream: None },
         &engine,
         catalog.clone(),
         Box::new(Shown(following.clone())),

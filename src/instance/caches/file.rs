@@ -1,17 +1,18 @@
-//! The folder `file_cache`, which one writer leaves to the next.
+//! The folder `file_cache`, which one run of an instance leaves to the next.
 //!
-//! A saved index counts only for the writer that directly follows its own, on the same volume. That one reads the log since
-//! the index was saved, and forgets the pages in it. At any doubt the cache starts empty.
+//! A saved index counts for the writer that directly follows its own on the same volume, and for a reader of the same lineage.
+//! That one forgets the pages that the log has changed since the index was saved. At any doubt the cache starts empty.
 
 use super::saved_index::SavedIndex;
+use super::{Changes, Sources, Upstream};
+use crate::datadir::settings::page_cache_bytes;
 use crate::error::Result;
 use redoubt_buffer::{BufferPool, CacheFiles};
 use redoubt_client::{Follower, Volume};
 use redoubt_crypto::{Cipher, KEY_BYTES, TRAILER_BYTES};
-use redoubt_page::{Lsn, PageId, records};
+use redoubt_page::{Lsn, PAGE_BYTES, records};
 use redoubt_session::settings::{Parameter, Settings};
 use rustix::fs::FallocateFlags;
-use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -25,6 +26,8 @@ const FOLDER: &str = "file_cache";
 const TOKEN_KEY: &str = "file-cache";
 /// Unless it is set, the file cache is no larger than this: its index takes 60 to 90 bytes of memory for each page.
 const MAX_DEFAULT_BYTES: u64 = 16 << 30;
+/// A file cache of this size is taken to fit into memory.
+const ALWAYS_CACHED_BYTES: u64 = 64 << 20;
 /// Between two saves is a second, and one more for so many pages. So saves write at most 240 kB a second.
 const PAGES_PER_SECOND: usize = 10_000;
 /// How often free blocks become holes, however large the cache is.
@@ -46,23 +49,23 @@ impl Drop for Saving {
     }
 }
 
-/// Gives the pool its file cache, unless that is turned off.
+/// Gives the pool its file cache, unless that is turned off. `verifying` is dropped once the saved pages are decided on.
 pub(super) fn start(
     pool: &BufferPool,
-    written: Arc<OnceLock<Volume>>,
-    directory: &Path,
+    sources: &Sources<'_>,
     settings: &Settings,
+    verifying: mpsc::Sender<()>,
 ) -> Result<Option<Saving>> {
+    let (directory, written, upstream) =
+        (sources.directory, sources.written.clone(), sources.upstream.clone());
     let (folder, size_kb) = (directory.join(FOLDER), settings.int(Parameter::FileCacheSize));
     let (mut token, mut key) = ([0; 8], [0; KEY_BYTES]);
     getrandom::fill(&mut token).and(getrandom::fill(&mut key)).map_err(|error| error.to_string())?;
     let token = u64::from_le_bytes(token);
     let paths_of = |token: u64| ["pages", "patches"].map(|name| folder.join(format!("{name}-{token:016x}")));
     let paths = paths_of(token);
-    let saved = written
-        .get()
-        .filter(|_| size_kb != 0)
-        .and_then(|volume| SavedIndex::read(&folder).filter(|saved| is_predecessor(saved, volume)))
+    let saved = SavedIndex::read(&folder)
+        .filter(|saved| size_kb != 0 && is_of_this_history(saved, sources, pool.vdl()))
         .filter(|saved| {
             paths_of(saved.token).iter().zip(&paths).all(|(old, new)| fs::rename(old, new).is_ok())
         });
@@ -90,10 +93,24 @@ pub(super) fn start(
     let cipher = redoubt_crypto::is_on().then(|| Cipher::new(key));
     pool.set_file_cache(CacheFiles::new(files.each_ref(), cipher)?, capacity_blocks, &pages);
     let (saver, (stop, stopped)) = (
-        Saver { pool: pool.clone(), written, folder, files, key, token, is_token_stored: false },
+        Saver {
+            pool: pool.clone(),
+            written,
+            upstream,
+            folder,
+            files,
+            key,
+            token,
+            is_token_stored: false,
+            exceeds_memory: false,
+        },
         mpsc::channel(),
     );
-    std::thread::Builder::new().name("redoubt-cache".into()).spawn(move || saver.run(since, &stopped))?;
+    std::thread::Builder::new().name("redoubt-cache".into()).spawn(move || {
+        since.into_iter().for_each(|since| saver.verify(since));
+        drop(verifying);
+        saver.run(&stopped);
+    })?;
     Ok(Some(Saving { capacity_blocks, stop }))
 }
 
@@ -109,11 +126,21 @@ fn block_bytes() -> [u64; 2] {
         .map(|bytes| (bytes + if redoubt_crypto::is_on() { TRAILER_BYTES } else { 0 }) as u64)
 }
 
+fn is_of_this_history(saved: &SavedIndex, sources: &Sources<'_>, vdl: Lsn) -> bool {
+    match (sources.written.get(), &sources.upstream) {
+        (Some(volume), _) => is_predecessor(saved, volume),
+        (None, Some(upstream)) => {
+            saved.lineage.is_some() && saved.lineage == upstream.lineage() && saved.last_lsn() <= vdl
+        }
+        (None, None) => false,
+    }
+}
+
 /// Whether the writer before this one saved it, and the volume has not gone back since, as a snapshot of its disk does.
 fn is_predecessor(saved: &SavedIndex, volume: &Volume) -> bool {
     let log = volume.follow(0, || ());
     saved.epoch.checked_add(1) == Some(volume.volume_epoch().get())
-        && log.is_durable(saved.pages.iter().map(|page| page.lsn).fold(saved.lsn, Lsn::max))
+        && log.is_durable(saved.last_lsn())
         && log
             .metadata()
             .read(TOKEN_KEY)
@@ -123,8 +150,8 @@ fn is_predecessor(saved: &SavedIndex, volume: &Volume) -> bool {
 }
 
 /// The last record of each page that has one above `after`; nothing if the nodes do not give them all.
-fn changes_since(volume: &Volume, mut after: Lsn) -> Option<HashMap<PageId, Lsn>> {
-    let (log, mut changes) = (volume.follow(0, || ()), HashMap::new());
+pub(crate) fn changes_since(volume: &Volume, mut after: Lsn) -> Option<Changes> {
+    let (log, mut changes) = (volume.follow(0, || ()), Changes::new());
     log.wait_for_appended().ok()?;
     let end = volume.vdl();
     while after < end {
@@ -135,28 +162,34 @@ fn changes_since(volume: &Volume, mut after: Lsn) -> Option<HashMap<PageId, Lsn>
         }
         after = stretch.upto;
     }
-    Some(changes)
+    (after == end).then_some(changes)
 }
 
 struct Saver {
     pool: BufferPool,
     written: Arc<OnceLock<Volume>>,
+    upstream: Option<Arc<dyn Upstream>>,
     folder: PathBuf,
     files: [File; 2],
     key: [u8; KEY_BYTES],
     token: u64,
     is_token_stored: bool,
+    exceeds_memory: bool,
 }
 
 impl Saver {
-    fn run(mut self, since: Option<Lsn>, stop: &mpsc::Receiver<mpsc::Sender<()>>) {
-        if let Some((volume, since)) = self.written.get().zip(since) {
-            let changes = changes_since(volume, since);
-            let is_current =
-                |id, lsn| changes.as_ref().is_some_and(|last| last.get(&id).is_none_or(|last| *last == lsn));
-            let pages = self.pool.verify_file_cache(&is_current);
-            tracing::info!(pages, "the file cache is verified");
-        }
+    fn verify(&self, since: Lsn) {
+        let changes = match self.written.get() {
+            Some(volume) => changes_since(volume, since),
+            None => self.upstream.as_ref().and_then(|upstream| upstream.changes_since(since)),
+        };
+        let is_current =
+            |id, lsn| changes.as_ref().is_some_and(|last| last.get(&id).is_none_or(|last| *last == lsn));
+        let pages = self.pool.verify_file_cache(&is_current);
+        tracing::info!(pages, "the file cache is verified");
+    }
+
+    fn run(mut self, stop: &mpsc::Receiver<mpsc::Sender<()>>) {
         let (mut saved, mut pause, mut was_failing) = (None, Duration::ZERO, false);
         let mut ticks_since_save = usize::MAX;
         loop {
@@ -177,18 +210,36 @@ impl Saver {
                 return;
             }
             self.punch_holes();
+            self.compare_with_memory(stats.pages);
             (pause, ticks_since_save) = (TICK, ticks_since_save.saturating_add(1));
         }
     }
 
     fn save(&mut self) -> Result<()> {
-        let Some(volume) = self.written.get().filter(|_| !self.pool.is_replaying()) else { return Ok(()) };
-        if !self.is_token_stored {
+        let volume = self.written.get().filter(|_| !self.pool.is_replaying());
+        let lineage = self.upstream.as_ref().and_then(|upstream| upstream.lineage());
+        if volume.is_none() && lineage.is_none() {
+            return Ok(());
+        }
+        if let Some(volume) = volume.filter(|_| !self.is_token_stored) {
             store_token(&volume.follow(0, || ()), self.token).map_err(io::Error::other)?;
             self.is_token_stored = true;
         }
-        let ((lsn, pages), epoch) = (self.pool.checkpoint_file_cache(), volume.volume_epoch().get());
-        Ok(SavedIndex { key: self.key, token: self.token, epoch, lsn, pages }.write(&self.folder)?)
+        let (lsn, pages) = self.pool.checkpoint_file_cache();
+        let epoch = volume.map_or(0, |volume| volume.volume_epoch().get());
+        Ok(SavedIndex { key: self.key, token: self.token, epoch, lineage, lsn, pages }.write(&self.folder)?)
+    }
+
+    /// The files exceed memory from half of what the kernel can cache, which others use too, until they are down to a quarter.
+    fn compare_with_memory(&mut self, pool_pages: usize) {
+        let bytes: u64 = self.files.iter().flat_map(File::metadata).map(|file| file.blocks() * 512).sum();
+        let part = if self.exceeds_memory { 4 } else { 2 };
+        let exceeds_memory =
+            bytes > ALWAYS_CACHED_BYTES && bytes > page_cache_bytes((pool_pages * PAGE_BYTES) as u64) / part;
+        if std::mem::replace(&mut self.exceeds_memory, exceeds_memory) != exceeds_memory {
+            self.pool.set_file_cache_exceeds_memory(exceeds_memory);
+            tracing::info!(exceeds_memory, "the file cache changes how it stores pages");
+        }
     }
 
     /// Gives back the space of pages that were forgotten, such as those of a dropped table.

@@ -1,7 +1,7 @@
 //! The file cache's index on disk. Numbers are little-endian. With encryption, all of it is under the master key.
 //!
 //! ```text
-//! "RdCache2", the key of the pages, then as u64: token, volume epoch, LSN, and slot, page and LSN of each page; CRC-32C
+//! "RdCache2", the key of the pages, then as u64: token, volume epoch, LSN, and slot, page and LSN of each page, perhaps the lineage; CRC-32C
 //! ```
 
 use redoubt_buffer::{CacheSlot, CachedPage};
@@ -17,13 +17,20 @@ pub(super) struct SavedIndex {
     pub(super) key: [u8; KEY_BYTES],
     /// Random for each process. It names the file of pages, and the writer has put it into the cluster's metadata.
     pub(super) token: u64,
+    /// Zero for a reader.
     pub(super) epoch: u64,
+    /// See [`super::Upstream::lineage`].
+    pub(super) lineage: Option<u64>,
     /// None of the pages lacks a record up to here.
     pub(super) lsn: Lsn,
     pub(super) pages: Vec<CachedPage>,
 }
 
 impl SavedIndex {
+    pub(super) fn last_lsn(&self) -> Lsn {
+        self.pages.iter().map(|page| page.lsn).fold(self.lsn, Lsn::max)
+    }
+
     /// Nothing if it is missing, damaged, or under another key.
     pub(super) fn read(folder: &Path) -> Option<Self> {
         let mut bytes = fs::read(folder.join(FILE)).ok()?;
@@ -33,8 +40,8 @@ impl SavedIndex {
         let (body, _) =
             bytes.split_last_chunk().filter(|(body, sum)| crc32c::crc32c(body).to_le_bytes() == **sum)?;
         let (key, rest) = body.strip_prefix(MAGIC)?.split_first_chunk()?;
-        let mut triples =
-            rest.as_chunks::<8>().0.as_chunks::<3>().0.iter().map(|triple| triple.map(u64::from_le_bytes));
+        let (triples, last) = rest.as_chunks::<8>().0.as_chunks::<3>();
+        let mut triples = triples.iter().map(|triple| triple.map(u64::from_le_bytes));
         let [token, epoch, lsn] = triples.next()?;
         let page = |[slot, id, lsn]: [u64; 3]| {
             Some(CachedPage {
@@ -47,6 +54,7 @@ impl SavedIndex {
             key: *key,
             token,
             epoch,
+            lineage: last.first().copied().map(u64::from_le_bytes),
             lsn: Lsn::new(lsn),
             pages: triples.map(page).collect::<Option<_>>()?,
         })
@@ -57,7 +65,11 @@ impl SavedIndex {
         let pages = self.pages.iter().flat_map(|page| [page.slot.to_bits(), page.id.get(), page.lsn.get()]);
         let mut bytes = [MAGIC, &self.key].concat();
         bytes.extend(
-            [self.token, self.epoch, self.lsn.get()].into_iter().chain(pages).flat_map(u64::to_le_bytes),
+            [self.token, self.epoch, self.lsn.get()]
+                .into_iter()
+                .chain(pages)
+                .chain(self.lineage)
+                .flat_map(u64::to_le_bytes),
         );
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         if redoubt_crypto::is_on() {
