@@ -6,6 +6,7 @@
 
 mod accounting;
 mod analytics;
+mod balloon;
 mod cell;
 mod chart;
 mod clickbench;

@@ -4,8 +4,10 @@ use crate::cell::{CROWD, Cell, Load};
 use crate::figures::percentile;
 use crate::measurement::Run;
 use crate::peer::{Peer, output_of};
-use redoubt_conformance::Suite;
+use redoubt_conformance::{Dice, Suite};
+use std::io::{self, BufWriter, Write};
 use std::path::Path;
+use std::process::Stdio;
 use std::time::Instant;
 
 /// Fills the tables (`pgbench -i`); says how many seconds that took.
@@ -15,6 +17,45 @@ pub fn load(suite: &Suite, peer: &Peer, scale: u32) -> Result<f64, String> {
     command.args(["-i", "-q", "-s", &scale.to_string()]).args(connection(peer));
     output_of(&mut command)?;
     Ok(started.elapsed().as_secs_f64())
+}
+
+/// The same with random hexadecimal digits for a filler. These rows compress to about half, and pgbench's own to a tenth.
+pub fn load_real_rows(suite: &Suite, port: u16, scale: u32) -> Result<f64, String> {
+    let client = |program: &str, arguments: &[&str]| {
+        let mut command = suite.program(program);
+        command.args(arguments).args(["-h127.0.0.1", "-Upostgres", &format!("-p{port}"), "postgres"]);
+        command
+    };
+    let small_tables = format!(
+        "INSERT INTO pgbench_branches SELECT bid, 0 FROM generate_series(1, {scale}) bid;
+         INSERT INTO pgbench_tellers SELECT tid, (tid + 9) / 10, 0 FROM generate_series(1, 10 * {scale}) tid"
+    );
+    let started = Instant::now();
+    output_of(&mut client("pgbench", &["-iq", "-Idt"]))?;
+    output_of(&mut client("psql", &["-Xqc", &small_tables]))?;
+    let failed = |error: io::Error| format!("loading the accounts: {error}");
+    let mut copy = client("psql", &["-Xqc", "COPY pgbench_accounts FROM STDIN"])
+        .stdin(Stdio::piped())
+        .spawn()
+        .map_err(failed)?;
+    let written = write_accounts(BufWriter::new(copy.stdin.take().expect("it is piped")), scale);
+    if !copy.wait().map_err(failed)?.success() {
+        return Err("COPY of the accounts failed".into());
+    }
+    written.map_err(failed)?;
+    output_of(&mut client("pgbench", &["-iq", "-Ivp"]))?;
+    Ok(started.elapsed().as_secs_f64())
+}
+
+fn write_accounts(mut out: impl Write, scale: u32) -> io::Result<()> {
+    const ACCOUNTS_PER_BRANCH: u64 = 100_000;
+    let mut dice = Dice::new(0);
+    for aid in 1..=ACCOUNTS_PER_BRANCH * u64::from(scale) {
+        write!(out, "{aid}\t{}\t0\t", aid.div_ceil(ACCOUNTS_PER_BRANCH))?;
+        (0..7).try_for_each(|_| write!(out, "{:012x}", dice.roll(1 << 48)))?;
+        writeln!(out)?;
+    }
+    out.flush()
 }
 
 /// Runs a cell for some seconds. Latencies are taken from pgbench's own log of every transaction.

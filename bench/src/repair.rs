@@ -54,7 +54,7 @@ pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<Repair, String> {
     let peer =
         Peer::start(PeerName::Processes, suite, home, &[lazy.into(), "restart_after_crash=off".into()])?;
     let dir = home.join("data");
-    pgbench::load(suite, &peer, mib.div_ceil(SCALE_MIB))?;
+    pgbench::load_real_rows(suite, peer.port(), mib.div_ceil(SCALE_MIB))?;
     wait_for(&dir, |status| (1..=6).all(|node| is_complete(status, node)) && has_little_log(status))?;
     let mut load = ending_with_us();
     suite.clean_environment(load.arg(suite.program("pgbench").get_program()));

@@ -94,7 +94,10 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn note(&mut self, name: &str, values: &[f64]) {
-        let shown: Vec<String> = values.iter().map(|value| format!("{value:.1}")).collect();
+        let shown: Vec<String> = values
+            .iter()
+            .map(|value| format!("{value:.*}", if value.abs() < 10.0 { 2 } else { 1 }))
+            .collect();
         println!("  {name}: {}", shown.join("; "));
         self.figures.push((name.into(), values.to_vec()));
     }
@@ -155,6 +158,18 @@ impl Run<'_> {
     fn load(&self, port: u16, options: &[&str]) -> Result<crate::measurement::Run, String> {
         let run = pgbench::parse(&output_of(&mut self.pgbench(port, options))?)?;
         if run.failed == 0 { Ok(run) } else { Err(format!("{} transactions failed", run.failed)) }
+    }
+
+    /// The same, with its latencies.
+    fn logged_load(&self, port: u16, options: &[&str]) -> Result<crate::measurement::Run, String> {
+        let logs = self.home.join("latencies");
+        create(&logs)?;
+        let mut run =
+            self.load(port, &[options, &["-l", &format!("--log-prefix={}/log", logs.display())]].concat())?;
+        let mut latencies_us = pgbench::read_logs(&logs)?;
+        latencies_us.sort_unstable();
+        run.latency_ms = [50.0, 95.0, 99.0].map(|share| percentile(&latencies_us, share) as f64 / 1000.0);
+        remove(&logs).map(|()| run)
     }
 
     /// TPC-B until the result is dropped.

@@ -46,7 +46,7 @@ impl Course<'_> {
         let settings = [format!("shared_buffers={}kB", AMPLE_KB * self.scale)];
         let mut peer = Peer::start(name, self.suite, self.home, &settings)?;
         let mut sustained = Sustained { server: name.to_string(), figures: Vec::new() };
-        pgbench::load(self.suite, &peer, self.scale)?;
+        pgbench::load_real_rows(self.suite, peer.port(), self.scale)?;
         self.take(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds / 2)?;
         let before = device_written_bytes(self.home);
         let prepared = self.take(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds)?;

@@ -15,6 +15,11 @@ pub fn device_written_bytes(path: &Path) -> Option<u64> {
     counter(path, 6).map(|sectors| sectors * 512)
 }
 
+/// Read requests that the device has completed, and their bytes.
+pub fn device_reads(path: &Path) -> Option<(u64, u64)> {
+    counter(path, 0).zip(counter(path, 2).map(|sectors| sectors * 512))
+}
+
 /// Whether nothing but a flush makes a write durable there: it has a cache, and cannot write past it.
 pub fn device_needs_flushes(path: &Path) -> bool {
     let says = |name, expect| attribute(path, name).is_some_and(|text| text.trim() == expect);

@@ -1,10 +1,12 @@
-//! What storage writes and keeps when the data are ten times `shared_buffers`. Each peer runs alone, Redoubt with its archive.
+//! More data than memory, and 256 clients. Each peer runs alone, Redoubt with its archive.
 
-use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, pause, remove};
+use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, mean, pause, remove};
+use crate::accounting::used;
+use crate::balloon::Balloon;
 use crate::peer::{Peer, PeerName, output_of};
 use crate::pgbench;
 use crate::sustained::SCARCE_KB;
-use redoubt_conformance::disk::device_written_bytes;
+use redoubt_conformance::disk::{device_reads, device_written_bytes};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -12,11 +14,21 @@ use std::process::Command;
 use std::time::Duration;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "storage", size: Size { seconds: 120, rounds: 3, scale: 100 }, measure };
+    Scenario { name: "storage", size: Size { seconds: 60, rounds: 10, scale: 200 }, measure };
 
 /// Ours, and the one it is compared with.
 const PAIRS: [[PeerName; 2]; 2] =
     [[PeerName::Embedded, PeerName::PgSingle], [PeerName::Processes, PeerName::PgQuorum]];
+
+const CLIENTS: &str = "-c256";
+
+/// What a peer, its clients and the kernel's cache have together: for one server, two fifths of the data's size.
+pub(super) fn memory_bytes(name: PeerName, scale: u32) -> u64 {
+    /// PostgreSQL's sessions need most of it.
+    const LEAST_BYTES: u64 = 1_200_000_000;
+    let zones = if matches!(name, PeerName::Embedded | PeerName::PgSingle) { 1 } else { 3 };
+    zones * LEAST_BYTES.max(6_000_000 * u64::from(scale))
+}
 
 fn measure(run: &mut Run<'_>) -> Result<(), String> {
     for pair in PAIRS {
@@ -30,24 +42,31 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the rates of TPC-B in its last round and of `-S`.
+/// Returns the rates of TPC-B in the second half of its rounds, and of `-S`.
 fn measure_peer(run: &mut Run<'_>, name: PeerName) -> Result<[f64; 2], String> {
     let Size { seconds, rounds, scale } = run.size;
     let mut settings = vec![format!("shared_buffers={}kB", SCARCE_KB * scale)];
     settings.extend(name.is_redoubt().then(|| "archive_mode=on".into()));
     let home = run.home.join(name.as_str());
+    let _balloon = Balloon::leaving(memory_bytes(name, scale))?;
     let peer = Peer::start(name, run.suite, &home, &settings)?;
-    run.note(&format!("{name}: load, s"), &[pgbench::load(run.suite, &peer, scale)?]);
+    let (load_s, [_, read_kb, written_kb, cpu_us]) =
+        with_costs(&peer, || pgbench::load_real_rows(run.suite, peer.port(), scale))?;
+    run.note(
+        &format!("{name}: load, s; of processor time; MB read; written"),
+        &[load_s, cpu_us / 1e6, read_kb / 1e3, written_kb / 1e3],
+    );
     if name.is_redoubt() {
         base_backups(run, &peer)?;
     }
-    let writes = (1..=rounds).try_fold(0.0, |_, round| write_round(run, &peer, round))?;
+    let round = |round| measure_load(run, &peer, &format!("TPC-B, round {round}"), TPCB);
+    let rates = (1..=rounds).map(round).collect::<Result<Vec<_>, _>>()?;
+    let writes = mean(&rates[rates.len() / 2..]);
     let data_mb = peer.sql(run.suite, "SELECT pg_database_size('postgres') / 1e6")?;
     run.note(&format!("{name}: data, MB"), &[data_mb.parse().map_err(|_| format!("no size: {data_mb}"))?]);
     note_sizes(run, &peer, "under load");
-    run.tps(peer.port(), &[SELECT_ONLY, &format!("-T{}", seconds.div_ceil(6))])?;
-    let reads = run.tps(peer.port(), &[SELECT_ONLY, &format!("-T{}", seconds.div_ceil(3))])?;
-    run.note(&format!("{name}: -S, tps"), &[reads]);
+    run.tps(peer.port(), &[SELECT_ONLY, CLIENTS])?;
+    let reads = measure_load(run, &peer, "-S", SELECT_ONLY)?;
     if name.is_redoubt() {
         let wait_s = (seconds * rounds).min(60);
         peer.sql(run.suite, "DROP TABLE pgbench_accounts")?;
@@ -84,21 +103,27 @@ fn base_backups(run: &mut Run<'_>, peer: &Peer) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the rate. What the round leaves in the kernel's cache counts as written.
-fn write_round(run: &mut Run<'_>, peer: &Peer, round: u32) -> Result<f64, String> {
-    let written = || {
-        output_of(Command::new("sync").arg("-f").arg(&peer.home)).map(|_| device_written_bytes(&peer.home))
-    };
-    let log_mb = || sizes_mb(&peer.home).get("log").copied().unwrap_or(0.0);
-    let (name, before, log_before) = (format!("{}: round {round}", peer.name), written()?, log_mb());
-    let load = run.load(peer.port(), &[TPCB])?;
-    run.note(&format!("{name}, TPC-B, tps"), &[load.tps]);
-    if let Some((after, before)) = written()?.zip(before) {
-        let each_kb = (after - before) as f64 / 1e3 / load.transactions as f64;
-        run.note(&format!("{name}, written a transaction, kB"), &[each_kb]);
-    }
-    run.note(&format!("{name}, growth of the log's files, MB"), &[log_mb() - log_before]);
+/// Returns the rate.
+fn measure_load(run: &mut Run<'_>, peer: &Peer, name: &str, script: &str) -> Result<f64, String> {
+    let (load, costs) = with_costs(peer, || run.logged_load(peer.port(), &[script, CLIENTS]))?;
+    run.note(&format!("{}: {name}, tps; p99, ms", peer.name), &[load.tps, load.latency_ms[2]]);
+    let each = costs.map(|cost| cost / load.transactions as f64);
+    run.note(&format!("{}: {name}, for a transaction: reads; kB read; written; us", peer.name), &each);
     Ok(load.tps)
+}
+
+/// The disk's reads, kB read and kB written, and the peer's processor time in us. What is left in the kernel's cache counts as written.
+fn with_costs<T>(peer: &Peer, work: impl FnOnce() -> Result<T, String>) -> Result<(T, [f64; 4]), String> {
+    let counts = || {
+        output_of(Command::new("sync").arg("-f").arg(&peer.home))?;
+        let ((reads, read_bytes), written_bytes) =
+            device_reads(&peer.home).zip(device_written_bytes(&peer.home)).ok_or_else(|| {
+                format!("{} is on no disk that the kernel counts for; set TMPDIR", peer.home.display())
+            })?;
+        Ok::<_, String>([reads, read_bytes / 1000, written_bytes / 1000, used(&peer.roots()).cpu_us])
+    };
+    let (before, done, after) = (counts()?, work()?, counts()?);
+    Ok((done, std::array::from_fn(|at| after[at].saturating_sub(before[at]) as f64)))
 }
 
 fn note_sizes(run: &mut Run<'_>, peer: &Peer, when: &str) {

@@ -1,10 +1,11 @@
 //! Three zones, and a tenth of the data in `shared_buffers`. Each peer runs alone over the same links.
 
-use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, create, remove, stop, wait_until};
+use super::storage::memory_bytes;
+use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, stop, wait_until};
 use crate::accounting::used;
-use crate::figures::percentile;
-use crate::peer::{PeerName, output_of};
-use crate::pgbench::read_logs;
+use crate::balloon::Balloon;
+use crate::peer::PeerName;
+use crate::pgbench;
 use crate::postgres::Postgres;
 use crate::processes::{Owned, ending_with_us};
 use crate::sustained::SCARCE_KB;
@@ -15,7 +16,7 @@ use std::sync::atomic::Ordering;
 pub const SCENARIO: Scenario =
     Scenario { name: "zones", size: Size { seconds: 20, rounds: 1, scale: 30 }, measure };
 
-/// Rows that compress about as an application's do, unlike pgbench's blanks.
+/// Rows that compress about as an application's do.
 const POSTS: &str = "CREATE TABLE posts AS SELECT id, md5(id::text)::uuid AS token, to_timestamp(id * 37) AS at,
     jsonb_build_object('author', id * 7919::int8 % 100000, 'title', md5('t' || id), 'score', sin(id), 'state', 'published') AS body
     FROM generate_series(1, 10000 * (SELECT count(*) FROM pgbench_branches)) id; CREATE INDEX ON posts (token)";
@@ -26,6 +27,7 @@ const PAGE_OF_POSTS: &str = "\\set first random(1, 10000 * :scale - 50)
 
 fn measure(run: &mut Run<'_>) -> Result<(), String> {
     let cache = format!("shared_buffers={}kB", SCARCE_KB * run.size.scale);
+    let _balloon = Balloon::leaving(memory_bytes(PeerName::Processes, run.size.scale))?;
     Network::around(|network| {
         if run.peers.contains(&PeerName::Processes) {
             let (port, members) = start_redoubt(run, &cache)?;
@@ -45,7 +47,7 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
     })
 }
 
-/// The writer's port; the writer and the nodes. Without a file cache, every miss crosses the network.
+/// The writer's port; the writer and the nodes.
 fn start_redoubt(run: &Run<'_>, cache: &str) -> Result<(u16, Vec<Owned>), String> {
     stop(run.start(PeerName::Processes, "redoubt", &[])?)?;
     let (home, port) = (run.home.join("redoubt"), unused_port());
@@ -54,9 +56,7 @@ fn start_redoubt(run: &Run<'_>, cache: &str) -> Result<(u16, Vec<Owned>), String
         command.arg(redoubt_binary()).args(words.split(' ')).arg("-D").arg(home.join("data"));
         Owned::start(command, &home.join("members.log"))
     };
-    let writer = format!(
-        "writer -p {port} -c {cache} -c redoubt.file_cache_size=0 -c redoubt.column_cache=0 -c redoubt.storage_pushdown=off -c unix_socket_directories="
-    );
+    let writer = format!("writer -p {port} -c {cache} -c max_connections=300 -c unix_socket_directories=");
     let nodes = (1..=6).map(|id| format!("node --id {id} --listen {}:{port} -c redoubt.shards=1", host(id)));
     let mut members = nodes.chain([writer]).map(start).collect::<Result<Vec<_>, _>>()?;
     members.reverse();
@@ -72,7 +72,7 @@ fn measure_peer(
     processes: &[u32],
 ) -> Result<(), String> {
     let (scale, script) = (format!("-s{}", run.size.scale), run.home.join("posts.sql"));
-    run.timed(&format!("{name}: load"), |run| output_of(run.client("pgbench", port).args(["-iq", &scale])))?;
+    run.timed(&format!("{name}: load"), |run| pgbench::load_real_rows(run.suite, port, run.size.scale))?;
     run.sql(port, POSTS)?;
     run.sql(port, "VACUUM ANALYZE posts")?;
     std::fs::write(&script, PAGE_OF_POSTS).map_err(|error| error.to_string())?;
@@ -83,6 +83,7 @@ fn measure_peer(
         ("TPC-B", TPCB, 1),
         ("TPC-B", TPCB, 8),
         ("TPC-B", TPCB, 64),
+        ("TPC-B", TPCB, 256),
     ];
     for _ in 0..run.size.rounds {
         for loss_percent in [1, 0] {
@@ -111,24 +112,19 @@ fn measure_load(
     (port, options): (u16, &[&str]),
     processes: &[u32],
 ) -> Result<(), String> {
-    let logs = run.home.join("latencies");
-    create(&logs)?;
     let counts =
         || [[&processes[..1], &processes[1..]].map(|roots| used(roots).cpu_us), network.bytes()].concat();
     let before = counts();
-    let load =
-        run.load(port, &[options, &["-l", &format!("--log-prefix={}/log", logs.display())]].concat())?;
+    let load = run.logged_load(port, options)?;
     let each = counts()
         .into_iter()
         .zip(before)
         .map(|(after, before)| after.saturating_sub(before) as f64 / load.transactions as f64);
-    let mut latencies_us = read_logs(&logs)?;
-    latencies_us.sort_unstable();
-    let [median, p99] = [50.0, 99.0].map(|share| percentile(&latencies_us, share) as f64 / 1000.0);
+    let [median, _, p99] = load.latency_ms;
     run.note(&format!("{name}, tps; median and p99, ms"), &[load.tps, median, p99]);
     run.note(
         &format!("{name}, us of the writer and of the copies; bytes inside and between zones"),
         &Vec::from_iter(each),
     );
-    remove(&logs)
+    Ok(())
 }

@@ -1,0 +1,30 @@
+//! A bound on memory that includes the kernel's cache: the bench takes the rest of the machine's.
+
+use sysinfo::System;
+
+const PIECE_BYTES: usize = 16 << 20;
+
+/// Holds memory until it is dropped.
+pub struct Balloon {
+    _pieces: Vec<Vec<u8>>,
+}
+
+impl Balloon {
+    /// Leaves so much to all that starts afterwards.
+    pub fn leaving(left_bytes: u64) -> Result<Balloon, String> {
+        let mut system = System::new().map_err(|error| format!("the machine's memory: {error:?}"))?;
+        system.refresh_memory();
+        if system.total_swap() > 0 {
+            return Err("memory cannot be bounded on a machine with swap; run swapoff -a first".into());
+        }
+        let in_cgroup =
+            system.cgroup_limits().map_or(u64::MAX, |limits| limits.total_memory.saturating_sub(limits.rss));
+        let available_bytes = system.available_memory().min(in_cgroup);
+        let surplus_bytes = available_bytes
+            .checked_sub(left_bytes)
+            .ok_or_else(|| format!("this scale needs {} MB of memory", left_bytes / 1_000_000))?;
+        // Zeroes would take no memory.
+        let pieces = (0..surplus_bytes as usize / PIECE_BYTES).map(|_| vec![1; PIECE_BYTES]);
+        Ok(Balloon { _pieces: std::hint::black_box(pieces.collect()) })
+    }
+}
