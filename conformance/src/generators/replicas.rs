@@ -218,8 +218,9 @@ impl Sessions {
         self.stops += 1;
         for query in Vec::from_iter(self.scans.iter().chain(share).cloned()) {
             let expected = ask(&mut self.writer, BY_ROWS, &query)?;
-            // It writes, or is refused.
-            if error_of(&expected).is_some() {
+            // It writes, or is refused. READ ONLY allows ANALYZE, and recovery does not.
+            let is_analyze = |message: &Message| message.kind == b'C' && message.body.starts_with(b"ANALYZE");
+            if error_of(&expected).is_some() || expected.iter().any(is_analyze) {
                 continue;
             }
             let answers = [

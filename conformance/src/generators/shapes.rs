@@ -74,6 +74,11 @@ impl Run<'_> {
             }
             let from = format!("(SELECT {shape} a) shapes");
             self.ask(questions::VALIDITY, &from);
+            if rows(&self.both.theirs.query(&format!("SELECT {} FROM {from}", questions::HAS_SLIVERS)))
+                != ["t"]
+            {
+                self.ask(questions::REPAIR, &from);
+            }
             if rows(
                 &self
                     .both

@@ -60,8 +60,16 @@ pub const SET_UP_POSTGIS: &str = "
 
 pub const VALIDITY: Questions = &[
     (Exact, &["ST_IsValid(a), ST_IsValid(a, 1), ST_IsSimple(filled(a))"]),
-    (PointSet(1e-9), &["ST_MakeValid(filled(a))"]),
+    (Exact, &["ST_IsValid(ST_MakeValid(filled(a)))"]),
 ];
+
+/// It is not asked where [`HAS_SLIVERS`] holds.
+pub const REPAIR: Questions = &[(PointSet(1e-9), &["ST_MakeValid(filled(a))"])];
+
+/// Whether PostGIS rounds one crossing of an invalid shape to two points. The sliver between them inverts the faces behind it.
+pub const HAS_SLIVERS: &str = "NOT ST_IsValid(a) AND EXISTS (
+    SELECT FROM ST_Dump(ST_Polygonize(ARRAY[ST_UnaryUnion(ST_Boundary(ST_CollectionExtract(filled(a), 3)))]))
+    WHERE ST_Area(geom) < 1e-13)";
 
 /// It is asked only where PostGIS has an answer: for some invalid shapes it fails, or gives NULL.
 pub const STRUCTURED_REPAIR: &str = "ST_MakeValid(filled(a), 'method=structure keepcollapsed=false')";
