@@ -90,9 +90,25 @@ fn a_million_rows_in_both_executors() {
     check_memory_bound(&server);
 }
 
+/// One query in twelve, whose answers must follow one another in PostgreSQL's output.
+fn check_slice_of_queries(server: &Server) {
+    let (expected, mut settings) = (format!("\n{}", text("queries.out")), String::new());
+    let mut rest = expected.as_str();
+    for (number, sql) in statements("queries.sql").iter().enumerate() {
+        if sql.starts_with("SET") {
+            settings += &format!("{sql};");
+        } else if number % 12 == 1 {
+            let answer = format!("\n{}\n", server.psql(&format!("{settings}{sql}")));
+            let at = rest.find(&answer).unwrap_or_else(|| panic!("{sql} gives{answer}"));
+            rest = &rest[at + answer.len() - 1..];
+        }
+    }
+}
+
 #[test]
 fn a_million_rows_in_the_chosen_executor() {
     let (server, _) = start("analytics-chosen");
+    check_slice_of_queries(&server);
     // Left to choose, the planner gives away what is large.
     let large = "SELECT kind, sum(id) FROM facts GROUP BY kind";
     assert!(server.psql(&format!("EXPLAIN {large}")).contains("DataFusion"));
