@@ -35,3 +35,20 @@ copy t from stdin (encoding 'win1252');
 good
 Á
 \.
+-- Codes of two, three and four bytes in the larger character sets.
+select e, md5(string_agg(both_ways(code, e), ',' order by code))
+from unnest('{BIG5,GB18030,EUC_JIS_2004,SHIFT_JIS_2004}'::name[]) e, generate_series(33088, 65535, 29) code
+group by e order by e;
+select md5(convert_to(s, 'gb18030')), convert_from(convert_to(s, 'gb18030'), 'gb18030') = s
+from (select string_agg(chr(c), '' order by c) from generate_series(128, 1114111, 97) c where c not between 55296 and 57343) t (s);
+select convert_from('\xe3329a36', 'gb18030');
+-- One code for two characters, and the second plane.
+select e, b, length(b, e), convert_from(b, e) = s, convert(b, e, 'euc_jis_2004'), convert(b, e, 'shift_jis_2004')
+from unnest('{EUC_JIS_2004,SHIFT_JIS_2004}'::name[]) e, cast(U&'\304B\309A\304B\+020089\FF71' as text) s, convert_to(s, e) b;
+-- MULE_INTERNAL has no way to Unicode.
+select e, m, convert_from(convert(m, 'mule_internal', e), e)
+from (values ('latin1', 'é'), ('win1250', 'ś'), ('win866', 'я'), ('sjis', 'ｱ山'), ('euc_jp', '丂'), ('euc_cn', '山'), ('euc_kr', '산'),
+    ('big5', '山乂碁')) v (e, s), convert(convert_to(s, e), e, 'mule_internal') m;
+select convert('\x81e9', 'mule_internal', 'latin2');
+select convert('\x8141', 'mule_internal', 'latin1');
+select convert_to('é', 'mule_internal');

@@ -1,9 +1,12 @@
 //! The types in `regress`, the library of PostgreSQL's suite: a circle written `(x,y,r)`, and four integers.
+//! Also its tests of encodings, which run the server's own converters.
 
-use crate::calls::scalar;
+use crate::calls::{invalid_parameter, record, scalar};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{Code, ExtensionType, TypeIo};
-use redoubt_functions::{Datum, Env, Geometry, ScalarFn, io, types};
+use redoubt_functions::{
+    Attribute, Converter, Datum, Encoding, Env, Geometry, ScalarFn, TupleDesc, io, types,
+};
 
 pub(crate) fn code(symbol: &str) -> Option<Code> {
     let input: ScalarFn = scalar!(ctx, |text: &str| io::input(ctx.result_type, -1, text, ctx.env));
@@ -11,6 +14,10 @@ pub(crate) fn code(symbol: &str) -> Option<Code> {
     Some(match symbol {
         "widget_in" => Code::Input(input, &WIDGET),
         "int44in" => Code::Input(input, &BUDGET),
+        "test_enc_setup" => Code::Scalar(|_, _| check_encodings()),
+        "test_enc_conversion" => Code::Scalar(scalar!(|bytes: &[u8], from: &str, to: &str, stops: bool| {
+            convert_prefix(bytes, from, to, stops)
+        })),
         "widget_out" | "int44out" => Code::Scalar(output),
         "pt_in_widget" => Code::Scalar(|ctx, args| crate::calls::call(ctx, "pt_contained_circle", args)),
         // Values in memory are shared by reference already.
@@ -39,6 +46,42 @@ static BUDGET: ExtensionType = ExtensionType {
     subscript: None,
     to_json: None,
 };
+
+/// Clients that escape a string put these bytes for a broken character. Each encoding with longer characters must refuse them.
+fn check_encodings() -> PgResult<Datum> {
+    for encoding in (0..).map_while(Encoding::numbered).filter(|encoding| encoding.longest_bytes() > 1) {
+        let mut marker: &[u8] = if encoding == Encoding::UTF8 { b"\xC0 " } else { b"\x8D " };
+        if Converter::new(encoding, encoding)
+            .and_then(|check| check.convert(&mut marker, &mut Vec::new()))
+            .is_ok()
+        {
+            return Err(PgError::internal(format!(
+                "encoding \"{}\" accepts a broken character",
+                encoding.name()
+            )));
+        }
+    }
+    Ok(Datum::Void)
+}
+
+/// How many bytes were converted, and to what. A conversion that `stops` ends at a bad character without an error.
+fn convert_prefix(bytes: &[u8], from: &str, to: &str, stops: bool) -> PgResult<Datum> {
+    let named = |name: &str| {
+        Encoding::named(name).ok_or_else(|| invalid_parameter(format!("invalid encoding name \"{name}\"")))
+    };
+    let (mut rest, mut out) = (bytes, Vec::new());
+    let outcome = Converter::new(named(from)?, named(to)?)?.convert(&mut rest, &mut out);
+    if !stops {
+        outcome?;
+    }
+    let desc =
+        TupleDesc::new([Attribute::new("validlen", types::INT4), Attribute::new("result", types::BYTEA)]);
+    Ok(record(
+        types::RECORD,
+        &desc,
+        vec![Datum::Int4((bytes.len() - rest.len()) as i32), Datum::Bytea(out.into())],
+    ))
+}
 
 fn write_widget(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     if let Datum::Geometry(shape) = value

@@ -89,7 +89,7 @@ pub use reg::reg_not_found;
 pub use registry::{ScalarFn, builtin, builtin_names};
 pub use set_returning::{Rows, SrfFn, set_returning};
 pub use snapshot_values::SnapshotValue;
-pub use text::conversion::Encoding;
+pub use text::conversion::{Converter, Encoding};
 pub use text::quote::{quote_identifier, quote_literal};
 pub use text_search::tsquery::TsQuery;
 pub use text_search::tsvector::TsVector;

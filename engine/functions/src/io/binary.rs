@@ -104,7 +104,7 @@ pub(crate) fn client_text(bytes: &[u8]) -> PgResult<&str> {
 }
 
 /// The length that a sequence's first byte announces; PostgreSQL shows that many bytes.
-fn utf8_sequence_len(first: u8) -> usize {
+pub(crate) fn utf8_sequence_len(first: u8) -> usize {
     match first {
         0xC0..=0xDF => 2,
         0xE0..=0xEF => 3,

@@ -1,13 +1,17 @@
 //! Text in other encodings than the database's, which is UTF8: for clients, COPY and the `convert` functions.
 
+mod converter;
+mod recoding;
 mod tables;
+
+pub use converter::Converter;
 
 use crate::args::builtins;
 use crate::io::binary::client_text;
 use redoubt_error::{PgError, PgResult, code};
 use std::borrow::Cow;
 use std::sync::OnceLock;
-use tables::{Form, KNOWN, Known, Table, bytes_of, code_of};
+use tables::{Form, KNOWN, Known, Shape, Table, bytes_of};
 
 /// An encoding of PostgreSQL's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +21,10 @@ impl Encoding {
     /// That of every database.
     pub const UTF8: Encoding = Encoding(6);
     const SQL_ASCII: Encoding = Encoding(0);
+    const EUC_JIS_2004: Encoding = Encoding(5);
+    const MULE_INTERNAL: Encoding = Encoding(7);
+    const BIG5: Encoding = Encoding(36);
+    const SHIFT_JIS_2004: Encoding = Encoding(41);
     /// The first of those in which the second byte of a character may look like ASCII.
     const SJIS: Encoding = Encoding(35);
 
@@ -70,7 +78,15 @@ impl Encoding {
     /// # Errors
     /// `0A000` otherwise.
     pub fn supported(self) -> PgResult<Encoding> {
-        if matches!(self.known().form, Form::Missing) { Err(self.unsupported()) } else { Ok(self) }
+        if matches!(self.known().form, Form::Mule) {
+            let message = format!("conversion between {} and UTF8 is not supported", self.name());
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        self.shape().map(|_| self)
+    }
+
+    fn shape(self) -> PgResult<Shape> {
+        self.known().form.shape().ok_or_else(|| self.unsupported())
     }
 
     fn unsupported(self) -> PgError {
@@ -79,7 +95,8 @@ impl Encoding {
 
     fn table(self) -> PgResult<&'static Table> {
         static TABLES: [OnceLock<Option<Table>>; KNOWN.len()] = [const { OnceLock::new() }; KNOWN.len()];
-        let table = TABLES[usize::from(self.0)].get_or_init(|| Table::of(&self.known().form));
+        let table = TABLES[usize::from(self.0)]
+            .get_or_init(|| crate::memory::uncharged(|| Table::of(&self.known().form)));
         table.as_ref().ok_or_else(|| self.unsupported())
     }
 
@@ -103,27 +120,43 @@ impl Encoding {
     /// As [`Encoding::decode`]; what came before has been moved.
     pub fn decode_part(self, bytes: &mut &[u8], are_last: bool, text: &mut String) -> PgResult<()> {
         let table = self.table()?;
-        while let Some(&first) = bytes.first() {
-            let length = if first.is_ascii() { 1 } else { table.shape.length(first) };
-            if length > bytes.len() && !are_last {
-                break;
+        while !bytes.is_empty() && (are_last || table.shape.length(bytes) <= bytes.len()) {
+            let rest = *bytes;
+            let own = self.first_character(table.shape, rest)?;
+            match own {
+                [ascii @ 1..=0x7F] => text.push(char::from(*ascii)),
+                _ => table.read(own, text).ok_or_else(|| no_equivalent(own, self, Encoding::UTF8))?,
             }
-            let (own, rest) = bytes.split_at(length.min(bytes.len()));
-            text.push(match first {
-                1..0x80 => char::from(first),
-                0x80.. if table.shape.admits(own) => *table
-                    .characters
-                    .get(&code_of(own))
-                    .ok_or_else(|| no_equivalent(own, self, Encoding::UTF8))?,
-                _ => {
-                    let message =
-                        format!("invalid byte sequence for encoding \"{}\": {}", self.name(), listed(own));
-                    return Err(PgError::new(code::CHARACTER_NOT_IN_REPERTOIRE, message));
-                }
-            });
-            *bytes = rest;
+            *bytes = &rest[own.len()..];
         }
         Ok(())
+    }
+
+    /// The character that some bytes begin with, if it is well formed.
+    #[inline]
+    fn first_character(self, shape: Shape, bytes: &[u8]) -> PgResult<&[u8]> {
+        let own = &bytes[..shape.length(bytes).min(bytes.len())];
+        if matches!(own, [1..=0x7F]) || shape.admits(own) { Ok(own) } else { Err(self.invalid(own)) }
+    }
+
+    #[cold]
+    fn invalid(self, bytes: &[u8]) -> PgError {
+        let message = format!("invalid byte sequence for encoding \"{}\": {}", self.name(), listed(bytes));
+        PgError::new(code::CHARACTER_NOT_IN_REPERTOIRE, message)
+    }
+
+    /// How many characters some bytes are, if all are well formed.
+    fn count(self, mut bytes: &[u8]) -> PgResult<usize> {
+        if !self.is_converted() {
+            let text = client_text(bytes)?;
+            return Ok(if self == Encoding::SQL_ASCII { text.len() } else { text.chars().count() });
+        }
+        let (shape, mut count) = (self.shape()?, 0);
+        while !bytes.is_empty() {
+            bytes = &bytes[self.first_character(shape, bytes)?.len()..];
+            count += 1;
+        }
+        Ok(count)
     }
 
     /// Converts the UTF-8 that `out` has from `start` on.
@@ -135,25 +168,38 @@ impl Encoding {
         if !self.is_converted() || out[start..].is_ascii() {
             return Ok(());
         }
-        crate::io::into_string(out.split_off(start))?.chars().try_for_each(|c| self.put(c, out))
+        let text = crate::io::into_string(out.split_off(start))?;
+        self.encode_part(&mut text.as_str(), out)
     }
 
     /// The bytes of a text, with `?` for each character that the encoding lacks.
-    pub fn encode_lossy(self, text: &str) -> Vec<u8> {
+    pub fn encode_lossy(self, mut text: &str) -> Vec<u8> {
         let mut out = Vec::with_capacity(text.len());
-        text.chars().for_each(|c| self.put(c, &mut out).unwrap_or_else(|_| out.push(b'?')));
+        while self.encode_part(&mut text, &mut out).is_err()
+            && let Some(lacking) = text.chars().next()
+        {
+            out.push(b'?');
+            text = &text[lacking.len_utf8()..];
+        }
         out
     }
 
-    fn put(self, c: char, out: &mut Vec<u8>) -> PgResult<()> {
-        let mut buffer = [0; 4];
-        let utf8 = c.encode_utf8(&mut buffer).as_bytes();
-        if c.is_ascii() || !self.is_converted() {
-            out.extend_from_slice(utf8);
-        } else {
-            let code =
-                self.table()?.codes.get(&c).ok_or_else(|| no_equivalent(utf8, Encoding::UTF8, self))?;
-            out.extend(bytes_of(*code));
+    /// Moves characters from the front of `text` to `out`, up to one that the encoding lacks.
+    fn encode_part(self, text: &mut &str, out: &mut Vec<u8>) -> PgResult<()> {
+        if !self.is_converted() {
+            out.extend_from_slice(std::mem::take(text).as_bytes());
+        }
+        while let Some(c) = text.chars().next() {
+            let rest = *text;
+            if c.is_ascii() {
+                out.push(c as u8);
+                *text = &rest[1..];
+                continue;
+            }
+            let lacking = || no_equivalent(&rest.as_bytes()[..c.len_utf8()], Encoding::UTF8, self);
+            let (code, length) = self.table()?.code_for(rest).ok_or_else(lacking)?;
+            out.extend(bytes_of(code));
+            *text = &rest[length..];
         }
         Ok(())
     }
@@ -176,33 +222,40 @@ fn no_equivalent(bytes: &[u8], from: Encoding, to: Encoding) -> PgError {
 fn argument(name: &str, role: &str) -> PgResult<Encoding> {
     let invalid =
         || PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid {role}encoding name \"{name}\""));
-    Encoding::named(name).ok_or_else(invalid)?.supported()
+    Encoding::named(name).ok_or_else(invalid)
 }
 
 fn convert_to(text: &str, name: &str) -> PgResult<Vec<u8>> {
-    let mut out = text.as_bytes().to_vec();
-    argument(name, "destination ")?.encode_tail(&mut out, 0)?;
+    let (to, mut out) = (argument(name, "destination ")?, text.as_bytes().to_vec());
+    Converter::new(Encoding::UTF8, to)?;
+    to.encode_tail(&mut out, 0)?;
     Ok(out)
 }
 
 fn convert_from(bytes: &[u8], name: &str) -> PgResult<String> {
-    argument(name, "source ")?.decode(bytes).map(Cow::into_owned)
+    let from = argument(name, "source ")?;
+    Converter::new(from, Encoding::UTF8)?;
+    from.decode(bytes).map(Cow::into_owned)
 }
 
-fn convert(bytes: &[u8], from: &str, to: &str) -> PgResult<Vec<u8>> {
+fn convert(mut bytes: &[u8], from: &str, to: &str) -> PgResult<Vec<u8>> {
     match (argument(from, "source ")?, argument(to, "destination ")?) {
         // SQL_ASCII says nothing of what bytes mean: they are only checked.
         (Encoding::SQL_ASCII, other) | (other, Encoding::SQL_ASCII) => {
-            other.decode(bytes).map(|_| bytes.to_vec())
+            other.count(bytes).map(|_| bytes.to_vec())
         }
-        (from, _) => convert_to(&from.decode(bytes)?, to),
+        (from, to) => {
+            // Invalid bytes are reported before a character without an equivalent.
+            from.count(bytes)?;
+            let mut out = Vec::with_capacity(bytes.len());
+            Converter::new(from, to)?.convert(&mut bytes, &mut out)?;
+            Ok(out)
+        }
     }
 }
 
 fn length_in(bytes: &[u8], encoding: &str) -> PgResult<i32> {
-    let text = convert_from(bytes, encoding)?;
-    let counts_bytes = Encoding::named(encoding) == Some(Encoding::SQL_ASCII);
-    Ok(if counts_bytes { text.len() } else { text.chars().count() } as i32)
+    Ok(argument(encoding, "")?.count(bytes)? as i32)
 }
 
 builtins! {

@@ -2,7 +2,9 @@
 //!
 //! The characters are `encoding_rs`'s. Its tables are the web's, which differ from PostgreSQL's in places. The
 //! differences here were found by asking both for every code; `conformance/scripts/encodings.sql` asks again.
+//! The web lacks JIS X 0213, whose list `tools/take-encodings` writes.
 
+use super::recoding::euc_to_shift_jis;
 use rustc_hash::FxHashMap;
 use std::ops::RangeInclusive;
 
@@ -21,8 +23,12 @@ pub(super) enum Form {
     Unconverted,
     /// A part of ISO 8859, by its label on the web: 0x80 to 0x9F are control characters.
     Iso(&'static str),
-    /// The web's table of this label, without control characters and those for private use.
+    /// The web's table of this label, without control characters and those for private use, which only GB18030 has.
     Web(&'static str, &'static Differences),
+    /// JIS X 0213.
+    Jis2004(&'static Differences),
+    /// The codes of other encodings, each after a byte that names its character set. It has no way to Unicode.
+    Mule,
     /// There is no table.
     Missing,
 }
@@ -39,6 +45,11 @@ pub(super) enum Shape {
     ShiftJis,
     /// Any two bytes.
     Double,
+    /// Two bytes, or four of which the second and the last are digits.
+    Gb18030,
+    /// The first byte tells the length, and the others are beyond ASCII.
+    Mule,
+    Utf8,
 }
 
 /// What PostgreSQL has otherwise than the web. A code is a character's bytes as a big-endian number.
@@ -108,6 +119,85 @@ const SJIS: Differences = Differences {
     ],
     ..PLAIN
 };
+const BIG5: Differences = Differences {
+    shape: Shape::Double,
+    unassigned: &[0x8740..=0xA0FE, 0xA3C0..=0xA3E1, 0xC7FD..=0xC8FE, 0xF9DD..=0xFEFE],
+    assigned: &[
+        (0xA145..=0xA145, '\u{2022}'),
+        (0xA14E..=0xA14E, '\u{FF64}'),
+        (0xA15A..=0xA15A, '\u{FFFD}'),
+        (0xA1C2..=0xA1C2, '\u{203E}'),
+        (0xA1C3..=0xA1C3, '\u{FFFD}'),
+        (0xA1C5..=0xA1C5, '\u{FFFD}'),
+        (0xA1E3..=0xA1E3, '\u{223C}'),
+        (0xA1F2..=0xA1F2, '\u{2641}'),
+        (0xA1F3..=0xA1F3, '\u{2609}'),
+        (0xA1FE..=0xA1FE, '\u{FFFD}'),
+        (0xA240..=0xA240, '\u{FFFD}'),
+        (0xA241..=0xA241, '\u{FF0F}'),
+        (0xA242..=0xA242, '\u{FF3C}'),
+        (0xA244..=0xA244, '\u{A5}'),
+        (0xA246..=0xA247, '\u{A2}'),
+        (0xA2CC..=0xA2CC, '\u{FFFD}'),
+        (0xA2CE..=0xA2CE, '\u{FFFD}'),
+        (0xC6A1..=0xC6A1, '\u{30FE}'),
+        (0xC6A2..=0xC6A3, '\u{309D}'),
+        (0xC6A4..=0xC6A4, '\u{3005}'),
+        (0xC6A5..=0xC6F7, '\u{3041}'),
+        (0xC6F8..=0xC6FE, '\u{30A1}'),
+        (0xC740..=0xC77E, '\u{30A8}'),
+        (0xC7A1..=0xC7B0, '\u{30E7}'),
+        (0xC7B1..=0xC7B2, '\u{414}'),
+        (0xC7B3..=0xC7B3, '\u{401}'),
+        (0xC7B4..=0xC7BA, '\u{416}'),
+        (0xC7BB..=0xC7CD, '\u{423}'),
+        (0xC7CE..=0xC7CE, '\u{451}'),
+        (0xC7CF..=0xC7E8, '\u{436}'),
+        (0xC7E9..=0xC7F2, '\u{2460}'),
+        (0xC7F3..=0xC7FC, '\u{2474}'),
+    ],
+    written: &[('\u{FFFD}'..='\u{FFFD}', 0xA15A)],
+};
+/// PostgreSQL has the edition of 2000, and the web that of 2022.
+const GB18030: Differences = Differences {
+    shape: Shape::Gb18030,
+    assigned: &[
+        (0xA3A0..=0xA3A0, '\u{E5E5}'),
+        (0xA6D9..=0xA6DF, '\u{E78D}'),
+        (0xA6EC..=0xA6ED, '\u{E794}'),
+        (0xA6F3..=0xA6F3, '\u{E796}'),
+        (0xA8BC..=0xA8BC, '\u{E7C7}'),
+        (0xFE59..=0xFE59, '\u{E81E}'),
+        (0xFE61..=0xFE61, '\u{E826}'),
+        (0xFE66..=0xFE67, '\u{E82B}'),
+        (0xFE6D..=0xFE6D, '\u{E832}'),
+        (0xFE7E..=0xFE7E, '\u{E843}'),
+        (0xFE90..=0xFE90, '\u{E854}'),
+        (0xFEA0..=0xFEA0, '\u{E864}'),
+        (0x8135F437..=0x8135F437, '\u{1E3F}'),
+    ],
+    ..PLAIN
+};
+const EUC_JIS_2004: Differences =
+    Differences { shape: Shape::EucJp, written: &[('\u{80}'..='\u{9F}', 0x80)], ..PLAIN };
+const SHIFT_JIS_2004: Differences = Differences {
+    shape: Shape::ShiftJis,
+    unassigned: &[],
+    assigned: &[
+        (0x8150..=0x8150, '\u{FFE3}'),
+        (0x815F..=0x815F, '\\'),
+        (0x818F..=0x818F, '\u{FFE5}'),
+        (0x81B0..=0x81B0, '~'),
+    ],
+    written: &[('¥'..='¥', 0x5C), ('‾'..='‾', 0x7E)],
+};
+
+/// Two bytes that are no character in any encoding that has longer ones.
+const NO_CHARACTER: [u8; 2] = [0x8D, b' '];
+/// How many of GB18030's codes of four bytes are for the basic plane.
+const GB18030_BASIC_CODES: u32 = 39_420;
+/// The number of its code for U+10000. The other planes follow without a gap.
+const GB18030_FIRST_SUPPLEMENTARY: u32 = 189_000;
 
 const fn known(name: &'static str, aliases: &'static [&'static str], longest_bytes: u8, form: Form) -> Known {
     Known { name, aliases, longest_bytes, form }
@@ -120,9 +210,9 @@ pub(super) static KNOWN: [Known; 42] = [
     known("EUC_CN", &[], 2, Form::Web("gbk", &EUC_CN)),
     known("EUC_KR", &[], 3, Form::Web("euc-kr", &EUC_KR)),
     known("EUC_TW", &[], 4, Form::Missing),
-    known("EUC_JIS_2004", &[], 3, Form::Missing),
+    known("EUC_JIS_2004", &[], 3, Form::Jis2004(&EUC_JIS_2004)),
     known("UTF8", &["unicode"], 4, Form::Unconverted),
-    known("MULE_INTERNAL", &[], 4, Form::Missing),
+    known("MULE_INTERNAL", &[], 4, Form::Mule),
     known("LATIN1", &["iso88591"], 1, Form::Iso("iso-8859-1")),
     known("LATIN2", &["iso88592"], 1, Form::Iso("iso-8859-2")),
     known("LATIN3", &["iso88593"], 1, Form::Iso("iso-8859-3")),
@@ -156,20 +246,35 @@ pub(super) static KNOWN: [Known; 42] = [
     known("WIN1257", &["windows1257"], 1, Form::Web("windows-1257", &PLAIN)),
     known("KOI8U", &[], 1, Form::Web("koi8-u", &KOI8U)),
     known("SJIS", &["shiftjis", "mskanji", "win932", "windows932"], 2, Form::Web("shift_jis", &SJIS)),
-    known("BIG5", &["win950", "windows950"], 2, Form::Missing),
+    known("BIG5", &["win950", "windows950"], 2, Form::Web("big5", &BIG5)),
     known("GBK", &["win936", "windows936"], 2, Form::Web("gbk", &GBK)),
     known("UHC", &["win949", "windows949"], 2, Form::Web("euc-kr", &UHC)),
-    known("GB18030", &[], 4, Form::Missing),
+    known("GB18030", &[], 4, Form::Web("gb18030", &GB18030)),
     known("JOHAB", &[], 3, Form::Missing),
-    known("SHIFT_JIS_2004", &[], 2, Form::Missing),
+    known("SHIFT_JIS_2004", &[], 2, Form::Jis2004(&SHIFT_JIS_2004)),
 ];
 
+impl Form {
+    pub(super) fn shape(&self) -> Option<Shape> {
+        match self {
+            Form::Unconverted => Some(Shape::Utf8),
+            Form::Iso(_) => Some(Shape::Single),
+            Form::Web(_, differences) | Form::Jis2004(differences) => Some(differences.shape),
+            Form::Mule => Some(Shape::Mule),
+            Form::Missing => None,
+        }
+    }
+}
+
 impl Shape {
-    /// The length of a character that begins with a byte beyond ASCII.
-    pub(super) fn length(self, first: u8) -> usize {
-        match (self, first) {
-            (Shape::Single, _) | (Shape::ShiftJis, 0xA1..=0xDF) => 1,
-            (Shape::EucJp, 0x8F) => 3,
+    /// The length of the character that these bytes begin with, which may be more than they have.
+    pub(super) fn length(self, bytes: &[u8]) -> usize {
+        match (self, bytes) {
+            (_, [0..=0x7F, ..]) | (Shape::Single, _) | (Shape::ShiftJis, [0xA1..=0xDF, ..]) => 1,
+            (Shape::Utf8, [first, ..]) => crate::io::binary::utf8_sequence_len(*first),
+            (Shape::EucJp, [0x8F, ..]) | (Shape::Mule, [0x90..=0x9B, ..]) => 3,
+            (Shape::Gb18030, [_, b'0'..=b'9', ..]) | (Shape::Mule, [0x9C | 0x9D, ..]) => 4,
+            (Shape::Mule, [0x80 | 0x8E..=0xFF, ..]) => 1,
             _ => 2,
         }
     }
@@ -178,14 +283,20 @@ impl Shape {
     pub(super) fn admits(self, bytes: &[u8]) -> bool {
         let are_high = |bytes: &[u8]| bytes.iter().all(|byte| (0xA1..=0xFE).contains(byte));
         match (self, bytes) {
-            (_, [first, ..]) if bytes.len() != self.length(*first) => false,
+            _ if bytes.len() != self.length(bytes) => false,
+            (Shape::Utf8, [0x80..=0xFF, ..]) => std::str::from_utf8(bytes).is_ok(),
+            (Shape::Mule, _) => !bytes.iter().any(u8::is_ascii),
+            (Shape::Gb18030, _) => matches!(
+                bytes,
+                [0x81..=0xFE, 0x40..=0x7E | 0x80..=0xFE] | [0x81..=0xFE, _, 0x81..=0xFE, b'0'..=b'9']
+            ),
             (Shape::EucJp, [0x8E, second]) => (0xA1..=0xDF).contains(second),
             (Shape::EucJp, [0x8F, rest @ ..]) => are_high(rest),
             (Shape::Euc | Shape::EucJp, _) => are_high(bytes),
             (Shape::ShiftJis, [first, second]) => {
                 matches!((first, second), (0x81..=0x9F | 0xE0..=0xFC, 0x40..=0x7E | 0x80..=0xFC))
             }
-            _ => !bytes.contains(&0),
+            _ => !bytes.contains(&0) && *bytes != NO_CHARACTER,
         }
     }
 }
@@ -193,8 +304,10 @@ impl Shape {
 /// The characters beyond ASCII of one encoding, both ways.
 pub(super) struct Table {
     pub shape: Shape,
-    pub characters: FxHashMap<u32, char>,
-    pub codes: FxHashMap<char, u32>,
+    characters: FxHashMap<u32, char>,
+    codes: FxHashMap<char, u32>,
+    /// Codes that stand for two characters, such as a letter and its accent.
+    pub pairs: Vec<(u32, &'static str)>,
 }
 
 pub(super) fn code_of(bytes: &[u8]) -> u32 {
@@ -208,31 +321,96 @@ pub(super) fn bytes_of(code: u32) -> impl Iterator<Item = u8> {
 impl Table {
     pub(super) fn of(form: &Form) -> Option<Table> {
         const ISO: Differences = Differences { assigned: &[(0x80..=0x9F, '\u{80}')], ..PLAIN };
-        let (label, differences) = match form {
-            Form::Iso(label) => (label, &ISO),
-            Form::Web(label, differences) => (label, *differences),
-            Form::Unconverted | Form::Missing => return None,
+        let of_web = |label: &str| encoding_rs::Encoding::for_label(label.as_bytes());
+        let (web, differences) = match form {
+            Form::Iso(label) => (Some(of_web(label)?), &ISO),
+            Form::Web(label, differences) => (Some(of_web(label)?), *differences),
+            Form::Jis2004(differences) => (None, *differences),
+            Form::Unconverted | Form::Mule | Form::Missing => return None,
         };
-        let (web, shape) = (encoding_rs::Encoding::for_label(label.as_bytes())?, differences.shape);
-        let read = |code: u32| {
-            let bytes = &code.to_be_bytes()[code.leading_zeros() as usize / 8..];
-            if !shape.admits(bytes) || differences.unassigned.iter().any(|run| run.contains(&code)) {
-                return None;
-            }
-            let c = web.decode_without_bom_handling_and_without_replacement(bytes)?.parse::<char>().ok()?;
-            (!matches!(c, '\u{80}'..='\u{9F}' | '\u{E000}'..='\u{F8FF}')).then_some((code, c))
+        let (shape, mut pairs) = (differences.shape, Vec::new());
+        let mut characters = match web {
+            Some(web) => web_characters(web, differences),
+            None => jis_2004_characters(shape, &mut pairs)?,
         };
-        let all = (0x80..=0xFF).chain(0x8100..=0xFEFE).chain(0x8FA1A1..=0x8FFEFE);
-        let mut characters: FxHashMap<u32, char> = all.filter_map(read).collect();
         characters.extend(differences.assigned.iter().flat_map(|(run, first)| run.clone().zip(*first..)));
         let mut codes = FxHashMap::default();
         for (&code, &c) in &characters {
             // Of several codes for one character, that one is written which the web writes.
-            if !codes.contains_key(&c) || code_of(&web.encode(c.encode_utf8(&mut [0; 4])).0) == code {
+            if !codes.contains_key(&c)
+                || web.is_some_and(|web| code_of(&web.encode(&c.to_string()).0) == code)
+            {
                 codes.insert(c, code);
             }
         }
         codes.extend(differences.written.iter().flat_map(|(run, first)| run.clone().zip(*first..)));
-        Some(Table { shape, characters, codes })
+        Some(Table { shape, characters, codes, pairs })
     }
+
+    /// Adds to `text` what bytes stand for that the shape admits.
+    pub(super) fn read(&self, bytes: &[u8], text: &mut String) -> Option<()> {
+        let code = code_of(bytes);
+        match self.characters.get(&code) {
+            Some(c) => text.push(*c),
+            None if bytes.len() == 4 => {
+                let [a, b, c, d] = code.checked_sub(gb18030_code(0))?.to_be_bytes().map(u32::from);
+                let number = ((a * 10 + b) * 126 + c) * 10 + d;
+                text.push(char::from_u32(number.checked_sub(GB18030_FIRST_SUPPLEMENTARY)? + 0x10000)?);
+            }
+            None => text.push_str(self.pairs.iter().find(|(own, _)| *own == code)?.1),
+        }
+        Some(())
+    }
+
+    /// The code for the beginning of a text, and how many of the text's bytes it stands for.
+    pub(super) fn code_for(&self, text: &str) -> Option<(u32, usize)> {
+        if let Some((code, pair)) = self.pairs.iter().find(|(_, pair)| text.starts_with(*pair)) {
+            return Some((*code, pair.len()));
+        }
+        let c = text.chars().next()?;
+        let code = match u32::from(c).checked_sub(0x10000) {
+            Some(offset) if self.shape == Shape::Gb18030 => {
+                gb18030_code(GB18030_FIRST_SUPPLEMENTARY + offset)
+            }
+            _ => *self.codes.get(&c)?,
+        };
+        Some((code, c.len_utf8()))
+    }
+}
+
+/// A code of four bytes by its number.
+fn gb18030_code(number: u32) -> u32 {
+    let digits = [number / 12_600, number / 1260 % 10, number / 10 % 126, number % 10];
+    0x8130_8130 + u32::from_be_bytes(digits.map(|digit| digit as u8))
+}
+
+fn web_characters(web: &'static encoding_rs::Encoding, differences: &Differences) -> FxHashMap<u32, char> {
+    let is_gb18030 = differences.shape == Shape::Gb18030;
+    let read = |code: u32| {
+        let bytes = &code.to_be_bytes()[code.leading_zeros() as usize / 8..];
+        if !differences.shape.admits(bytes) || differences.unassigned.iter().any(|run| run.contains(&code)) {
+            return None;
+        }
+        let c = web.decode_without_bom_handling_and_without_replacement(bytes)?.parse::<char>().ok()?;
+        (is_gb18030 || !matches!(c, '\u{80}'..='\u{9F}' | '\u{E000}'..='\u{F8FF}')).then_some((code, c))
+    };
+    let long = (0..GB18030_BASIC_CODES).take_while(|_| is_gb18030).map(gb18030_code);
+    (0x80..=0xFF).chain(0x8100..=0xFEFE).chain(0x8FA1A1..=0x8FFEFE).chain(long).filter_map(read).collect()
+}
+
+fn jis_2004_characters(shape: Shape, pairs: &mut Vec<(u32, &'static str)>) -> Option<FxHashMap<u32, char>> {
+    let own = |code: u32| if shape == Shape::ShiftJis { euc_to_shift_jis(code) } else { Some(code) };
+    let mut characters = FxHashMap::default();
+    for line in include_str!("euc_jis_2004.txt").lines() {
+        let (first, text) = line.split_once([' ', '+'])?;
+        let first = u32::from_str_radix(first, 16).ok()?;
+        if line.contains('+') {
+            pairs.push((own(first)?, text));
+            continue;
+        }
+        for (code, c) in (first..).zip(text.chars()) {
+            characters.insert(own(code)?, c);
+        }
+    }
+    Some(characters)
 }

@@ -1,0 +1,125 @@
+//! From one encoding to another, character by character.
+
+use super::recoding::{base_in_mule, euc_to_shift_jis, from_mule, shift_jis_to_euc, to_mule};
+use super::tables::{Shape, bytes_of, code_of};
+use super::{Encoding, no_equivalent};
+use redoubt_error::{PgError, PgResult, code};
+
+/// A conversion between two encodings. Between equal ones it only checks.
+pub struct Converter {
+    from: Encoding,
+    to: Encoding,
+    shape: Shape,
+    route: Route,
+}
+
+#[derive(Clone, Copy)]
+enum Route {
+    Recoded(fn(u32) -> Option<u32>),
+    Unicode,
+    /// By way of this encoding.
+    ToMule(Encoding),
+    FromMule(Encoding),
+}
+
+impl Converter {
+    /// The conversion between these.
+    ///
+    /// # Errors
+    /// `42883` if there is none; `0A000` for an encoding without a table.
+    pub fn new(from: Encoding, to: Encoding) -> PgResult<Converter> {
+        let shape = from.shape()?;
+        to.shape()?;
+        let route = match (from, to) {
+            _ if from == to => Some(Route::Recoded(Some)),
+            (Encoding::EUC_JIS_2004, Encoding::SHIFT_JIS_2004) => Some(Route::Recoded(euc_to_shift_jis)),
+            (Encoding::SHIFT_JIS_2004, Encoding::EUC_JIS_2004) => Some(Route::Recoded(shift_jis_to_euc)),
+            (_, Encoding::MULE_INTERNAL) => base_in_mule(from).map(Route::ToMule),
+            (Encoding::MULE_INTERNAL, _) => base_in_mule(to).map(Route::FromMule),
+            _ => Some(Route::Unicode),
+        };
+        route.map(|route| Converter { from, to, shape, route }).ok_or_else(|| {
+            let (from, to) = (from.name(), to.name());
+            let message =
+                format!("default conversion function for encoding \"{from}\" to \"{to}\" does not exist");
+            PgError::new(code::UNDEFINED_FUNCTION, message)
+        })
+    }
+
+    /// Moves characters from the front of `bytes` to `out`.
+    ///
+    /// # Errors
+    /// `22021` for bytes that are no character; `22P05` for one that the destination lacks. What came before has been moved.
+    pub fn convert(&self, bytes: &mut &[u8], out: &mut Vec<u8>) -> PgResult<()> {
+        let mut text = String::new();
+        while !bytes.is_empty() {
+            let rest = *bytes;
+            let own = self.first_unit(rest)?;
+            match own {
+                [ascii @ 1..=0x7F] => out.push(*ascii),
+                _ => self.put(own, &mut text, out).ok_or_else(|| no_equivalent(own, self.from, self.to))?,
+            }
+            *bytes = &rest[own.len()..];
+        }
+        Ok(())
+    }
+
+    /// The first character, with the second if the destination has one code for both.
+    fn first_unit<'b>(&self, bytes: &'b [u8]) -> PgResult<&'b [u8]> {
+        // The way to an encoding of single bytes has no equivalent for all that is not of its own character set.
+        if matches!(self.route, Route::FromMule(base) if base.longest_bytes() == 1)
+            && let Some(own @ [0x80..=0xFF, ..]) = bytes.get(..self.shape.length(bytes))
+        {
+            return Ok(own);
+        }
+        let own = self.from.first_character(self.shape, bytes)?;
+        if self.shape == Shape::Utf8 && self.to.is_converted() && !own.is_ascii() && own.len() < bytes.len() {
+            let pairs = self.to.table()?.pairs.iter().map(|(_, pair)| pair.as_bytes());
+            for pair in pairs.filter(|pair| pair.starts_with(own)) {
+                if pair[own.len()..] == *self.from.first_character(self.shape, &bytes[own.len()..])? {
+                    return Ok(pair);
+                }
+            }
+        }
+        Ok(own)
+    }
+
+    /// Writes one unit beyond ASCII. `text` is room to work in.
+    fn put(&self, own: &[u8], text: &mut String, out: &mut Vec<u8>) -> Option<()> {
+        let code = match self.route {
+            Route::Recoded(recode) => recode(code_of(own))?,
+            Route::Unicode => return by_unicode((self.from, self.to), own, text, out),
+            Route::ToMule(base) => {
+                let mut in_base = Vec::new();
+                by_unicode((self.from, base), own, text, &mut in_base)?;
+                to_mule(base, code_of(&in_base))?
+            }
+            Route::FromMule(base) => {
+                let in_base = Vec::from_iter(bytes_of(from_mule(base, code_of(own))?));
+                return by_unicode((base, self.to), &in_base, text, out);
+            }
+        };
+        out.extend(bytes_of(code));
+        Some(())
+    }
+}
+
+/// Writes what one unit is in another encoding, or nothing.
+fn by_unicode(
+    (from, to): (Encoding, Encoding),
+    own: &[u8],
+    text: &mut String,
+    out: &mut Vec<u8>,
+) -> Option<()> {
+    if from == to {
+        out.extend_from_slice(own);
+        return Some(());
+    }
+    text.clear();
+    match from.is_converted() {
+        true => from.table().ok()?.read(own, text)?,
+        false => text.push_str(std::str::from_utf8(own).ok()?),
+    }
+    let start = out.len();
+    to.encode_part(&mut text.as_str(), out).inspect_err(|_| out.truncate(start)).ok()
+}

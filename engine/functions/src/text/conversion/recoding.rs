@@ -1,0 +1,107 @@
+//! Conversions from code to code, without Unicode: MULE_INTERNAL, and the two forms of JIS X 0213.
+//!
+//! MULE_INTERNAL has BIG5's characters by their codes in CNS 11643. `tools/take-encodings` writes those mappings.
+
+use super::Encoding;
+use std::sync::LazyLock;
+
+/// The rows of the second plane of JIS X 0213, in the order in which Shift JIS has them after the first plane.
+const SECOND_PLANE: [u8; 26] =
+    [1, 8, 3, 4, 5, 12, 13, 14, 15, 78, 79, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94];
+/// Rows in a plane, and cells in a row.
+const SIDE: u8 = 94;
+
+/// The first and the last of consecutive codes, and what the first becomes in MULE_INTERNAL or BIG5.
+type Run = [u32; 3];
+
+static BIG5_TO_MULE: LazyLock<Vec<Run>> = LazyLock::new(|| runs(include_str!("big5_to_mule.txt")));
+static MULE_TO_BIG5: LazyLock<Vec<Run>> = LazyLock::new(|| runs(include_str!("mule_to_big5.txt")));
+
+/// The other character sets of MULE_INTERNAL.
+const CHARACTER_SETS: [(&str, Run); 10] = [
+    ("LATIN1", [0x80, 0xFF, 0x8180]),
+    ("LATIN2", [0x80, 0xFF, 0x8280]),
+    ("LATIN3", [0x80, 0xFF, 0x8380]),
+    ("LATIN4", [0x80, 0xFF, 0x8480]),
+    ("KOI8R", [0x80, 0xFF, 0x8B80]),
+    ("EUC_CN", [0xA1A1, 0xFEFE, 0x91A1A1]),
+    ("EUC_KR", [0xA1A1, 0xFEFE, 0x93A1A1]),
+    ("EUC_JP", [0x8EA1, 0x8EDF, 0x89A1]),
+    ("EUC_JP", [0xA1A1, 0xFEFE, 0x92A1A1]),
+    ("EUC_JP", [0x8FA1A1, 0x8FFEFE, 0x94A1A1]),
+];
+
+/// The encoding by whose codes MULE_INTERNAL has the characters of this one.
+pub(super) fn base_in_mule(encoding: Encoding) -> Option<Encoding> {
+    match encoding.name() {
+        "ISO_8859_5" | "WIN1251" | "WIN866" => Encoding::named("KOI8R"),
+        "WIN1250" => Encoding::named("LATIN2"),
+        "SJIS" => Encoding::named("EUC_JP"),
+        _ => (encoding == Encoding::BIG5 || sets_of(encoding).next().is_some()).then_some(encoding),
+    }
+}
+
+pub(super) fn to_mule(base: Encoding, code: u32) -> Option<u32> {
+    match base {
+        Encoding::BIG5 => search(&BIG5_TO_MULE, code),
+        _ => sets_of(base).find_map(|run| apply(run, code)),
+    }
+}
+
+pub(super) fn from_mule(base: Encoding, code: u32) -> Option<u32> {
+    match base {
+        Encoding::BIG5 => search(&MULE_TO_BIG5, code),
+        _ => sets_of(base).find_map(|[first, last, own]| apply([own, own + last - first, first], code)),
+    }
+}
+
+/// Of a valid code. Shift JIS has two rows under each first byte.
+pub(super) fn euc_to_shift_jis(code: u32) -> Option<u32> {
+    let (row, cell) = match code.to_be_bytes() {
+        [_, 0, 0x8E, kana] => return Some(kana.into()),
+        [_, 0, row, cell] => (row - 0xA1, cell - 0xA1),
+        [_, _, row, cell] => {
+            (SIDE + SECOND_PLANE.iter().position(|own| *own == row - 0xA0)? as u8, cell - 0xA1)
+        }
+    };
+    let (first, second) = (0x81 + row / 2, 0x40 + row % 2 * SIDE + cell);
+    // The first byte skips the half-width kana, and the second DEL.
+    Some(u32::from_be_bytes([
+        0,
+        0,
+        first + 0x40 * u8::from(first >= 0xA0),
+        second + u8::from(second >= 0x7F),
+    ]))
+}
+
+/// Of a valid code.
+pub(super) fn shift_jis_to_euc(code: u32) -> Option<u32> {
+    let [_, _, first, second] = code.to_be_bytes();
+    if first == 0 {
+        return Some(0x8E00 | code);
+    }
+    let place = second - 0x40 - u8::from(second > 0x7F);
+    let (row, cell) =
+        ((first - 0x81 - 0x40 * u8::from(first >= 0xE0)) * 2 + place / SIDE, 0xA1 + place % SIDE);
+    Some(u32::from_be_bytes(match row.checked_sub(SIDE) {
+        None => [0, 0, 0xA1 + row, cell],
+        Some(at) => [0, 0x8F, 0xA0 + *SECOND_PLANE.get(usize::from(at))?, cell],
+    }))
+}
+
+fn sets_of(base: Encoding) -> impl Iterator<Item = Run> {
+    CHARACTER_SETS.into_iter().filter(move |(name, _)| *name == base.name()).map(|(_, run)| run)
+}
+
+fn runs(text: &str) -> Vec<Run> {
+    let mut numbers = text.split_whitespace().filter_map(|word| u32::from_str_radix(word, 16).ok());
+    std::iter::from_fn(|| Some([numbers.next()?, numbers.next()?, numbers.next()?])).collect()
+}
+
+fn search(runs: &[Run], code: u32) -> Option<u32> {
+    apply(*runs.get(runs.partition_point(|[_, last, _]| *last < code))?, code)
+}
+
+fn apply([first, last, target]: Run, code: u32) -> Option<u32> {
+    (first..=last).contains(&code).then(|| target + (code - first))
+}
