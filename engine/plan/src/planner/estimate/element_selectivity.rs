@@ -1,10 +1,10 @@
-//! Selectivities of `@>` and `&&` on arrays and of `@@` on `tsvector`, from a column's most common elements.
+//! Selectivities of `@>`, `&&` and `= ANY` on arrays and of `@@` on `tsvector`, from a column's most common elements.
 
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::query::Call;
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, compare};
+use redoubt_functions::{Datum, Oid, compare};
 
 /// The greatest share of rows that an element is taken to have which is not among the most common.
 const MAX_UNLISTED: f64 = 0.005;
@@ -21,7 +21,7 @@ impl LevelPlanner<'_, '_> {
         };
         let Some(proc) = self.builder.ctx.catalog.proc(call.proc_oid)? else { return Ok(None) };
         let listed = &stats.elements;
-        let unlisted = listed.iter().map(|(_, share)| share / 2.0).fold(MAX_UNLISTED, f64::min);
+        let unlisted = unlisted_share(listed);
         let share = match value {
             Datum::TsQuery(query) => query.selectivity(&|word, is_prefix| {
                 let fits = |text: &str| if is_prefix { text.starts_with(word) } else { text == word };
@@ -29,18 +29,48 @@ impl LevelPlanner<'_, '_> {
                 any_of(fitting.map(|(_, share)| *share)).max(unlisted)
             }),
             Datum::Array(array) if [contains, "arrayoverlap"].contains(&proc.code_name()) => {
-                let shares = array.elems.iter().map(|wanted| match wanted {
-                    Datum::Null => 0.0,
-                    _ => listed
-                        .binary_search_by(|(element, _)| compare::cmp(array.elem_type, element, wanted))
-                        .map_or(unlisted, |at| listed[at].1),
-                });
+                let shares = array
+                    .elems
+                    .iter()
+                    .map(|wanted| listed_share(listed, array.elem_type, wanted).unwrap_or(unlisted));
                 if proc.code_name() == contains { shares.product() } else { any_of(shares) }
             }
             _ => return Ok(None),
         };
         Ok(Some(share * (1.0 - stats.null_fraction)))
     }
+
+    /// The same for `constant = ANY (column)`, or else `constant <> ALL (column)`.
+    pub(crate) fn membership_selectivity(&self, call: &Call, any: bool) -> PgResult<Option<f64>> {
+        let column = strip_relabel(&call.args[1]);
+        if self.local_relids(column).is_empty() {
+            return Ok(None);
+        }
+        let (1, Some(ref value)) = self.compared_value(call)? else { return Ok(None) };
+        let Some(facts) = self.column_facts(column)? else { return Ok(None) };
+        let Some(stats) = facts.stats.filter(|stats| !stats.elements.is_empty()) else { return Ok(None) };
+        let element_type = self.builder.ctx.env.type_info(facts.type_oid)?.map_or(0, |info| info.elem);
+        if value.is_null() || element_type != call.args[0].ty().type_oid {
+            return Ok(None);
+        }
+        let share = listed_share(&stats.elements, element_type, value)
+            .unwrap_or_else(|| unlisted_share(&stats.elements));
+        Ok(Some((1.0 - stats.null_fraction) * if any { share } else { 1.0 - share }))
+    }
+}
+
+fn listed_share(listed: &[(Datum, f64)], element_type: Oid, wanted: &Datum) -> Option<f64> {
+    if wanted.is_null() {
+        return Some(0.0);
+    }
+    listed
+        .binary_search_by(|(element, _)| compare::cmp(element_type, element, wanted))
+        .ok()
+        .map(|at| listed[at].1)
+}
+
+fn unlisted_share(listed: &[(Datum, f64)]) -> f64 {
+    listed.iter().map(|(_, share)| share / 2.0).fold(MAX_UNLISTED, f64::min)
 }
 
 fn any_of(shares: impl Iterator<Item = f64>) -> f64 {

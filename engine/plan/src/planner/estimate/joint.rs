@@ -79,6 +79,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// The numbers of distinct values of keys of one table. Keys that an object has counted together have one number.
+    /// The widest sets are taken first, and among them those with more expressions.
     pub(crate) fn combinations(&self, range: usize, mut keys: Vec<&Expr>) -> PgResult<Vec<f64>> {
         let mut counts = Vec::new();
         while keys.len() > 1 {
@@ -90,7 +91,10 @@ impl LevelPlanner<'_, '_> {
                 .filter(|(object, set, _)| {
                     set.iter().all(|at| keys.iter().any(|key| place(object, key) == Some(*at)))
                 })
-                .min_by_key(|(_, set, _)| Reverse(set.len()));
+                .min_by_key(|(object, set, _)| {
+                    let columns = set.iter().filter(|at| matches!(object.keys[**at], Expr::Var(_)));
+                    (Reverse(set.len()), columns.count())
+                });
             let Some((object, set, count)) = widest else { break };
             keys.retain(|key| place(object, key).is_none_or(|at| !set.contains(&at)));
             counts.push(*count);
@@ -103,11 +107,18 @@ impl LevelPlanner<'_, '_> {
 
     /// The share of rows that meet `all` of the conditions, or else any.
     fn share_of(&self, objects: &[JointStats], mut open: Vec<&Expr>, all: bool) -> PgResult<f64> {
+        if let [Expr::Or(parts)] = open[..] {
+            return self.share_of(objects, parts.iter().collect(), false);
+        }
         let mut shares = Vec::new();
         while let Some(object) = best_list(objects, &open) {
             let covered: Vec<&Expr> =
                 open.extract_if(.., |expr| tested_keys(object, expr).is_some()).collect();
-            shares.push(self.share_by_list(object, &covered, all)?);
+            shares.push(if all {
+                self.all_by_list(object, &covered)?
+            } else {
+                self.any_by_list(object, &covered)?
+            });
         }
         if all {
             shares.push(self.share_by_dependencies(objects, &mut open)?);
@@ -124,37 +135,38 @@ impl LevelPlanner<'_, '_> {
         share_of_any(rest.map(|(_, share)| share).chain(shares.into_iter().map(Ok)))
     }
 
-    /// The listed combinations are tested one by one. For the other rows the keys are taken to be independent.
-    fn share_by_list(&self, object: &JointStats, conditions: &[&Expr], all: bool) -> PgResult<f64> {
-        let (listed, base) = self.listed_shares(object, conditions, all)?;
-        let others = if all {
-            self.independent_selectivity(conditions.iter().map(|expr| (*expr, self.selectivity(expr))))?
-                - base
-        } else {
-            share_of_any(conditions.iter().map(|expr| {
-                let (listed, base) = self.listed_shares(object, &[expr], true)?;
-                // The estimate for one key assumes no independence.
-                let counted =
-                    if tested_keys(object, expr).is_some_and(Keys::is_power_of_two) { listed } else { base };
-                Ok((self.selectivity(expr)? - counted).max(0.0))
-            }))?
-        };
-        let unlisted = 1.0 - object.common.iter().map(|item| item.frequency).sum::<f64>();
-        Ok((listed + others.min(unlisted).max(0.0)).min(1.0))
+    fn all_by_list(&self, object: &JointStats, conditions: &[&Expr]) -> PgResult<f64> {
+        let independent =
+            self.independent_selectivity(conditions.iter().map(|expr| (*expr, self.selectivity(expr))))?;
+        Ok(corrected(object, independent, &self.listed_matches(object, conditions)?))
     }
 
-    /// The frequency and the base frequency of the listed combinations that meet `all` conditions, or else any.
-    fn listed_shares(&self, object: &JointStats, conditions: &[&Expr], all: bool) -> PgResult<(f64, f64)> {
-        let (mut listed, mut base) = (0.0, 0.0);
+    /// Each condition adds its rows, less those that it has in common with the conditions before it.
+    fn any_by_list(&self, object: &JointStats, conditions: &[&Expr]) -> PgResult<f64> {
+        let (mut share, mut independent) = (0.0_f64, 0.0_f64);
+        let mut counted = vec![false; object.common.len()];
+        for &condition in conditions {
+            let (alone, matches) = (self.selectivity(condition)?, self.listed_matches(object, &[condition])?);
+            // The estimate for one key assumes no independence.
+            let is_of_one_key = tested_keys(object, condition).is_some_and(Keys::is_power_of_two);
+            let own = if is_of_one_key { alone } else { corrected(object, alone, &matches) };
+            let twice = Vec::from_iter(matches.iter().zip(&counted).map(|(now, before)| *now && *before));
+            share = (share + own - corrected(object, independent * alone, &twice)).clamp(0.0, 1.0);
+            independent += (1.0 - independent) * alone;
+            counted.iter_mut().zip(matches).for_each(|(before, now)| *before |= now);
+        }
+        Ok(share)
+    }
+
+    /// For each listed combination, whether it meets all conditions.
+    fn listed_matches(&self, object: &JointStats, conditions: &[&Expr]) -> PgResult<Vec<bool>> {
+        let mut matches = Vec::with_capacity(object.common.len());
         for item in &object.common {
             self.builder.ctx.env.check_interrupts()?;
-            let agrees = |expr: &&Expr| Ok(self.holds_for(object, &item.values, expr)? == all);
-            if redoubt_functions::interrupts::all(conditions, agrees)? == all {
-                listed += item.frequency;
-                base += item.base_frequency;
-            }
+            let holds = |expr: &&Expr| self.holds_for(object, &item.values, expr);
+            matches.push(redoubt_functions::interrupts::all(conditions, holds)?);
         }
-        Ok((listed, base))
+        Ok(matches)
     }
 
     /// Only built-in code runs, and its errors are not shown: the user may have no right to see the values.
@@ -230,6 +242,17 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(self.builder.joint_stats.borrow_mut().entry(range).or_insert(objects.into()).clone())
     }
+}
+
+/// An estimate that takes the keys to be independent, with the true frequencies of the listed combinations that match.
+fn corrected(object: &JointStats, independent: f64, matches: &[bool]) -> f64 {
+    let (mut listed, mut others) = (0.0_f64, independent);
+    for (item, _) in object.common.iter().zip(matches).filter(|(_, matches)| **matches) {
+        listed += item.frequency;
+        others -= item.base_frequency;
+    }
+    let unlisted = 1.0 - object.common.iter().map(|item| item.frequency).sum::<f64>();
+    (others.min(unlisted).max(0.0) + listed).min(1.0)
 }
 
 fn share_of_any(mut shares: impl Iterator<Item = PgResult<f64>>) -> PgResult<f64> {

@@ -276,6 +276,11 @@ impl LevelPlanner<'_, '_> {
         };
         let estimator = operator.and_then(|facts| facts.restrict_estimator.clone());
         let estimator = estimator.as_deref().unwrap_or_default();
+        if matches!((any, estimator), (true, "eqsel") | (false, "neqsel"))
+            && let Some(share) = self.membership_selectivity(call, any)?
+        {
+            return Ok(share);
+        }
         let mut call = call.clone();
         if let Some(value) = self.builder.estimated(&call.args[1])? {
             call.args[1] = Expr::Const { value, ty: call.args[1].ty() };
