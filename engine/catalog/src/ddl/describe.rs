@@ -249,7 +249,7 @@ impl CatalogView<'_> {
             Some(column) => Some(row[catalog.column(column)].as_oid()?),
             None => None,
         };
-        let hidden = schema.filter(|schema| !path.contains(schema) && *schema != super::PG_CATALOG);
+        let hidden = schema.filter(|schema| !self.routine_path(path).contains(schema));
         Ok(match (schema, hidden) {
             (None, _) => format!("{} {name}", named.word),
             (Some(_), hidden) => format!("{} {}", named.word, self.quote_in_schema(hidden, name)?),
