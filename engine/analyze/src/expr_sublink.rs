@@ -153,6 +153,8 @@ impl Analyzer<'_> {
             | Place::OrderBy
             | Place::GroupBy
             | Place::DistinctOn
+            | Place::WindowPartition
+            | Place::WindowOrder
             | Place::SingleValues
             | Place::InsertTarget => {
                 self.levels.last_mut().expect("inside a level").has_target_srfs = true;
@@ -168,7 +170,7 @@ impl Analyzer<'_> {
             Place::Values => "VALUES",
             Place::UpdateSource => "UPDATE",
             Place::JoinOn | Place::JoinUsing | Place::FromSubselect => "JOIN conditions",
-            Place::WindowPartition | Place::WindowOrder | Place::WindowFrame => "window definitions",
+            Place::WindowFrame => "window definitions",
             Place::CheckConstraint => "check constraints",
             Place::ColumnDefault => "DEFAULT expressions",
             Place::GeneratedColumn => "column generation expressions",

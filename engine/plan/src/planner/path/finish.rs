@@ -17,6 +17,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use std::rc::Rc;
 
+const LATERAL_HINT: &str = "You might be able to move the set-returning function into a LATERAL FROM item.";
+
 impl LevelPlanner<'_, '_> {
     /// Everything from grouping to LIMIT over the joined rows.
     pub(crate) fn plan_above_joins(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
@@ -26,6 +28,7 @@ impl LevelPlanner<'_, '_> {
             paths = self.plan_grouping(paths)?;
         }
         if !self.query.windows.is_empty() {
+            paths = self.plan_window_sets(paths)?;
             paths = self.plan_windows(paths)?;
         }
         let sort_columns = self.sort_columns();
@@ -175,6 +178,30 @@ impl LevelPlanner<'_, '_> {
     fn plan_target_sets(&mut self, paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         let all: Vec<usize> = (0..self.query.target_list.len()).collect();
         self.plan_sets_of(paths, &all)
+    }
+
+    /// Expands the set-returning calls in the keys of windows. The arguments of window functions may have no others.
+    fn plan_window_sets(&mut self, paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
+        if !self.query.has_target_srfs {
+            return Ok(paths);
+        }
+        let keys =
+            self.query.windows.iter().flat_map(|window| window.partition_by.iter().chain(&window.order_by));
+        let mut keys = Vec::from_iter(keys.map(|key| key.target));
+        keys.sort_unstable();
+        keys.dedup();
+        let (paths, mut calls) = (self.plan_sets_of(paths, &keys)?, Vec::new());
+        for entry in &self.query.target_list {
+            visit::visit(&entry.expr, 0, &mut |node, depth| {
+                if depth == 0 && matches!(node, Expr::WindowFunc(_)) {
+                    innermost_sets(node, &mut calls);
+                }
+                depth == 0
+            });
+        }
+        let Some(Expr::Call(call)) = calls.first() else { return Ok(paths) };
+        let message = "window function calls cannot contain set-returning function calls";
+        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint(LATERAL_HINT).at(call.position))
     }
 
     /// Expands the set-returning calls of some targets.
@@ -435,7 +462,7 @@ fn check_unconditional(expr: &Expr) -> PgResult<()> {
             code::FEATURE_NOT_SUPPORTED,
             format!("set-returning functions are not allowed in {what}"),
         )
-        .hint("You might be able to move the set-returning function into a LATERAL FROM item.")
+        .hint(LATERAL_HINT)
         .at(position)),
     }
 }
