@@ -178,20 +178,27 @@ fn saved_by_run(plan: &Plan, id: NodeId) -> f64 {
     const FETCH_COST: f64 = 0.2;
     let estimate = |id: &NodeId| plan.nodes[id.index()].estimate;
     let (total, kind) = (estimate(&id).total, &plan.nodes[id.index()].kind);
-    let saved = match kind {
-        NodeKind::IndexScan(scan) => total - SEARCH_COST - scan.fetched_rows * FETCH_COST,
-        NodeKind::BitmapHeapScan(scan) => total - SEARCH_COST - estimate(&scan.bitmap).rows * FETCH_COST,
-        NodeKind::NestedLoop(join) if !join.params.is_empty() => {
-            saved_by_run(plan, join.outer) + estimate(&join.outer).rows * saved_by_run(plan, join.inner)
-        }
-        _ => {
-            // A limit, a cache or a merge pays for only a part of its inputs.
-            let inputs = children(kind);
-            let paid =
-                (total / inputs.iter().map(|input| estimate(input).total).sum::<f64>().max(1.0)).min(1.0);
-            paid * inputs.iter().map(|input| saved_by_run(plan, *input)).sum::<f64>()
-        }
-    };
+    let saved =
+        match kind {
+            NodeKind::IndexScan(scan) => total - SEARCH_COST - scan.fetched_rows * FETCH_COST,
+            NodeKind::BitmapHeapScan(scan) => total - SEARCH_COST - estimate(&scan.bitmap).rows * FETCH_COST,
+            NodeKind::NestedLoop(join) if !join.params.is_empty() => {
+                saved_by_run(plan, join.outer) + estimate(&join.outer).rows * saved_by_run(plan, join.inner)
+            }
+            // Its estimate includes its init plans, of which those that run once are also counted by themselves.
+            NodeKind::Result { child: None, .. } => init_plans(plan, id)
+                .map(|root| {
+                    if is_independent(plan, root) { estimate(&root).total } else { saved_by_run(plan, root) }
+                })
+                .sum::<f64>(),
+            _ => {
+                // A limit, a cache or a merge pays for only a part of its inputs.
+                let inputs = children(kind);
+                let paid =
+                    (total / inputs.iter().map(|input| estimate(input).total).sum::<f64>().max(1.0)).min(1.0);
+                paid * inputs.iter().map(|input| saved_by_run(plan, *input)).sum::<f64>()
+            }
+        };
     saved.min(total * (1.0 - CACHED_FACTOR)).max(0.0)
 }
 
@@ -203,7 +210,15 @@ pub fn uses_indexes(plan: &Plan) -> bool {
 fn has_index(plan: &Plan, node: NodeId) -> bool {
     let kind = &plan.nodes[node.index()].kind;
     matches!(kind, NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) | NodeKind::TidScan(_))
-        || children(kind).into_iter().any(|child| has_index(plan, child))
+        || children(kind).into_iter().chain(init_plans(plan, node)).any(|child| has_index(plan, child))
+}
+
+/// The roots of the init plans that a node without input gets its row from, as for `min` and `max`.
+fn init_plans(plan: &Plan, node: NodeId) -> impl Iterator<Item = NodeId> {
+    let node = &plan.nodes[node.index()];
+    let is_bare = matches!(node.kind, NodeKind::Result { child: None, .. });
+    let called = node.subplans.iter().map(move |id| &plan.subplans[id.index()]);
+    called.filter(move |subplan| is_bare && subplan.init).map(|subplan| subplan.root)
 }
 
 /// The plan again, when nobody else has it any more.

@@ -9,7 +9,7 @@ use redoubt_functions::{Datum, FinalFn, Oid, ScalarFn, TransFn};
 /// How groups are formed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AggStrategy {
-    /// One group over all rows, even if there are none.
+    /// One group over all rows, even if there are none; or one for each grouping set, if all are empty.
     Plain,
     /// Input is sorted by the keys.
     Sorted,
@@ -58,8 +58,8 @@ pub struct GroupingSets {
     pub sets: Vec<Box<[bool]>>,
     /// Rounds over the input that are sorted; each serves sets that are prefixes of its order.
     pub sorted: Vec<SortedRound>,
-    /// Sets that are hashed, all in the first round.
-    pub hashed: Vec<usize>,
+    /// Sets that are hashed, all in the first round: each one's number, and its keys.
+    pub hashed: Vec<(usize, Vec<usize>)>,
     /// GROUPING() calls: key numbers, most significant first, and where the bit mask goes.
     pub groupings: Vec<(Box<[usize]>, Slot)>,
 }
@@ -67,7 +67,7 @@ pub struct GroupingSets {
 /// One sorted pass over the input.
 #[derive(Debug)]
 pub struct SortedRound {
-    /// The order; empty in the first round if the input comes in it already.
+    /// The order. The input comes in that of the first round; the node sorts for the others.
     pub sort: Vec<SortKey>,
     /// Key numbers in that order.
     pub keys: Vec<usize>,

@@ -164,7 +164,7 @@ impl Builder<'_> {
         }
     }
 
-    fn new_identity(&mut self) -> Identity {
+    pub(crate) fn new_identity(&mut self) -> Identity {
         self.last_identity.0 += 1;
         self.last_identity
     }

@@ -28,7 +28,7 @@ pub struct SubPlan {
     pub kind: SubPlanKind,
     /// Slots it reads that are written outside: what makes it correlated.
     pub external: SlotSet,
-    /// An init plan: a value that refers to no outer column.
+    /// An init plan: a value that refers to no column of the row that asks for it.
     pub init: bool,
     /// A value that does not depend on the row that asks for it. It is kept until it is reset as one of some [`Dependents`].
     pub is_kept: bool,

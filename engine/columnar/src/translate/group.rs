@@ -162,6 +162,16 @@ impl Grouping {
 
 impl Translator<'_> {
     pub(super) fn aggregate(&mut self, id: NodeId, aggregation: &Aggregation) -> Translated<Built> {
+        if let Some(sets) = &aggregation.sets {
+            let grouped = self.grouping_sets(id, aggregation, sets)?;
+            // The planner counts on the order of a lone round, by all its keys: the sort below may leave some out.
+            let ([round], []) = (&sets.sorted[..], &sets.hashed[..]) else { return Ok(grouped) };
+            let mut order = Vec::new();
+            for (key, number) in round.sort.iter().zip(&round.keys) {
+                order.push(Ordering { slot: aggregation.key_outs[*number], ..Ordering::of(key)? });
+            }
+            return self.in_order(grouped, &order);
+        }
         let is_sorted = aggregation.strategy == AggStrategy::Sorted;
         let order = if is_sorted { self.sort_below(aggregation.child)?.1 } else { &[] };
         let mut order = order.iter().map(Ordering::of).collect::<Translated<Vec<_>>>()?;
@@ -173,14 +183,7 @@ impl Translator<'_> {
                 None => others.push(key.slot),
             }
         }
-        let grouped = match &aggregation.sets {
-            Some(sets) => {
-                // The planner counts on no order of these.
-                order.retain(|key| !others.contains(&key.slot));
-                self.grouping_sets(id, aggregation, sets)?
-            }
-            None => self.group_by(id, aggregation, &others, &vec![true; aggregation.keys.len()])?,
-        };
+        let grouped = self.group_by(id, aggregation, &others, &vec![true; aggregation.keys.len()])?;
         self.in_order(grouped, &order)
     }
 
@@ -192,7 +195,14 @@ impl Translator<'_> {
         other_sort_keys: &[Slot],
         set: &[bool],
     ) -> Translated<Built> {
-        let built = if aggregation.strategy == AggStrategy::Sorted {
+        let is_over_sort = match &aggregation.sets {
+            Some(sets) => {
+                sets.sorted.first().is_some_and(|round| !round.keys.is_empty())
+                    && self.sort_below(aggregation.child).is_ok()
+            }
+            None => aggregation.strategy == AggStrategy::Sorted,
+        };
+        let built = if is_over_sort {
             let sees_order = !other_sort_keys.is_empty() && !aggregation.calls.iter().all(is_order_free);
             self.rows_to_group(aggregation.child, sees_order)?
         } else {
@@ -237,8 +247,7 @@ impl Translator<'_> {
     ) -> Translated<Built> {
         self.sets += sets.sets.len();
         // The row executor feeds some sets from sorted rows.
-        let sees_order = |call: &AggCall| !is_order_free(call) && aggregation.strategy != AggStrategy::Hashed;
-        if self.sets > MAX_SETS || aggregation.calls.iter().any(sees_order) {
+        if self.sets > MAX_SETS || !aggregation.calls.iter().all(is_order_free) {
             return refuse("GROUPING SETS that are many, or depend on the order of rows,");
         }
         let mut slots = aggregation.key_outs.clone();

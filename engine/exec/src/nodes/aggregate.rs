@@ -7,17 +7,26 @@ mod spilled;
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
-use redoubt_plan::aggregate::{AggStrategy, Aggregation};
+use redoubt_functions::Datum;
+use redoubt_plan::aggregate::{AggStrategy, Aggregation, GroupingSets};
 use redoubt_plan::{NodeId, NodeKind, Plan};
 
 /// The state of an aggregate node.
 pub(crate) fn build(_: &Plan, id: NodeId, node: &Aggregation, child: PlanState) -> Box<dyn Node> {
-    if let (AggStrategy::Sorted, Some(sets)) = (node.strategy, &node.sets) {
-        return Box::new(rollup::RollupState::new(id, child, sets));
+    if node.sets.as_ref().is_some_and(|sets| !sets.sorted.is_empty()) {
+        return Box::new(rollup::RollupState::new(id, child));
     }
     match node.strategy {
         AggStrategy::Plain | AggStrategy::Sorted => Box::new(sorted::SortedState::new(id, child)),
         AggStrategy::Hashed | AggStrategy::Mixed => Box::new(hashed::HashedState::new(id, child)),
+    }
+}
+
+/// Writes the results of GROUPING() for a set that has these keys.
+fn write_groupings(x: &mut Exec<'_>, sets: &GroupingSets, members: &[bool]) {
+    for (keys, slot) in &sets.groupings {
+        let mask = keys.iter().fold(0, |mask, &key| mask << 1 | i32::from(!members[key]));
+        x.set(*slot, Datum::Int4(mask));
     }
 }
 

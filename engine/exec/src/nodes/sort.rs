@@ -37,7 +37,7 @@ impl SortState {
     #[inline(never)]
     fn sort(&mut self, x: &mut Exec<'_>) -> PgResult<ExternalSort<SortedRow>> {
         if self.slots.is_empty() {
-            self.slots = stored_slots(x, self.id, self.child.id());
+            self.slots = stored_slots(x, sort_of(x, self.id).0, self.child.id());
         }
         let slots = &self.slots;
         let (keys, bound) = sort_of(x, self.id);
@@ -127,7 +127,12 @@ fn row_bound<'a>(x: &mut Exec<'a>, bound: &'a Bound) -> PgResult<Option<usize>> 
 }
 
 #[inline(always)]
-fn compare_rows(x: &Exec<'_>, keys: &[SortKey], left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
+pub(super) fn compare_rows(
+    x: &Exec<'_>,
+    keys: &[SortKey],
+    left: &SortedRow,
+    right: &SortedRow,
+) -> PgResult<Ordering> {
     left.prefix.compare(&right.prefix).map_or_else(|| compare_values(x, keys, left, right), Ok)
 }
 
@@ -145,8 +150,7 @@ fn compare_values(x: &Exec<'_>, keys: &[SortKey], left: &SortedRow, right: &Sort
 
 /// The slots to keep: the keys, then what else of the input is read from here on. The node's own `live`
 /// would not do: its projection reads input slots that nobody above wants.
-fn stored_slots(x: &Exec<'_>, id: NodeId, child: NodeId) -> Vec<Slot> {
-    let (keys, _) = sort_of(x, id);
+pub(super) fn stored_slots(x: &Exec<'_>, keys: &[SortKey], child: NodeId) -> Vec<Slot> {
     let mut slots: Vec<Slot> = keys.iter().map(|key| key.slot).collect();
     for slot in &x.plan.nodes[child.index()].live {
         if !slots.contains(slot) {

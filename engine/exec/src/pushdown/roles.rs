@@ -24,6 +24,7 @@ impl Translator<'_> {
             _ => None,
         })?;
         let is_plain = matches!(aggregation.strategy, AggStrategy::Plain | AggStrategy::Hashed)
+            && aggregation.sets.is_none()
             && aggregation.groups <= MAX_GROUPS
             && aggregation.carried.is_empty()
             && self.plan.nodes[id.index()].project.steps.is_empty()

@@ -1,6 +1,7 @@
 //! A plan as a tree of named properties.
 
 mod details;
+mod grouping_sets;
 mod output;
 mod window;
 
@@ -58,6 +59,10 @@ pub(super) enum Property {
     Flag(bool),
     /// One that the text format lacks.
     Switch(bool),
+    /// Items, and what XML calls each. The text format has lines in their place.
+    Items(&'static str, Vec<Property>),
+    /// Such an item with properties of its own.
+    Object(Vec<(&'static str, Property)>),
 }
 
 /// What comes after the plan.
@@ -437,16 +442,8 @@ fn aggregate_title(
             ("Group", "Sorted")
         }
         AggStrategy::Sorted => ("GroupAggregate", "Sorted"),
-        AggStrategy::Mixed
-            if aggregation
-                .sets
-                .iter()
-                .flat_map(|sets| &sets.sets)
-                .any(|members| !members.contains(&true)) =>
-        {
-            ("MixedAggregate", "Mixed")
-        }
-        AggStrategy::Hashed | AggStrategy::Mixed => ("HashAggregate", "Hashed"),
+        AggStrategy::Mixed => ("MixedAggregate", "Mixed"),
+        AggStrategy::Hashed => ("HashAggregate", "Hashed"),
     };
     let node_type = if name == "Group" { "Group" } else { "Aggregate" };
     (node_type, name.to_owned(), aggregate_words(strategy))

@@ -74,15 +74,20 @@ fn node(view: &View) -> Value<'_> {
 }
 
 fn field<'a>((name, property): &'a (&str, Property)) -> (&'a str, Value<'a>) {
-    let value = match property {
+    (name, value_of(property))
+}
+
+fn value_of(property: &Property) -> Value<'_> {
+    match property {
         Property::Text(text) | Property::Line(text) => Value::Text(text),
         Property::Word(text) => Value::Text(text),
         Property::Flag(flag) | Property::Switch(flag) => Value::Bare(flag.to_string()),
         Property::Milliseconds(ms) => Value::Bare(format!("{ms:.3}")),
         Property::List(items) => Value::Texts(items),
         Property::Count(count) | Property::Part(count) => Value::Bare(count.to_string()),
-    };
-    (name, value)
+        Property::Items(each, items) => Value::Objects(each, items.iter().map(value_of).collect()),
+        Property::Object(properties) => Value::Object(properties.iter().map(field).collect()),
+    }
 }
 
 /// The beginning of a new line.

@@ -60,6 +60,8 @@ fn node(view: &View, mut indent: usize, lines: &mut Vec<String>) {
             Property::Flag(true) => "true".into(),
             Property::Flag(false)
             | Property::Switch(_)
+            | Property::Items(..)
+            | Property::Object(_)
             | Property::Part(_)
             | Property::Word(_)
             | Property::Milliseconds(_) => {

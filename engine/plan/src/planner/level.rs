@@ -205,6 +205,8 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub searched: RelSet,
     /// The level's aggregates, if all are `min` or `max`.
     pub extremes: Vec<crate::planner::path::extremes::Extreme>,
+    /// For each of them, a scan whose first row has its result.
+    pub extreme_scans: Vec<Rc<Path>>,
     /// The order that the query around would like.
     pub demanded_order: Vec<SortGroup>,
     /// Range-table entries of pulled-up subqueries, behind the query's own.

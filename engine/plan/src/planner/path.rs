@@ -12,6 +12,7 @@ pub(crate) mod drivers;
 pub(crate) mod extremes;
 pub(crate) mod finish;
 pub(crate) mod grouping;
+pub(crate) mod grouping_sets;
 pub(crate) mod index_bounds;
 pub(crate) mod index_paths;
 pub(crate) mod inheritance;
@@ -216,6 +217,11 @@ pub(crate) enum PathKind {
         spec: Rc<AggregateSpec>,
         strategy: crate::aggregate::AggStrategy,
     },
+    /// An aggregation by `min` and `max` alone: for each call, the one row that has its result.
+    Extremes {
+        firsts: Vec<Rc<Path>>,
+        spec: Rc<AggregateSpec>,
+    },
     Group {
         sub: Rc<Path>,
         spec: Rc<AggregateSpec>,
@@ -325,6 +331,8 @@ pub(crate) struct AggregateSpec {
     pub carried: Vec<Expr>,
     pub calls: Vec<redoubt_analyze::query::Aggregate>,
     pub sets: Option<Vec<Vec<usize>>>,
+    /// How the sets are computed.
+    pub passes: grouping_sets::Passes,
     pub groupings: Vec<Vec<usize>>,
     pub having: Vec<Expr>,
     pub groups: f64,

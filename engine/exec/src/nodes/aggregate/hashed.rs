@@ -4,8 +4,8 @@
 //! Once the tables are full no new group is made. Rows of groups that are not there are kept in files, divided by
 //! the hashes of their keys, and aggregated when the groups in memory have come out (PostgreSQL's nodeAgg.c).
 
-use super::aggregation;
 use super::spilled::{Part, Spilled};
+use super::{aggregation, write_groupings};
 use crate::aggregates::CallState;
 use crate::exec::Exec;
 use crate::keys::{hash_collated, same_key};
@@ -20,8 +20,13 @@ use redoubt_plan::node::KeyEquality;
 use redoubt_plan::{NodeId, Plan, Slot, SlotSet};
 
 pub(crate) struct HashedState {
-    id: NodeId,
     child: PlanState,
+    groups: HashedGroups,
+}
+
+/// The hash tables of a node. Sets are numbered here by their places among the hashed ones.
+pub(super) struct HashedGroups {
+    id: NodeId,
     tables: Option<Vec<Table>>,
     /// The table and group to deliver next.
     at: (usize, usize),
@@ -48,42 +53,72 @@ struct Table {
 
 impl HashedState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        HashedState { id, child, tables: None, at: (0, 0), held: None, spilled: None, peak: 0, parts: 1 }
+        HashedState { child, groups: HashedGroups::new(id) }
     }
 
     /// Aggregates the input.
     fn build(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
-        let node = aggregation(x, self.id);
-        let sets = node.sets.as_ref().map_or(1, |sets| sets.sets.len());
-        self.tables = Some((0..sets).map(|set| Table::new(node, set)).collect());
-        self.held = Some(x.ctx.storage.work.reserve());
-        (self.at, self.peak, self.parts) = ((0, 0), 0, 1);
+        let node = aggregation(x, self.groups.id);
+        let sets = self.groups.start(x);
         while self.child.next(x)? {
             for set in 0..sets {
-                self.take_in(x, node, set, 0)?;
+                self.groups.take_in(x, node, set, 0)?;
             }
             x.ctx.check_for_interrupts()?;
         }
+        self.groups.finish(x)
+    }
+}
+
+impl HashedGroups {
+    pub(super) fn new(id: NodeId) -> Self {
+        HashedGroups { id, tables: None, at: (0, 0), held: None, spilled: None, peak: 0, parts: 1 }
+    }
+
+    /// Makes the empty tables, and says how many.
+    pub(super) fn start(&mut self, x: &Exec<'_>) -> usize {
+        let node = aggregation(x, self.id);
+        let sets = node.sets.as_ref().map_or(1, |sets| sets.hashed.len());
+        self.tables = Some((0..sets).map(|set| Table::new(node, set)).collect());
+        self.held = Some(x.ctx.storage.work.reserve());
+        sets
+    }
+
+    /// All rows have been taken in.
+    pub(super) fn finish(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         if let Some(spilled) = &mut self.spilled {
             spilled.close_parts()?;
-        }
-        // A set without keys has its one group even over no rows.
-        if let Some(sets) = &node.sets {
-            let tables = self.tables.as_mut().expect("just made");
-            for (members, table) in sets.sets.iter().zip(tables) {
-                if table.groups == 0 && !members.contains(&true) {
-                    table.values.resize(table.width, Datum::Null);
-                    table.add_states(x, node);
-                }
-            }
         }
         self.note(x);
         Ok(())
     }
 
+    /// Delivers the next group; false at the end.
+    #[inline]
+    pub(super) fn next_group(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        let node = aggregation(x, self.id);
+        loop {
+            let tables = self.tables.as_mut().expect("built");
+            let Some(table) = tables.get_mut(self.at.0) else {
+                if self.next_part(x)? {
+                    continue;
+                }
+                return Ok(false);
+            };
+            let (set, group) = self.at;
+            if group >= table.groups {
+                self.at = (set + 1, 0);
+                continue;
+            }
+            self.at.1 += 1;
+            deliver(x, node, set, table, group)?;
+            return Ok(true);
+        }
+    }
+
     /// Takes the current row into its group of one set; or keeps it, if the group has no room.
     #[inline(always)]
-    fn take_in<'a>(
+    pub(super) fn take_in<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a Aggregation,
@@ -105,10 +140,9 @@ impl HashedState {
                 table.add(x, node, hash, held)?
             }
             None => {
-                let child = self.child.id();
                 let spilled = match &mut self.spilled {
                     Some(spilled) => spilled,
-                    None => self.spilled.insert(Box::new(Spilled::new(work, x, child)?)),
+                    None => self.spilled.insert(Box::new(Spilled::new(work, x, node.child)?)),
                 };
                 return spilled.put(x, set, depth, hash);
             }
@@ -135,8 +169,7 @@ impl HashedState {
             x.ctx.check_for_interrupts()?;
             self.take_in(x, node, set, depth + 1)?;
         }
-        self.spilled.as_mut().expect("parts are there").close_parts()?;
-        self.note(x);
+        self.finish(x)?;
         Ok(true)
     }
 
@@ -154,7 +187,7 @@ impl Table {
             .keys
             .iter()
             .enumerate()
-            .filter(|(at, _)| node.sets.as_ref().is_none_or(|sets| sets.sets[set][*at]));
+            .filter(|(at, _)| members(node, set).is_none_or(|members| members[*at]));
         let keys = Vec::from_iter(keys.map(|(_, key)| (key.slot, key.equality.clone())));
         let width = keys.len() + node.carried.len();
         Table { keys, index: HashTable::new(), groups: 0, values: Vec::new(), width, states: Vec::new() }
@@ -189,54 +222,38 @@ impl Table {
         let (group, start) = (self.groups, self.values.len());
         self.values.extend(self.keys.iter().map(|(slot, _)| x.get(*slot).clone()));
         self.values.extend(node.carried.iter().map(|(from, _)| x.get(*from).clone()));
-        self.add_states(x, node);
+        self.states.extend(node.calls.iter().map(|call| CallState::new(call, x)));
+        self.groups += 1;
         self.index.insert_unique(hash, (hash, group as u32), |&(hash, _)| hash);
         held.add(FIXED_BYTES + row_bytes(&self.values[start..]) + node.calls.len() * size_of::<CallState>())?;
         Ok(group)
-    }
-
-    fn add_states(&mut self, x: &Exec<'_>, node: &Aggregation) {
-        self.states.extend(node.calls.iter().map(|call| CallState::new(call, x)));
-        self.groups += 1;
     }
 }
 
 impl Node for HashedState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if self.tables.is_none() {
+        if self.groups.tables.is_none() {
             self.build(x)?;
         }
-        let node = aggregation(x, self.id);
-        loop {
-            let tables = self.tables.as_mut().expect("just built");
-            let Some(table) = tables.get_mut(self.at.0) else {
-                if self.next_part(x)? {
-                    continue;
-                }
-                return Ok(false);
-            };
-            let (set, group) = self.at;
-            if group >= table.groups {
-                self.at = (set + 1, 0);
-                continue;
-            }
-            self.at.1 += 1;
-            deliver(x, node, set, table, group)?;
-            return Ok(true);
-        }
+        self.groups.next_group(x)
     }
 
     fn reset(&mut self, plan: &Plan) -> bool {
-        (self.tables, self.held, self.spilled) = (None, None, None);
+        self.groups = HashedGroups::new(self.groups.id);
         self.child.reset(plan);
         true
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         // The states are used up by finishing them, so the groups are formed anew.
-        (self.tables, self.held, self.spilled) = (None, None, None);
+        self.groups = HashedGroups::new(self.groups.id);
         self.child.rescan(x, changed)
     }
+}
+
+/// Which keys a set has, if there are grouping sets.
+fn members(node: &Aggregation, set: usize) -> Option<&[bool]> {
+    node.sets.as_ref().map(|sets| &*sets.sets[sets.hashed[set].0])
 }
 
 /// Writes a group's keys and results to their slots.
@@ -247,7 +264,7 @@ fn deliver<'a>(
     table: &mut Table,
     group: usize,
 ) -> PgResult<()> {
-    let members = node.sets.as_ref().map(|sets| &sets.sets[set]);
+    let members = members(node, set);
     let mut values = table.values[group * table.width..].iter();
     for (at, slot) in node.key_outs.iter().enumerate() {
         let in_set = members.is_none_or(|members| members[at]);
@@ -258,10 +275,7 @@ fn deliver<'a>(
         x.frame[slot.index()].set_copy(value);
     }
     if let (Some(sets), Some(members)) = (&node.sets, members) {
-        for (keys, slot) in &sets.groupings {
-            let mask = keys.iter().fold(0, |mask, &key| mask << 1 | i32::from(!members[key]));
-            x.set(*slot, Datum::Int4(mask));
-        }
+        write_groupings(x, sets, members);
     }
     for (call, state) in node.calls.iter().zip(&mut table.states[group * node.calls.len()..]) {
         x.finish_call(call, state)?;

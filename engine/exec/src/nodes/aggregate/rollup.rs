@@ -1,29 +1,51 @@
-//! Grouping sets that each begin the list of keys, over input sorted by it: one group of each set is open at a time.
+//! Grouping sets over sorted rows, in rounds. The sets of a round each begin its list of keys, so one group of each is open at a time.
+//!
+//! The first round reads the input, and fills the tables of the hashed sets, whose groups come out last. Each round passes its
+//! rows to the sort of the next, so at most two sorts exist at a time.
 
-use super::aggregation;
+use super::hashed::HashedGroups;
+use super::{aggregation, write_groupings};
 use crate::aggregates::{CallState, new_states};
 use crate::exec::Exec;
-use crate::keys::same_key;
+use crate::keys::{same_key, sort_prefix};
 use crate::node::{Node, PlanState};
-use crate::spill::Reservation;
+use crate::nodes::sort::{compare_rows, stored_slots};
+use crate::spill::sorted_row::SortedRow;
+use crate::spill::{ExternalSort, Reservation};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::aggregate::{Aggregation, GroupingSets};
-use redoubt_plan::{NodeId, SlotSet};
+use redoubt_plan::{NodeId, Slot, SlotSet};
 
 pub(crate) struct RollupState {
     id: NodeId,
     child: PlanState,
-    /// How many keys each set has, ascending.
-    widths: Vec<usize>,
-    /// The groups of the first sets.
+    run: Option<Run>,
+}
+
+/// How far a run has come.
+struct Run {
+    round: usize,
+    /// The rows of this round, unless it is the first.
+    source: Option<Rows>,
+    /// The rows of the next.
+    sink: Option<Rows>,
+    hashed: HashedGroups,
+    /// The groups of the round's smallest sets, the smallest first.
     open: Vec<Group>,
     /// A row that was read and is in no group yet, with how many keys it shares with the one before.
     pending: Option<(Vec<Datum>, usize)>,
+    /// The round has read its last row.
     done: bool,
 }
 
+struct Rows {
+    slots: Vec<Slot>,
+    sort: ExternalSort<SortedRow>,
+}
+
 struct Group {
+    set: usize,
     keys: Vec<Datum>,
     carried: Vec<Datum>,
     states: Box<[CallState]>,
@@ -31,78 +53,148 @@ struct Group {
 }
 
 impl RollupState {
-    pub(crate) fn new(id: NodeId, child: PlanState, sets: &GroupingSets) -> Self {
-        let mut widths =
-            Vec::from_iter(sets.sets.iter().map(|members| members.partition_point(|member| *member)));
-        widths.sort_unstable();
-        RollupState { id, child, widths, open: Vec::new(), pending: None, done: false }
+    pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
+        RollupState { id, child, run: None }
+    }
+}
+
+impl Node for RollupState {
+    fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        let (id, node) = (self.id, aggregation(x, self.id));
+        let run = self.run.get_or_insert_with(|| Run::new(x, id));
+        while let Some(round) = sets_of(node).sorted.get(run.round) {
+            let has_ended = run
+                .open
+                .last()
+                .zip(run.pending.as_ref())
+                .is_some_and(|(group, (_, shared))| group.keys.len() > *shared);
+            if !run.done && !has_ended {
+                run.read(x, node, &mut self.child)?;
+            }
+            match run.open.pop() {
+                Some(group) => return group.deliver(x, node, &round.keys).map(|()| true),
+                None => run.next_round(x, node)?,
+            }
+        }
+        run.hashed.next_group(x)
+    }
+
+    fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
+        self.run = None;
+        self.child.rescan(x, changed)
+    }
+}
+
+impl Run {
+    fn new(x: &Exec<'_>, id: NodeId) -> Run {
+        let (sink, mut hashed) = (Rows::for_round(x, aggregation(x, id), 1), HashedGroups::new(id));
+        hashed.start(x);
+        Run { round: 0, source: None, sink, hashed, open: Vec::new(), pending: None, done: false }
+    }
+
+    fn next_round(&mut self, x: &mut Exec<'_>, node: &Aggregation) -> PgResult<()> {
+        if self.round == 0 && !sets_of(node).hashed.is_empty() {
+            self.hashed.finish(x)?;
+        }
+        (self.round, self.done) = (self.round + 1, false);
+        self.source = std::mem::replace(&mut self.sink, Rows::for_round(x, node, self.round + 1));
+        let Some(rows) = &mut self.source else { return Ok(()) };
+        let keys = &sets_of(node).sorted[self.round].sort;
+        rows.sort.finish(&mut |a, b| compare_rows(x, keys, a, b))
+    }
+
+    /// Brings the round's next row into the input's slots, and passes it on; false at the end.
+    fn fetch<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a Aggregation,
+        child: &mut PlanState,
+    ) -> PgResult<bool> {
+        x.ctx.check_for_interrupts()?;
+        let sets = sets_of(node);
+        if let Some(Rows { slots, sort }) = &mut self.source {
+            let keys = &sets.sorted[self.round].sort;
+            let Some(row) = sort.next(&mut |a, b| compare_rows(x, keys, a, b))? else { return Ok(false) };
+            row.load(x, slots);
+        } else if child.next(x)? {
+            for set in 0..sets.hashed.len() {
+                self.hashed.take_in(x, node, set, 0)?;
+            }
+        } else {
+            return Ok(false);
+        }
+        if let Some(Rows { slots, sort }) = &mut self.sink {
+            let keys = &sets.sorted[self.round + 1].sort;
+            let row = SortedRow::of(x, sort_prefix(x, keys), slots);
+            sort.push(row, &mut |a, b| compare_rows(x, keys, a, b))?;
+        }
+        Ok(true)
     }
 
     /// Reads on until a group ends.
-    fn read<'a>(&mut self, x: &mut Exec<'a>, node: &'a Aggregation) -> PgResult<()> {
+    fn read<'a>(&mut self, x: &mut Exec<'a>, node: &'a Aggregation, child: &mut PlanState) -> PgResult<()> {
+        let round = &sets_of(node).sorted[self.round];
+        let keys = round.keys.iter().map(|key| &node.keys[*key]);
         match self.pending.take() {
-            Some((row, _)) => x.write_live(self.child.id(), row),
-            None => self.done = !self.child.next(x)?,
+            Some((row, _)) => x.write_live(child.id(), row),
+            None => self.done = !self.fetch(x, node, child)?,
         }
         // The empty set has a group even of no rows.
-        for &width in self.widths[self.open.len()..].iter().filter(|width| !self.done || **width == 0) {
+        let closed = round.sets.iter().rev().skip(self.open.len());
+        for &(set, width) in closed.filter(|(_, width)| !self.done || *width == 0) {
             self.open.push(Group {
-                keys: node.keys[..width].iter().map(|key| x.get(key.slot).clone()).collect(),
+                set,
+                keys: keys.clone().take(width).map(|key| x.get(key.slot).clone()).collect(),
                 carried: node.carried.iter().map(|(from, _)| x.get(*from).clone()).collect(),
                 states: new_states(&node.calls, x),
                 held: x.ctx.storage.work.reserve(),
             });
         }
         while !self.done {
-            let last = self.open.last().map_or(&[][..], |group| &group.keys);
-            for (shared, (key, value)) in node.keys.iter().zip(last).enumerate() {
-                if !same_key(x, &key.equality, x.get(key.slot), value)? {
-                    self.pending = Some((x.read_live(self.child.id()), shared));
-                    return Ok(());
-                }
-            }
             for group in &mut self.open {
                 for (call, state) in node.calls.iter().zip(group.states.iter_mut()) {
                     x.accumulate(call, state, &mut group.held)?;
                 }
             }
-            x.ctx.check_for_interrupts()?;
-            self.done = !self.child.next(x)?;
+            self.done = !self.fetch(x, node, child)?;
+            let Some(last) = self.open.last().filter(|_| !self.done) else { break };
+            for (shared, (key, value)) in keys.clone().zip(&last.keys).enumerate() {
+                if !same_key(x, &key.equality, x.get(key.slot), value)? {
+                    self.pending = Some((x.read_live(child.id()), shared));
+                    return Ok(());
+                }
+            }
         }
         Ok(())
     }
 }
 
-impl Node for RollupState {
-    fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = aggregation(x, self.id);
-        let has_ended = self
-            .open
-            .last()
-            .zip(self.pending.as_ref())
-            .is_some_and(|(group, (_, shared))| group.keys.len() > *shared);
-        if !self.done && !has_ended {
-            self.read(x, node)?;
-        }
-        let Some(mut group) = self.open.pop() else { return Ok(false) };
-        for (at, slot) in node.key_outs.iter().enumerate() {
-            x.set(*slot, group.keys.get(at).cloned().unwrap_or(Datum::Null));
-        }
-        node.carried.iter().zip(group.carried).for_each(|((_, slot), value)| x.set(*slot, value));
-        for (keys, slot) in node.sets.iter().flat_map(|sets| &sets.groupings) {
-            x.set(
-                *slot,
-                Datum::Int4(keys.iter().fold(0, |mask, key| mask << 1 | i32::from(*key >= group.keys.len()))),
-            );
-        }
-        for (call, state) in node.calls.iter().zip(group.states.iter_mut()) {
+impl Rows {
+    /// None after the last round.
+    fn for_round(x: &Exec<'_>, node: &Aggregation, round: usize) -> Option<Rows> {
+        let (keys, work) = (&sets_of(node).sorted.get(round)?.sort, &x.ctx.storage.work);
+        Some(Rows {
+            slots: stored_slots(x, keys, node.child),
+            sort: ExternalSort::new(work, work.sort_bytes),
+        })
+    }
+}
+
+impl Group {
+    /// Writes its keys and results to their slots. `order` has the numbers of its round's keys.
+    fn deliver<'a>(mut self, x: &mut Exec<'a>, node: &'a Aggregation, order: &[usize]) -> PgResult<()> {
+        let sets = sets_of(node);
+        node.key_outs.iter().for_each(|slot| x.set(*slot, Datum::Null));
+        order.iter().zip(self.keys).for_each(|(key, value)| x.set(node.key_outs[*key], value));
+        node.carried.iter().zip(self.carried).for_each(|((_, slot), value)| x.set(*slot, value));
+        write_groupings(x, sets, &sets.sets[self.set]);
+        for (call, state) in node.calls.iter().zip(self.states.iter_mut()) {
             x.finish_call(call, state)?;
         }
-        Ok(true)
+        Ok(())
     }
+}
 
-    fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        (self.open, self.pending, self.done) = (Vec::new(), None, false);
-        self.child.rescan(x, changed)
-    }
+fn sets_of(node: &Aggregation) -> &GroupingSets {
+    node.sets.as_ref().expect("the node has grouping sets")
 }

@@ -14,7 +14,6 @@ use redoubt_analyze::query::{BOOL_TYPE, CallForm, Expr};
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
-use std::cmp::Reverse;
 
 type Properties = Vec<(&'static str, Property)>;
 
@@ -205,17 +204,9 @@ impl Explainer<'_> {
             }
             return Ok(());
         };
-        let (mut hashed, whole): (Vec<_>, Vec<_>) =
-            sets.sets.iter().partition(|members| members.contains(&true));
-        hashed.sort_by_key(|members| Reverse(members.iter().filter(|member| **member).count()));
-        for members in hashed {
-            let members = node.keys.iter().zip(members).filter(|(_, member)| **member);
-            let keys: Vec<GroupKey> = members.map(|(key, _)| key.clone()).collect();
-            let label =
-                if node.strategy == crate::aggregate::AggStrategy::Sorted { "Group Key" } else { "Hash Key" };
-            list.push((label, self.group_key_list(&keys, node.child)?));
+        if let Property::List(keys) = self.group_key_list(&node.keys, node.child)? {
+            list.extend(super::grouping_sets::properties(sets, &keys));
         }
-        list.extend(whole.iter().map(|_| ("Group Key", Property::Text("()".to_owned()))));
         Ok(())
     }
 

@@ -1,13 +1,15 @@
-//! `min` and `max` need only the first row in the order of their argument. If all aggregates of a level are such, it
-//! is enough to aggregate the first row of each.
+//! `min` and `max` need only the first row in the order of their argument. If all aggregates of a level are such,
+//! each becomes an init plan that reads that row.
 //!
 //! The arguments must not be volatile, nor a condition that several scans would test.
 
 use super::finish::{first_row_cost, first_row_of};
 use super::index_paths::matches_column;
+use super::select::gate;
 use crate::facts::Rewrite;
+use crate::planner::estimate::cost::Cost;
 use crate::planner::level::{BaseKind, LevelPlanner};
-use crate::planner::path::{Path, PathKey, order_satisfies};
+use crate::planner::path::{AggregateSpec, Path, PathKey, PathKind, order_satisfies};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
@@ -30,7 +32,7 @@ impl LevelPlanner<'_, '_> {
         let query = &self.query;
         if !query.has_aggs
             || !query.group_by.is_empty()
-            || query.grouping_sets.is_some()
+            || query.grouping_sets.as_ref().is_some_and(|sets| sets.len() > 1)
             || self.from.len() != 1
             || !self.builder.allows(Rewrite::MinMax)
             || !self.builder.ctx.settings.enable_indexscan
@@ -46,8 +48,12 @@ impl LevelPlanner<'_, '_> {
     fn as_extreme(&mut self, call: &Aggregate) -> PgResult<Option<Extreme>> {
         let ([value], [], None) = (&call.args[..], &call.order_by[..], &call.filter) else { return Ok(None) };
         let catalog = self.builder.ctx.catalog;
-        let sort_operator = catalog.aggregate(call.proc_oid)?.map_or(0, |facts| facts.sort_operator);
-        if sort_operator == 0 || properties::is_volatile(value) {
+        // The result must be the argument's value as it is.
+        let facts = catalog
+            .aggregate(call.proc_oid)?
+            .filter(|facts| facts.initial.is_none() && facts.finalizer.is_none());
+        let sort_operator = facts.map_or(0, |facts| facts.sort_operator);
+        if sort_operator == 0 || call.ty.type_oid != value.ty().type_oid || properties::is_volatile(value) {
             return Ok(None);
         }
         let descending = match catalog.btree_members(sort_operator)?.first().map(|member| member.strategy) {
@@ -59,10 +65,25 @@ impl LevelPlanner<'_, '_> {
         Ok(self.path_key(value, &key)?.map(|key| Extreme { value: value.clone(), key }))
     }
 
-    /// The first rows of all extremes, if each can be had without a sort.
-    pub(crate) fn extreme_rows(&mut self) -> PgResult<Option<Rc<Path>>> {
+    /// The aggregation by first rows, if the level has scans for that.
+    pub(crate) fn extremes_path(&mut self, spec: &Rc<AggregateSpec>) -> PgResult<Option<Path>> {
+        let scans = std::mem::take(&mut self.extreme_scans);
+        if scans.is_empty() || !spec.carried.is_empty() {
+            return Ok(None);
+        }
+        assert_eq!(scans.len(), spec.calls.len(), "each call has its scan");
+        let firsts = Vec::from_iter(scans.iter().map(|scan| first_row_of(scan, Vec::new())));
+        let startup: f64 = firsts.iter().map(|first| first.total).sum();
+        let cost = Cost { startup, total: startup + self.builder.ctx.settings.cpu_tuple_cost };
+        self.grouped_path(PathKind::Extremes { firsts, spec: spec.clone() }, &scans[0], spec, cost).map(Some)
+    }
+
+    /// A scan in the order of each extreme, if all can be had without a sort.
+    pub(crate) fn plan_extreme_scans(&mut self) -> PgResult<Vec<Rc<Path>>> {
         let extremes = std::mem::take(&mut self.extremes);
-        let Some(range) = self.from.singleton().filter(|_| !extremes.is_empty()) else { return Ok(None) };
+        let Some(range) = self.from.singleton().filter(|_| !extremes.is_empty()) else {
+            return Ok(Vec::new());
+        };
         let base = &self.bases[&range];
         let may_be_ordered = match base.kind {
             BaseKind::Table { .. } => extremes.iter().all(|extreme| {
@@ -76,17 +97,24 @@ impl LevelPlanner<'_, '_> {
         };
         let is_volatile = base.restrictions.iter().any(|clause| properties::is_volatile(&clause.expr));
         if !may_be_ordered || is_volatile && extremes.len() > 1 {
-            return Ok(None);
+            return Ok(Vec::new());
         }
-        let firsts = extremes.iter().map(|extreme| self.first_row(range, extreme));
-        let Some(mut firsts) = firsts.collect::<PgResult<Option<Vec<_>>>>()? else { return Ok(None) };
-        Ok(if firsts.len() == 1 { firsts.pop() } else { Some(self.append(firsts, range)) })
+        let scans = extremes.iter().map(|extreme| self.ordered_scan(range, extreme));
+        let scans = scans.collect::<PgResult<Option<Vec<_>>>>()?.unwrap_or_default();
+        if self.constants.is_empty() {
+            return Ok(scans);
+        }
+        let cost = self.exprs_cost(&self.constants)?;
+        Ok(scans
+            .into_iter()
+            .map(|scan| gate(scan, self.constants.clone(), cost.startup + cost.total))
+            .collect())
     }
 
-    fn first_row(&mut self, range: usize, Extreme { value, key }: &Extreme) -> PgResult<Option<Rc<Path>>> {
+    fn ordered_scan(&mut self, range: usize, Extreme { value, key }: &Extreme) -> PgResult<Option<Rc<Path>>> {
         let not_null = Expr::IsNull { arg: Box::new(value.clone()), negated: true, row: false };
         let not_null = Rc::new(self.make_clause(not_null, true, false, None, RelSet::new())?);
-        self.bases.get_mut(&range).expect("registered").restrictions.push(not_null);
+        self.bases.get_mut(&range).expect("registered").restrictions.insert(0, not_null);
         let fraction = std::mem::replace(&mut self.fraction, 1.0);
         let mut best = None;
         for nulls_first in [key.nulls_first, !key.nulls_first] {
@@ -104,7 +132,7 @@ impl LevelPlanner<'_, '_> {
             }
         }
         (self.fraction, self.wanted_order) = (fraction, Vec::new());
-        self.bases.get_mut(&range).expect("registered").restrictions.pop();
-        Ok(best.map(|path| first_row_of(&path, Vec::new())))
+        self.bases.get_mut(&range).expect("registered").restrictions.remove(0);
+        Ok(best)
     }
 }

@@ -43,7 +43,15 @@ impl LevelPlanner<'_, '_> {
         let rows = path::cheapest_total(&paths).map_or(1.0, |path| path.rows);
         let groups = self.group_count(&keys, rows)?;
         let spec = Rc::new(self.group_spec(&group_by, &keys, inputs, groups)?);
-        let mut result = self.group_paths(paths, &spec, order.as_deref())?;
+        let mut result = match spec.sets {
+            Some(_) => self.grouping_sets_paths(&paths, &spec, &targets)?,
+            None => self.group_paths(paths, &spec, order.as_deref())?,
+        };
+        if let Some(path) = self.extremes_path(&spec)? {
+            // At about the same cost it is the safer one: it reads a single row even if the estimates are wrong.
+            let others = std::mem::replace(&mut result, vec![Rc::new(path)]);
+            others.into_iter().for_each(|other| path::add_path(&mut result, other, false));
+        }
         if result.is_empty() {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "could not implement GROUP BY")
                 .detail("Some of the datatypes only support hashing, while others only support sorting."));
@@ -138,6 +146,7 @@ impl LevelPlanner<'_, '_> {
             carried,
             calls,
             sets: self.query.grouping_sets.clone(),
+            passes: Default::default(),
             groupings,
             having,
             groups,
@@ -244,22 +253,6 @@ impl LevelPlanner<'_, '_> {
         let costs = self.aggregate_costs(spec)?;
         let mut result = Vec::new();
         let ordered_input = spec.calls.iter().any(|call| call.distinct || !call.order_by.is_empty());
-        if let Some(sets) = &spec.sets {
-            let is_rollup = !spec.keys.is_empty()
-                && sets.iter().all(|set| set.iter().all(|key| *key == 0 || set.contains(&(key - 1))));
-            let avoids_hashing = ordered_input || !self.builder.ctx.settings.enable_hashagg;
-            if let Some(order) = order.filter(|order| {
-                is_rollup && (avoids_hashing || path::order_satisfies(&cheapest.order, order))
-            }) {
-                let input = self.sorted(&cheapest, order, 0.0)?;
-                return Ok(vec![
-                    self.aggregate_path(&input, spec, AggStrategy::Sorted, &costs, Vec::new())?.into(),
-                ]);
-            }
-            let path = self.aggregate_path(&cheapest, spec, AggStrategy::Mixed, &costs, Vec::new())?;
-            self.add(&mut result, path);
-            return Ok(result);
-        }
         if spec.keys.is_empty() {
             let path = self.aggregate_path(&cheapest, spec, AggStrategy::Plain, &costs, Vec::new())?;
             self.add(&mut result, path);
@@ -295,17 +288,27 @@ impl LevelPlanner<'_, '_> {
             cost.startup += super::order::DISABLE_COST;
             cost.total += super::order::DISABLE_COST;
         }
-        let having = self.exprs_cost(&spec.having)?;
-        let selectivity = spec
-            .having
-            .iter()
-            .try_fold(1.0, |product, condition| Ok::<f64, PgError>(product * self.selectivity(condition)?))?;
-        let grouped = spec.calls.is_empty() && strategy == AggStrategy::Sorted && spec.groupings.is_empty();
-        let kind = if grouped && spec.sets.is_none() {
+        let kind = if spec.calls.is_empty() && strategy == AggStrategy::Sorted && spec.groupings.is_empty() {
             PathKind::Group { sub: sub.clone(), spec: spec.clone() }
         } else {
             PathKind::Aggregate { sub: sub.clone(), spec: spec.clone(), strategy }
         };
+        Ok(Path { order, ..self.grouped_path(kind, sub, spec, cost)? })
+    }
+
+    /// The groups of `sub` that pass HAVING, in no order. `cost` is that of all groups.
+    pub(super) fn grouped_path(
+        &self,
+        kind: PathKind,
+        sub: &Path,
+        spec: &AggregateSpec,
+        cost: Cost,
+    ) -> PgResult<Path> {
+        let (groups, having) = (spec.groups, self.exprs_cost(&spec.having)?);
+        let selectivity = spec
+            .having
+            .iter()
+            .try_fold(1.0, |product, condition| Ok::<f64, PgError>(product * self.selectivity(condition)?))?;
         let width = self.builder.ranges[spec.range].columns.iter().map(|ty| cost::type_width(*ty)).sum();
         Ok(Path {
             kind,
@@ -315,11 +318,11 @@ impl LevelPlanner<'_, '_> {
             startup: cost.startup + having.startup,
             total: cost.total + having.startup + having.total * groups,
             width,
-            order,
+            order: Vec::new(),
         })
     }
 
-    fn aggregate_costs(&self, spec: &AggregateSpec) -> PgResult<AggregateCosts> {
+    pub(super) fn aggregate_costs(&self, spec: &AggregateSpec) -> PgResult<AggregateCosts> {
         let operator = self.builder.ctx.settings.cpu_operator_cost;
         let mut costs = AggregateCosts { transition: Cost::default(), finals: Cost::default() };
         for call in &spec.calls {

@@ -36,6 +36,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             clause_count: 0,
             searched: RelSet::new(),
             extremes: Vec::new(),
+            extreme_scans: Vec::new(),
             demanded_order: Vec::new(),
             join_rels: FxHashMap::default(),
             partitioned: FxHashMap::default(),
@@ -70,8 +71,8 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         for range in self.from.clone().iter() {
             self.open_base(range)?;
         }
-        let mut paths = if items.is_empty() { vec![self.empty_result()?] } else { self.plan_joins(items)? };
-        paths.extend(self.extreme_rows()?);
+        let paths = if items.is_empty() { vec![self.empty_result()?] } else { self.plan_joins(items)? };
+        self.extreme_scans = self.plan_extreme_scans()?;
         self.note_open_limit(&paths);
         if self.constants.is_empty() || self.from.is_empty() {
             return Ok(paths);
@@ -159,7 +160,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         let targets = self.query.target_list.clone();
         let query = &self.query;
         let keys = if query.has_aggs || !query.group_by.is_empty() {
-            if query.grouping_sets.is_some() { Vec::new() } else { query.group_by.clone() }
+            super::grouping_sets::input_order(query)?
         } else if let Some(window) = query.windows.first() {
             window.partition_by.iter().chain(&window.order_by).copied().collect()
         } else {
@@ -246,7 +247,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
 }
 
 /// A condition tested once before a path runs.
-fn gate(sub: Rc<Path>, conditions: Vec<Expr>, cost: f64) -> Rc<Path> {
+pub(super) fn gate(sub: Rc<Path>, conditions: Vec<Expr>, cost: f64) -> Rc<Path> {
     Rc::new(Path {
         relids: sub.relids.clone(),
         outer: sub.outer.clone(),

@@ -5,6 +5,7 @@
 
 mod aggregate;
 mod append;
+mod extremes;
 mod index;
 mod join;
 mod scan;
@@ -95,6 +96,7 @@ impl Builder<'_> {
             PathKind::Distinct { .. } | PathKind::Aggregate { .. } | PathKind::Group { .. } => {
                 self.create_aggregate(level, path)
             }
+            PathKind::Extremes { firsts, spec } => self.create_extremes(level, firsts, spec),
             PathKind::Window { sub, spec } => self.create_window(level, sub, spec),
             PathKind::Limit { sub, offset, count, ties, with_ties } => {
                 self.create_limit(level, sub, (offset, count), with_ties.then_some(ties))

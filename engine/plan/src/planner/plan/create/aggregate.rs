@@ -5,7 +5,7 @@ use crate::builder::Builder;
 use crate::facts::AggregateFacts;
 use crate::node::{KeyEquality, NodeId, NodeKind, SortKey};
 use crate::planner::level::Level;
-use crate::planner::path::{AggregateSpec, Path, PathKind};
+use crate::planner::path::{AggregateSpec, Path, PathKind, SortItem};
 use crate::program::{CallSite, Program, SiteId, Step};
 use crate::slot::Slot;
 use redoubt_analyze::query::{Aggregate, Expr, WindowFunc};
@@ -74,7 +74,7 @@ impl Builder<'_> {
             Some(sets) => {
                 let groupings =
                     spec.groupings.iter().map(|keys| (keys.clone().into_boxed_slice(), next(self))).collect();
-                Some(self.grouping_sets(sets, &keys, groupings)?)
+                Some(self.grouping_sets(child, spec, sets, groupings)?)
             }
         };
         if spec.sets.is_none() {
@@ -94,13 +94,21 @@ impl Builder<'_> {
 
     fn grouping_sets(
         &mut self,
+        child: NodeId,
+        spec: &AggregateSpec,
         sets: &[Vec<usize>],
-        keys: &[crate::node::GroupKey],
         groupings: Vec<(Box<[usize]>, Slot)>,
     ) -> PgResult<GroupingSets> {
         let members =
-            sets.iter().map(|set| (0..keys.len()).map(|key| set.contains(&key)).collect()).collect();
-        Ok(GroupingSets { sets: members, sorted: Vec::new(), hashed: (0..sets.len()).collect(), groupings })
+            sets.iter().map(|set| (0..spec.keys.len()).map(|key| set.contains(&key)).collect()).collect();
+        let item =
+            |key: &usize| SortItem { operator: spec.passes.sort_operators[*key], ..spec.keys[*key].clone() };
+        let mut sorted = Vec::new();
+        for chain in &spec.passes.sorted {
+            let sort = self.sort_keys(child, &Vec::from_iter(chain.keys.iter().map(item)))?;
+            sorted.push(SortedRound { sort, keys: chain.keys.clone(), sets: chain.sets.clone() });
+        }
+        Ok(GroupingSets { sets: members, sorted, hashed: spec.passes.hashed.clone(), groupings })
     }
 
     /// Compiles an aggregate call.

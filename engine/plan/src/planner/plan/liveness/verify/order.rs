@@ -5,7 +5,7 @@
 //! that may be constant or holds a computed value is left out of both orders.
 
 use super::{children, invalid, is_empty};
-use crate::aggregate::AggStrategy;
+use crate::aggregate::{AggStrategy, Aggregation};
 use crate::join::JoinType;
 use crate::node::{GroupKey, NodeId, NodeKind, Plan, SortKey};
 use crate::program::Step;
@@ -71,7 +71,12 @@ fn needs(kind: &NodeKind) -> Vec<Need> {
     };
     match kind {
         NodeKind::Unique { child, keys } | NodeKind::Group { child, keys } => vec![grouped(*child, keys)],
-        NodeKind::Aggregate(node) if node.strategy == AggStrategy::Sorted && node.sets.is_none() => {
+        NodeKind::Aggregate(Aggregation { child, keys, sets: Some(sets), .. }) => {
+            let Some(first) = sets.sorted.first() else { return Vec::new() };
+            let keys = Vec::from_iter(first.keys.iter().map(|key| keys[*key].clone()));
+            first.sets.iter().map(|(_, width)| grouped(*child, &keys[..*width])).collect()
+        }
+        NodeKind::Aggregate(node) if node.strategy == AggStrategy::Sorted => {
             vec![grouped(node.child, &node.keys)]
         }
         NodeKind::SetOp(node) if !node.hashed => vec![grouped(node.child, &node.keys)],
@@ -119,6 +124,9 @@ fn order_of(plan: &Plan, id: NodeId) -> Option<Vec<Key>> {
             Some(Vec::from_iter(scan.ordinality.map(|slot| (slot, false, false))))
         }
         NodeKind::Aggregate(node) if node.strategy == AggStrategy::Plain => None,
+        NodeKind::Aggregate(Aggregation { sets: Some(sets), .. }) if sets.sorted.len() > 1 => {
+            Some(Vec::new())
+        }
         NodeKind::Aggregate(node) if node.strategy == AggStrategy::Sorted => order_of(plan, node.child),
         NodeKind::SetOp(node) if !node.hashed => order_of(plan, node.child),
         NodeKind::MergeJoin(join) if !matches!(join.join, JoinType::Right | JoinType::Full) => {

@@ -1,0 +1,32 @@
+//! The keys of grouping sets: those of the hash tables, then those of each sorted round.
+
+use super::Property;
+use crate::aggregate::GroupingSets;
+
+/// `keys` are the texts of all keys of the node.
+pub(super) fn properties(sets: &GroupingSets, keys: &[String]) -> Vec<(&'static str, Property)> {
+    let texts = |numbers: &[usize]| Vec::from_iter(numbers.iter().map(|key| keys[*key].clone()));
+    let (mut lines, mut passes) = (Vec::new(), Vec::new());
+    for (_, numbers) in &sets.hashed {
+        lines.push(format!("Hash Key: {}", texts(numbers).join(", ")));
+        let lists = Property::Items("Hash Key", vec![Property::List(texts(numbers))]);
+        passes.push(Property::Object(vec![("Hash Keys", lists)]));
+    }
+    for (at, round) in sets.sorted.iter().enumerate() {
+        let (order, mut fields, mut lists) = (texts(&round.keys), Vec::new(), Vec::new());
+        let indent = if at > 0 { "  " } else { "" };
+        if at > 0 {
+            lines.push(format!("Sort Key: {}", order.join(", ")));
+            fields.push(("Sort Key", Property::List(order.clone())));
+        }
+        for &(_, width) in &round.sets {
+            let shown = if width == 0 { "()".to_owned() } else { order[..width].join(", ") };
+            lines.push(format!("{indent}Group Key: {shown}"));
+            lists.push(Property::List(order[..width].to_vec()));
+        }
+        fields.push(("Group Keys", Property::Items("Group Key", lists)));
+        passes.push(Property::Object(fields));
+    }
+    let all = lines.into_iter().map(Property::Line).chain([Property::Items("Grouping Set", passes)]);
+    all.map(|property| ("Grouping Sets", property)).collect()
+}

@@ -1,0 +1,212 @@
+//! Grouping sets: which are computed from sorted rows, and which in hash tables.
+//!
+//! The input is read once, in the order of the first chain if that is sorted. Hash tables are filled meanwhile, and each
+//! further sorted chain costs a sort. Chains are hashed only as far as their tables are expected to fit in memory together.
+
+mod chains;
+
+use super::order::DISABLE_COST;
+use crate::aggregate::AggStrategy;
+use crate::planner::estimate::cost::{self, Cost};
+use crate::planner::level::LevelPlanner;
+use crate::planner::path::{self, AggregateSpec, Path, PathKey, PathKind};
+use chains::{Chain, chains};
+use redoubt_analyze::query::{Query, SortGroup, TargetEntry};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid};
+use std::rc::Rc;
+
+/// One way to compute all sets.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Passes {
+    pub sorted: Vec<Chain>,
+    /// Sets by number, with their keys.
+    pub hashed: Vec<(usize, Vec<usize>)>,
+    /// The ordering operator of each key.
+    pub sort_operators: Vec<Oid>,
+}
+
+impl Passes {
+    /// Every set is sorted that can be.
+    fn all_sorted(query: &Query) -> PgResult<Passes> {
+        let sets = query.grouping_sets.as_deref().unwrap_or_default();
+        let sort_operators = Vec::from_iter(query.group_by.iter().map(|key| key.sort_operator));
+        let (sortable, others): (Vec<usize>, Vec<usize>) =
+            (0..sets.len()).partition(|set| sets[*set].iter().all(|key| sort_operators[*key] != 0));
+        let as_key = |sort: &SortGroup| query.group_by.iter().position(|key| key.target == sort.target);
+        let sorted = chains(sets, sortable, &Vec::from_iter(query.sort.iter().map_while(as_key)))?;
+        let hashed = others.into_iter().map(|set| (set, sets[set].clone())).collect();
+        Ok(Passes { sorted, hashed, sort_operators })
+    }
+
+    /// The same with some chains hashed. Empty sets need neither a table nor an order.
+    fn hashing(&self, chosen: impl Iterator<Item = usize>) -> Passes {
+        let mut passes = self.clone();
+        for at in chosen {
+            let chain = &mut passes.sorted[at];
+            let keys = std::mem::take(&mut chain.keys);
+            let sets = chain.sets.extract_if(.., |(_, width)| *width > 0);
+            passes.hashed.extend(sets.map(|(set, width)| (set, keys[..width].to_vec())));
+        }
+        passes.sorted.retain(|chain| !chain.sets.is_empty());
+        passes
+    }
+
+    /// The keys that the input must be sorted by.
+    fn first_keys(&self) -> &[usize] {
+        self.sorted.first().map_or(&[][..], |chain| &chain.keys[..])
+    }
+
+    fn strategy(&self) -> AggStrategy {
+        match (self.sorted.is_empty(), self.hashed.is_empty()) {
+            (true, _) => AggStrategy::Hashed,
+            (false, false) => AggStrategy::Mixed,
+            (false, true) if self.first_keys().is_empty() => AggStrategy::Plain,
+            (false, true) => AggStrategy::Sorted,
+        }
+    }
+}
+
+/// The order of its input that saves a grouping a sort.
+pub(super) fn input_order(query: &Query) -> PgResult<Vec<SortGroup>> {
+    Ok(match query.grouping_sets {
+        Some(_) => numbered(query, Passes::all_sorted(query)?.first_keys()),
+        None => query.group_by.clone(),
+    })
+}
+
+fn numbered(query: &Query, keys: &[usize]) -> Vec<SortGroup> {
+    keys.iter().map(|key| query.group_by[*key]).collect()
+}
+
+impl LevelPlanner<'_, '_> {
+    /// The ways to compute the sets. `targets` are the query's as they are below the grouping.
+    pub(super) fn grouping_sets_paths(
+        &mut self,
+        paths: &[Rc<Path>],
+        spec: &AggregateSpec,
+        targets: &[TargetEntry],
+    ) -> PgResult<Vec<Rc<Path>>> {
+        let Some(cheapest) = path::cheapest_total(paths) else { return Ok(paths.to_vec()) };
+        let all_sorted = Passes::all_sorted(&self.query)?;
+        let first_keys = numbered(&self.query, all_sorted.first_keys());
+        let order = self.order_of(&first_keys, targets)?.unwrap_or_default();
+        let mut groups = Vec::new();
+        for set in spec.sets.iter().flatten() {
+            let keys = Vec::from_iter(set.iter().map(|key| spec.keys[*key].expr.clone()));
+            groups.push(self.estimate_groups(&keys, cheapest.rows)?);
+        }
+        let room = self.hash_room(spec, cheapest)
+            - all_sorted.hashed.iter().map(|(set, _)| groups[*set]).sum::<f64>();
+        let hashable = self.hashable_chains(&all_sorted, spec, targets, &groups)?;
+
+        let further = Vec::from_iter(hashable.iter().copied().filter(|(at, _)| *at > 0));
+        let mut mixed = all_sorted.hashing(fitting(further, room).into_iter());
+        mixed.hashed.reverse();
+        let mut ways = Vec::new();
+        for input in self.in_order(paths, &order, 0.0)? {
+            if mixed.sorted.len() < all_sorted.sorted.len() {
+                ways.push((input.clone(), mixed.clone()));
+            }
+            ways.push((input, all_sorted.clone()));
+        }
+        let count = all_sorted.sorted.len();
+        if !path::order_satisfies(&cheapest.order, &order) && fitting(hashable, room).len() == count {
+            ways.push((cheapest.clone(), all_sorted.hashing(0..count)));
+        }
+        let mut result = Vec::new();
+        for (input, passes) in ways {
+            let spec = Rc::new(AggregateSpec { passes, ..spec.clone() });
+            let (cost, order) = (self.passes_cost(&input, &spec, &groups)?, self.passes_order(&spec)?);
+            let kind = PathKind::Aggregate {
+                sub: input.clone(),
+                spec: spec.clone(),
+                strategy: spec.passes.strategy(),
+            };
+            self.add(&mut result, Path { order, ..self.grouped_path(kind, &input, &spec, cost)? });
+        }
+        Ok(result)
+    }
+
+    /// How many groups hash tables may be planned for. Where sorts are switched off, the tables spill instead.
+    fn hash_room(&self, spec: &AggregateSpec, input: &Path) -> f64 {
+        const ENTRY_BYTES: f64 = 56.0;
+        let settings = self.builder.ctx.settings;
+        let group_bytes =
+            ENTRY_BYTES + f64::from(input.width) + (spec.calls.len() * size_of::<Datum>()) as f64;
+        let memory_bytes = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
+        if settings.enable_sort { memory_bytes / group_bytes } else { f64::INFINITY }
+    }
+
+    /// The chains that may be hashed, each with its number of groups.
+    fn hashable_chains(
+        &self,
+        passes: &Passes,
+        spec: &AggregateSpec,
+        targets: &[TargetEntry],
+        groups: &[f64],
+    ) -> PgResult<Vec<(usize, f64)>> {
+        // Such a call has a sort for each group that is open.
+        let sorts = spec.calls.iter().any(|call| call.distinct || !call.order_by.is_empty());
+        let mut found = Vec::new();
+        for (at, chain) in passes.sorted.iter().enumerate() {
+            if !sorts && self.hashable(&numbered(&self.query, &chain.keys), targets)? {
+                found.push((at, chain.sets.iter().map(|(set, _)| groups[*set]).sum::<f64>()));
+            }
+        }
+        Ok(found)
+    }
+
+    fn passes_cost(&self, input: &Path, spec: &AggregateSpec, groups: &[f64]) -> PgResult<Cost> {
+        let (settings, costs, passes) =
+            (self.builder.ctx.settings, self.aggregate_costs(spec)?, &spec.passes);
+        let added = |strategy: AggStrategy, keys: &[usize], groups: f64| {
+            let rows = (input, f64::from(input.width));
+            cost::aggregate_cost(settings, strategy, &costs, keys.len(), groups, rows).total - input.total
+        };
+        let sorts = passes.sorted.len().saturating_sub(1);
+        let mut total =
+            input.total + sorts as f64 * cost::sort_cost(settings, input.rows, input.width, 0.0).total;
+        for chain in &passes.sorted {
+            total +=
+                added(AggStrategy::Sorted, &chain.keys, chain.sets.iter().map(|(set, _)| groups[*set]).sum());
+        }
+        for (set, keys) in &passes.hashed {
+            total += added(AggStrategy::Hashed, keys, groups[*set]);
+        }
+        let startup = match passes.first_keys() {
+            [] => total - settings.cpu_tuple_cost * groups.iter().sum::<f64>(),
+            _ => input.startup,
+        };
+        let disabled = usize::from(!settings.enable_hashagg) * passes.hashed.len()
+            + usize::from(!settings.enable_sort) * sorts;
+        let penalty = DISABLE_COST * disabled as f64;
+        Ok(Cost { startup: startup + penalty, total: total + penalty })
+    }
+
+    /// A lone chain delivers a total after its groups. That is the order of its keys, as far as they put those NULLs last.
+    fn passes_order(&mut self, spec: &AggregateSpec) -> PgResult<Vec<PathKey>> {
+        let mut order = Vec::new();
+        let ([chain], []) = (&spec.passes.sorted[..], &spec.passes.hashed[..]) else { return Ok(order) };
+        let in_all_sets = chain.sets.last().map_or(0, |(_, width)| *width);
+        for (at, &number) in chain.keys.iter().enumerate() {
+            let (key, column) = (self.query.group_by[number], self.builder.computed_var(spec.range, number));
+            match self.path_key(&column, &key)? {
+                Some(own) if at < in_all_sets || !key.nulls_first => order.push(own),
+                _ => break,
+            }
+        }
+        Ok(order)
+    }
+}
+
+/// As many chains as have room for their groups. Each saves one sort, so the smallest are taken.
+fn fitting(mut chains: Vec<(usize, f64)>, mut room: f64) -> Vec<usize> {
+    chains.sort_by(|a, b| a.1.total_cmp(&b.1));
+    let mut taken = Vec::from_iter(chains.into_iter().map_while(|(at, groups)| {
+        room -= groups;
+        (room >= 0.0).then_some(at)
+    }));
+    taken.sort_unstable();
+    taken
+}
