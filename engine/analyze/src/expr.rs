@@ -238,6 +238,7 @@ impl Analyzer<'_> {
             let at = if source == types::UNKNOWN { at } else { arg.location().min(at) };
             let coerced = self.coerce_to_target(inner, target, typmod, Coercion::Explicit, true, Some(at));
             return match coerced.map_err(|error| error.at(Some(position)))? {
+                Some(literal @ Expr::Const { .. }) if target == types::UNKNOWN => Ok(literal),
                 // A cast to the bare type forgets the modifier.
                 Some(expr) if source == target && typmod < 0 && !matches!(expr, Expr::Collate { .. }) => {
                     Ok(Expr::Relabel {

@@ -11,8 +11,44 @@ const MAX_SETS: usize = 4096;
 /// A larger CUBE is refused.
 const MAX_CUBE: usize = 12;
 
-/// The keys, and the sets of indexes into them if there are grouping sets.
-type Grouping = (Vec<SortGroup>, Option<Vec<Vec<usize>>>);
+/// The keys and, if there are grouping sets, the sets of indexes into them and how they were written.
+type Grouping = (Vec<SortGroup>, Option<Vec<Vec<usize>>>, Option<Box<WrittenGroups>>);
+
+/// A GROUP BY with grouping sets as it was written.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WrittenGroups {
+    pub(crate) items: Vec<GroupingItem>,
+    pub(crate) is_distinct: bool,
+}
+
+/// An item of GROUP BY, over indexes into the keys.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum GroupingItem {
+    Keys(Vec<usize>),
+    Rollup(Vec<Vec<usize>>),
+    Cube(Vec<Vec<usize>>),
+    Sets(Vec<GroupingItem>),
+}
+
+impl GroupingItem {
+    /// The sets that it stands for; `None` when they are too many.
+    fn sets(&self) -> Option<Vec<Vec<usize>>> {
+        Some(match self {
+            Self::Keys(keys) => vec![keys.clone()],
+            Self::Rollup(parts) => (0..=parts.len()).rev().map(|length| union(&parts[..length])).collect(),
+            Self::Cube(parts) => (0..1usize << parts.len())
+                .map(|mask| {
+                    let chosen = parts.iter().enumerate().filter(|(bit, _)| mask & (1 << bit) != 0);
+                    union(&chosen.map(|(_, part)| part.clone()).collect::<Vec<_>>())
+                })
+                .collect(),
+            Self::Sets(items) => items.iter().try_fold(Vec::new(), |mut sets, item| {
+                sets.extend(item.sets()?);
+                (sets.len() <= MAX_SETS).then_some(sets)
+            })?,
+        })
+    }
+}
 
 impl Analyzer<'_> {
     pub(crate) fn group_clause(
@@ -24,14 +60,17 @@ impl Analyzer<'_> {
         let mut keys: Vec<SortGroup> = Vec::new();
         let has_sets = select.group_by.iter().any(|item| !matches!(item, ast::GroupBy::Expr(_)));
         let mut product: Vec<Vec<usize>> = vec![Vec::new()];
-        for item in &select.group_by {
-            let sets = self.grouping_item(item, targets, sort, &mut keys)?;
+        let mut items = Vec::new();
+        for raw in &select.group_by {
+            let item = self.grouping_item(raw, targets, sort, &mut keys)?;
             if has_sets {
-                product = cross(&product, &sets).ok_or_else(|| too_many_sets(item))?;
+                product =
+                    item.sets().and_then(|sets| cross(&product, &sets)).ok_or_else(|| too_many_sets(raw))?;
+                items.push(item);
             }
         }
         if !has_sets {
-            return Ok((keys, None));
+            return Ok((keys, None, None));
         }
         // Shorter sets first; GROUP BY DISTINCT drops those that are there twice.
         product.sort_by_key(Vec::len);
@@ -45,46 +84,38 @@ impl Analyzer<'_> {
                 new
             });
         }
-        Ok((keys, Some(product)))
+        Ok((keys, Some(product), Some(Box::new(WrittenGroups { items, is_distinct: select.group_distinct }))))
     }
 
-    /// The sets that one item of GROUP BY stands for.
     fn grouping_item(
         &mut self,
         item: &ast::GroupBy,
         targets: &mut Targets,
         sort: &[SortGroup],
         keys: &mut Vec<SortGroup>,
-    ) -> PgResult<Vec<Vec<usize>>> {
+    ) -> PgResult<GroupingItem> {
         Ok(match item {
-            ast::GroupBy::Expr(expr) => vec![self.grouping_exprs(expr, targets, sort, keys)?],
-            ast::GroupBy::Empty { .. } => vec![Vec::new()],
+            ast::GroupBy::Expr(expr) => GroupingItem::Keys(self.grouping_exprs(expr, targets, sort, keys)?),
+            ast::GroupBy::Empty { .. } => GroupingItem::Keys(Vec::new()),
             ast::GroupBy::Rollup { items, .. } => {
-                let parts = self.grouping_parts(items, targets, sort, keys)?;
-                (0..=parts.len()).rev().map(|length| union(&parts[..length])).collect()
+                GroupingItem::Rollup(self.grouping_parts(items, targets, sort, keys)?)
             }
             ast::GroupBy::Cube { items, pos } => {
                 if items.len() > MAX_CUBE {
                     let message = format!("CUBE is limited to {MAX_CUBE} elements");
                     return Err(PgError::new(code::TOO_MANY_COLUMNS, message).at(Some(*pos)));
                 }
-                let parts = self.grouping_parts(items, targets, sort, keys)?;
-                (0..1usize << parts.len())
-                    .map(|mask| {
-                        let chosen = parts.iter().enumerate().filter(|(bit, _)| mask & (1 << bit) != 0);
-                        union(&chosen.map(|(_, part)| part.clone()).collect::<Vec<_>>())
-                    })
-                    .collect()
+                GroupingItem::Cube(self.grouping_parts(items, targets, sort, keys)?)
             }
             ast::GroupBy::Sets { items, .. } => {
                 let mut sets = Vec::new();
                 for item in items {
-                    sets.extend(self.grouping_item(item, targets, sort, keys)?);
-                    if sets.len() > MAX_SETS {
-                        return Err(too_many_sets(item));
+                    match self.grouping_item(item, targets, sort, keys)? {
+                        GroupingItem::Sets(inner) => sets.extend(inner),
+                        other => sets.push(other),
                     }
                 }
-                sets
+                GroupingItem::Sets(sets)
             }
         })
     }

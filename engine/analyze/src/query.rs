@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 pub use crate::attribute_kind::AttributeKind;
 pub use crate::conflict::ConflictTarget;
+pub use crate::group_by::WrittenGroups;
 pub use crate::query_expr::*;
 pub use crate::returning::Returned;
 pub use crate::rewrite::Rewritten;
@@ -72,6 +73,8 @@ pub struct Query {
     pub group_by: Vec<SortGroup>,
     /// Expanded grouping sets, each a list of indexes into `group_by`; `None` for plain GROUP BY.
     pub grouping_sets: Option<Vec<Vec<usize>>>,
+    /// The clause that they were expanded from, for printing. Trees of earlier releases lack it.
+    pub written_groups: Option<Box<WrittenGroups>>,
     /// HAVING.
     pub having: Option<Expr>,
     /// Whether the query aggregates (aggregates present, or GROUP BY, or HAVING).

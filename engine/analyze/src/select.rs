@@ -74,7 +74,7 @@ impl Analyzer<'_> {
         let having = self.condition(select.having.as_ref(), Place::Having, "HAVING")?;
         // ORDER BY first: grouping and DISTINCT take over its operators.
         let mut sort = self.sort_clause(&query.order_by, &mut targets, Place::OrderBy)?;
-        let (group_by, grouping_sets) = self.group_clause(select, &mut targets, &sort)?;
+        let (group_by, grouping_sets, written_groups) = self.group_clause(select, &mut targets, &sort)?;
         let distinct = match &select.distinct {
             None => None,
             Some(ast::Distinct::All) => {
@@ -94,6 +94,7 @@ impl Analyzer<'_> {
         result.sort = sort;
         result.group_by = group_by;
         result.grouping_sets = grouping_sets;
+        result.written_groups = written_groups;
         result.distinct = distinct;
         result.limit_offset = limit_offset;
         result.limit_count = limit_count;
@@ -180,6 +181,7 @@ impl Analyzer<'_> {
             merge: Vec::new(),
             group_by: Vec::new(),
             grouping_sets: None,
+            written_groups: None,
             having: None,
             has_aggs: level.has_aggs,
             windows: std::mem::take(&mut level.windows),

@@ -1,6 +1,7 @@
 //! SELECT (ruleutils.c's `get_select_query_def`).
 
 use super::{INDENT, INDENT_LIST, Printer};
+use crate::group_by::GroupingItem;
 use crate::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_version::Behavior;
@@ -159,20 +160,44 @@ impl Printer<'_> {
         }
         self.keyword(" GROUP BY ", -INDENT, INDENT, 1);
         self.in_group_by = true;
-        match &query.grouping_sets {
-            None => self.list(&query.group_by, |p, key| p.sort_key(query, key))?,
-            Some(sets) => {
-                self.text("GROUPING SETS (");
-                self.list(sets, |p, set| {
-                    p.text("(");
-                    p.list(set, |p, key| p.sort_key(query, &query.group_by[*key]))?;
-                    p.text(")");
-                    Ok(())
+        match (&query.written_groups, &query.grouping_sets) {
+            (Some(written), _) => {
+                self.text(if written.is_distinct { "DISTINCT " } else { "" });
+                self.list(&written.items, |p, item| match item {
+                    GroupingItem::Keys(keys) => p.group_keys(query, keys, keys.is_empty()),
+                    _ => p.grouping_item(query, item),
                 })?;
-                self.text(")");
             }
+            (None, Some(sets)) => {
+                let sets = sets.iter().cloned().map(GroupingItem::Keys);
+                self.grouping_item(query, &GroupingItem::Sets(sets.collect()))?;
+            }
+            (None, None) => self.list(&query.group_by, |p, key| p.sort_key(query, key))?,
         }
         self.in_group_by = false;
+        Ok(())
+    }
+
+    fn grouping_item(&mut self, query: &Query, item: &GroupingItem) -> PgResult<()> {
+        match item {
+            GroupingItem::Keys(keys) => return self.group_keys(query, keys, true),
+            GroupingItem::Rollup(parts) | GroupingItem::Cube(parts) => {
+                self.text(if matches!(item, GroupingItem::Cube(_)) { "CUBE(" } else { "ROLLUP(" });
+                self.list(parts, |p, keys| p.group_keys(query, keys, keys.len() != 1))?;
+            }
+            GroupingItem::Sets(items) => {
+                self.text("GROUPING SETS (");
+                self.list(items, |p, item| p.grouping_item(query, item))?;
+            }
+        }
+        self.text(")");
+        Ok(())
+    }
+
+    fn group_keys(&mut self, query: &Query, keys: &[usize], in_parens: bool) -> PgResult<()> {
+        self.text(if in_parens { "(" } else { "" });
+        self.list(keys, |p, key| p.sort_key(query, &query.group_by[*key]))?;
+        self.text(if in_parens { ")" } else { "" });
         Ok(())
     }
 

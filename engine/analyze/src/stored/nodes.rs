@@ -6,6 +6,7 @@ use super::codec::{Fields, Node, Reader, Writer};
 use super::range_table::{Entry, Source};
 use super::{BoundEnd, StoredBound};
 use crate::conflict::Element;
+use crate::group_by::GroupingItem;
 use crate::query::*;
 use crate::rule::RuleAction;
 use redoubt_error::PgResult;
@@ -69,7 +70,7 @@ structs! { Fields for
     Query {
         command, jointree, target_list, result_relation, on_conflict, returning, merge, group_by, grouping_sets,
         having, has_aggs, windows, has_target_srfs, distinct, sort, limit_offset, limit_count, with_ties, row_marks,
-        set_operation, constraint_deps, overriding_system;
+        set_operation, constraint_deps, overriding_system, written_groups;
         ctes, rtable, view_checks, policy_checks, rewritten
     }
     Cte { name, query, recursive, materialized, references, column_names, columns, written, has_column_list }
@@ -92,6 +93,7 @@ structs! { Node for
     TargetEntry { expr, name, junk, target_attno, origin }
     SortGroup { target, descending, nulls_first, sort_operator, eq_operator }
     RowMark { rt, strength, wait }
+    WrittenGroups { items, is_distinct }
     WrittenCte { plain, clauses, marks, path }
     OnConflict { target, set, do_update, where_clause, excluded_rt; arbiter_indexes }
     ConflictTarget { elements, condition, constraint }
@@ -149,6 +151,7 @@ enums! { Fields for
 }
 
 enums! { Node for
+    GroupingItem { Keys(keys), Rollup(parts), Cube(parts), Sets(items) }
     Source {
         Relation(relid),
         Subquery(query),

@@ -211,7 +211,8 @@ impl CatalogFacts<'_> {
 
     fn compare(&self, column: &PartitionColumn, strategy: u8, value: &Datum) -> PgResult<Expr> {
         let (class, catalog): (Oid, &dyn PlanCatalog) = (column.class_type, self);
-        let own = if redoubt_analyze::is_polymorphic(class) { column.type_oid } else { class };
+        let is_generic = redoubt_analyze::is_polymorphic(class) || class == redoubt_functions::types::RECORD;
+        let own = if is_generic { column.type_oid } else { class };
         let operator = catalog.btree_operator(column.family, strategy, class, class)?;
         let ty = ColumnType { type_oid: own, typmod: -1, collation: column.collation };
         let mut left = column.expr.clone();
@@ -355,10 +356,11 @@ impl CatalogFacts<'_> {
     /// The default partition has what no other one has.
     fn default_condition(&self, siblings: &Partitions) -> PgResult<Option<Expr>> {
         let key = &siblings.key;
-        let others = siblings.bounds.iter().filter(|bound| !bound.is_default());
+        let mut others = Vec::from_iter(siblings.bounds.iter().enumerate());
+        others.sort_by_key(|(at, _)| siblings.table.place_of(*at));
         let mut values = Vec::new();
         let mut arms = Vec::new();
-        for bound in others {
+        for (_, bound) in others {
             match bound {
                 PartitionBound::List(own) => values.extend(own.iter().cloned()),
                 PartitionBound::Range { from, to } => arms.push(and(self.range_condition(key, from, to)?)),

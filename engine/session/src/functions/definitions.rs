@@ -300,11 +300,19 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
         desc: relation.desc.clone(),
         row_type: relation.class.reltype,
     };
-    let condition = match parts.len() {
+    let mut condition = match parts.len() {
         0 => return Ok(Datum::Null),
         1 => parts.swap_remove(0),
         _ => Expr::And(parts),
     };
+    // A whole row in a key is one of the partitioned table.
+    redoubt_analyze::visit::rewrite(&mut condition, 0, &mut |node, _| {
+        let is_row = matches!(node, Expr::Var(var) if var.attno == 0);
+        if is_row {
+            *node = Expr::Relabel { arg: Box::new(node.clone()), ty: node.ty(), explicit: true };
+        }
+        !is_row
+    });
     Ok(Datum::text(deparse_expr(&condition, Some(&shape), printer(env, false))?))
 }
 

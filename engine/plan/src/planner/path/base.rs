@@ -467,6 +467,7 @@ pub(crate) fn empty_query() -> Query {
         merge: Vec::new(),
         group_by: Vec::new(),
         grouping_sets: None,
+        written_groups: None,
         having: None,
         has_aggs: false,
         windows: Vec::new(),
