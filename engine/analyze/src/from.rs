@@ -69,7 +69,7 @@ impl Analyzer<'_> {
         if name.name.parts.len() == 1
             && let Some(function) = self.table_variable(name.name.last(), alias)
         {
-            return self.range_function(&function);
+            return self.range_transition_table(&function);
         }
         let relation = self.open_relation(&name.name)?;
         if relation.kind == 'v' {

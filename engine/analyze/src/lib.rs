@@ -91,6 +91,7 @@ pub use expr_row::not_a_row_comparison;
 
 pub use body::RoutineBody;
 pub use params::Params;
+pub use parent_row::converted_row;
 pub use references::{References, references_of, references_of_policy, references_of_query};
 pub use returning::if_present;
 pub use routine::{analyze_call, call_parameter_types, coerce_results, fits_parameter, output_types};

@@ -50,7 +50,7 @@ impl Analyzer<'_> {
 }
 
 /// The child's row, if the expression is its conversion. No other ROW of a named type has names for its fields.
-pub(crate) fn converted_row(expr: &Expr) -> Option<&Expr> {
+pub fn converted_row(expr: &Expr) -> Option<&Expr> {
     let Expr::Case { whens, otherwise, .. } = expr else { return None };
     match (&whens[..], &**otherwise) {
         ([(Expr::IsNull { arg, .. }, _)], Expr::Row { ty, names, .. })

@@ -2,8 +2,8 @@
 //! (PostgreSQL's `sql_fn_post_column_ref` and `resolve_column_ref` of PL/pgSQL).
 
 use crate::analyzer::Analyzer;
-use crate::query::{ColumnType, Expr};
-use crate::scope::SYSTEM_COLUMNS;
+use crate::query::{ColumnType, Expr, RteKind};
+use crate::scope::{NsItem, SYSTEM_COLUMNS};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
@@ -73,7 +73,31 @@ pub enum RecordFields {
     Row,
 }
 
+/// What the call is named that stands for a transition table. No function can have this name.
+const TRANSITION_TABLE: &str = "";
+
+impl Expr {
+    /// The array of rows, if this is the call that stands for a transition table in FROM.
+    pub fn transition_rows(&self) -> Option<&Expr> {
+        match self {
+            Expr::Call(call) if call.returns_set && &*call.name == TRANSITION_TABLE => call.args.first(),
+            _ => None,
+        }
+    }
+}
+
 impl Analyzer<'_> {
+    /// A transition table has the columns and the estimates of `unnest`, and a scan of its own.
+    pub(crate) fn range_transition_table(&mut self, rows: &ast::TableFunction) -> PgResult<NsItem> {
+        let item = self.range_function(rows)?;
+        if let RteKind::Function { functions, .. } = &mut self.level().rtable[item.rt].kind
+            && let Expr::Call(call) = &mut functions[0].call
+        {
+            call.name = TRANSITION_TABLE.into();
+        }
+        Ok(item)
+    }
+
     /// The parameter that FROM names as a table, as a function in FROM that gives its rows.
     pub(crate) fn table_variable(
         &self,

@@ -190,6 +190,7 @@ fn build_over(plan: &Plan, id: NodeId, child: &dyn Fn(NodeId) -> PlanState) -> B
         NodeKind::FunctionScan(node) => {
             Box::new(nodes::function_scan::FunctionScanState::new(id, node.functions.len()))
         }
+        NodeKind::TuplestoreScan(_) => Box::new(nodes::tuplestore_scan::TuplestoreScanState::new(id)),
         NodeKind::ValuesScan(_) => Box::new(nodes::values_scan::ValuesScanState::new(id)),
         NodeKind::CteScan(_) => Box::new(nodes::cte_scan::CteScanState::new(id)),
         NodeKind::WorkTableScan(_) => Box::new(nodes::cte_scan::WorkTableScanState::new(id)),

@@ -26,6 +26,7 @@ pub(crate) mod seq_scan;
 pub(crate) mod set_operation;
 pub(crate) mod sort;
 pub(crate) mod tid_scan;
+pub(crate) mod tuplestore_scan;
 pub(crate) mod unique;
 pub(crate) mod values_scan;
 pub(crate) mod window;

@@ -61,6 +61,8 @@ pub(crate) struct Builder<'a> {
     pub subplan_numbers: usize,
     /// How many values passed between plan and subplans EXPLAIN has numbered.
     pub param_numbers: usize,
+    /// The outer columns of the subquery that is being planned. They have their numbers.
+    pub passed_columns: Vec<Expr>,
     /// Subqueries compiled into the expressions of each level under construction, innermost last.
     pub trails: Vec<Vec<SubPlanId>>,
     /// For about how many rows the node under construction computes its expressions: its own, or an input's if more.
@@ -197,6 +199,7 @@ impl<'a> Builder<'a> {
             permissions: Vec::new(),
             subplan_numbers: 0,
             param_numbers: 0,
+            passed_columns: Vec::new(),
             trails: vec![Vec::new()],
             rechecks: false,
             repeatable_unions: RelSet::new(),
@@ -312,7 +315,7 @@ impl<'a> Builder<'a> {
 
     /// Puts references to the subqueries that were compiled since the mark in their places in these
     /// expressions, which are kept for EXPLAIN. Compiling met them in the same order.
-    pub(crate) fn name_subplans(&mut self, exprs: &mut [Expr], mark: usize) {
+    pub(crate) fn name_subplans<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, mark: usize) {
         let trail = self.trails.last_mut().expect("there is always a level");
         let mut ids = trail.split_off(mark.min(trail.len())).into_iter();
         for expr in exprs {

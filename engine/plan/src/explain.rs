@@ -1,10 +1,11 @@
 //! EXPLAIN: plans as PostgreSQL shows them (src/backend/commands/explain.c).
 //!
-//! A plan first becomes a tree of properties, which the formats then write: text as psql users know it,
+//! A plan is first laid out in lines. Those become a tree of properties, which the formats then write: text as psql users know it,
 //! and JSON.
 
 mod disabled;
 mod expr;
+mod layout;
 mod names;
 mod structured;
 pub(crate) use names::range_of;
@@ -151,6 +152,8 @@ pub enum NodeDetail {
         /// All rows read.
         lossy: u64,
     },
+    /// MERGE: the rows that it has inserted, updated, deleted and skipped.
+    Merged([u64; 4]),
     /// INSERT ... ON CONFLICT.
     Conflicts {
         /// Rows inserted.
@@ -245,16 +248,11 @@ fn explain_one(
     report: &Report<'_>,
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
-    let names = names::Names::new(plan, context)?;
-    let explainer = properties::Explainer {
-        plan,
-        options,
-        measured: report.measured,
-        context,
-        names,
-        shown: Default::default(),
-    };
-    let root = explainer.root()?;
+    let layout = &layout::Layout::new(plan);
+    let names = &names::Names::new(layout);
+    let explainer =
+        properties::Explainer { plan, options, measured: report.measured, context, layout, names, at: 0 };
+    let root = explainer.view(None)?;
     let measured = report.measured;
     let mut planning = if options.buffers { report.planning.buffers() } else { Vec::new() };
     planning.extend(report.memory.iter().flat_map(PlanningMemory::properties));

@@ -20,6 +20,7 @@ mod offload;
 pub mod partition;
 mod planner;
 pub mod program;
+pub mod projection;
 pub mod prune;
 pub mod range;
 mod relabel;

@@ -318,6 +318,7 @@ impl NodeKind {
             NodeKind::TidScan(node) => Some(node.scan.range),
             NodeKind::SubqueryScan { range, .. } => Some(*range),
             NodeKind::FunctionScan(node) => Some(node.range),
+            NodeKind::TuplestoreScan(node) => Some(node.range),
             NodeKind::ValuesScan(node) => Some(node.range),
             NodeKind::CteScan(node) | NodeKind::WorkTableScan(node) => Some(node.range),
             _ => None,

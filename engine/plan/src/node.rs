@@ -8,10 +8,12 @@ use crate::aggregate::Aggregation;
 use crate::join::{HashJoin, MergeJoin, NestedLoop};
 use crate::modify::{LockRows, ModifyTable};
 use crate::program::{CallSite, Program, SiteId, Value};
+use crate::projection::Projection;
 use crate::prune::Pruning;
 use crate::range::PlanRange;
 use crate::scan::{
-    BitmapHeapScan, BitmapIndexScan, CteScan, FunctionScan, IndexScan, SeqScan, TidScan, ValuesScan,
+    BitmapHeapScan, BitmapIndexScan, CteScan, FunctionScan, IndexScan, SeqScan, TidScan, TuplestoreScan,
+    ValuesScan,
 };
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{CtePlan, Dependents, SubPlan};
@@ -151,8 +153,8 @@ pub struct PlanNode {
     pub external: SlotSet,
     /// The planner's estimate.
     pub estimate: Estimate,
-    /// What the node delivers, for EXPLAIN VERBOSE.
-    pub output: Vec<Expr>,
+    /// What `project` was compiled from, in order; for EXPLAIN.
+    pub output: Vec<Projection>,
 }
 
 /// The planner's estimate for a node, in PostgreSQL's cost units.
@@ -265,6 +267,8 @@ pub enum NodeKind {
     },
     /// Functions in FROM.
     FunctionScan(FunctionScan),
+    /// Reads a trigger's transition table.
+    TuplestoreScan(TuplestoreScan),
     /// VALUES lists.
     ValuesScan(ValuesScan),
     /// Reads a WITH query's store.
@@ -495,6 +499,7 @@ pub fn children(kind: &NodeKind) -> Vec<NodeId> {
         | NodeKind::BitmapIndexScan(_)
         | NodeKind::TidScan(_)
         | NodeKind::FunctionScan(_)
+        | NodeKind::TuplestoreScan(_)
         | NodeKind::ValuesScan(_)
         | NodeKind::CteScan(_)
         | NodeKind::WorkTableScan(_) => Vec::new(),

@@ -36,7 +36,7 @@ impl Plan {
             live: top.live.clone(),
             external: top.external.clone(),
             estimate: top.estimate,
-            output: top.output.clone(),
+            output: Vec::new(),
         };
         let offload = NodeId(self.nodes.len() as u32);
         let parent = self.nodes.iter().position(|node| children(&node.kind).contains(&child));

@@ -20,6 +20,7 @@ pub(crate) mod relset;
 use crate::builder::Builder;
 use crate::facts::{PlannerContext, Rewrite};
 use crate::node::{NodeKind, OutputColumn, Plan};
+use crate::projection::{ProjectionKind, junk_targets};
 use level::{LevelPlanner, PlannedLevel};
 use redoubt_analyze::properties::may_read_changes;
 use redoubt_analyze::query::*;
@@ -65,7 +66,7 @@ pub fn plan_copy(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext
     builder.flatten_statement(&mut query)?;
     let planned = builder.plan_modify(query, true)?;
     let input = children(&builder.nodes[planned.root.index()].kind)[0];
-    let defaults_read = builder.nodes[input.index()].output.iter().any(may_read_changes);
+    let defaults_read = builder.nodes[input.index()].last_values().any(may_read_changes);
     if let NodeKind::ModifyTable(node) = &mut builder.node_mut(planned.root).kind {
         node.reads_earlier_rows = condition_reads || defaults_read;
     }
@@ -126,6 +127,7 @@ impl<'a> Builder<'a> {
             .map(|(index, &at)| (planned.level.targets[at].expr.clone(), first_column.plus(index)))
             .collect();
         self.project_row(root, outputs)?;
+        self.describe_row(root, ProjectionKind::Row, junk_targets(&planned.level.targets));
         Ok(TopPlan { root, columns, first_column })
     }
 

@@ -248,6 +248,17 @@ pub enum ScanCall {
     Scalar(Value),
 }
 
+/// A trigger's transition table.
+#[derive(Debug)]
+pub struct TuplestoreScan {
+    /// The range-table entry.
+    pub range: usize,
+    /// Its rows, as an array.
+    pub rows: Value,
+    /// Columns that are read: column index and slot.
+    pub columns: Box<[(usize, Slot)]>,
+}
+
 /// VALUES lists.
 #[derive(Debug)]
 pub struct ValuesScan {

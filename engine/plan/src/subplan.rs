@@ -38,8 +38,12 @@ pub struct SubPlan {
     pub is_repeatable: bool,
     /// How EXPLAIN names it: `SubPlan 1`, `InitPlan 1`.
     pub number: usize,
-    /// The number that EXPLAIN shows an init plan's value by (`$0`).
-    pub param: usize,
+    /// The numbers that EXPLAIN shows its values by (`$0`). A value that depends on the row that asks has none.
+    pub params: std::ops::Range<usize>,
+    /// It is the source of `SET (a, b) = (SELECT ...)`, and delivers a row of those values.
+    pub is_assignment: bool,
+    /// The columns that it reads from outside, for EXPLAIN.
+    pub outer_columns: Vec<Expr>,
     /// The output columns of the subquery.
     pub columns: Vec<Slot>,
     /// The comparisons, for EXPLAIN.

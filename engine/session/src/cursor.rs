@@ -362,6 +362,7 @@ fn runs_backward(plan: &Plan, id: NodeId) -> bool {
         | NodeKind::IndexScan(_)
         | NodeKind::TidScan(_)
         | NodeKind::FunctionScan(_)
+        | NodeKind::TuplestoreScan(_)
         | NodeKind::ValuesScan(_)
         | NodeKind::CteScan(_)
         | NodeKind::Material(_)

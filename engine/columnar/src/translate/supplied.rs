@@ -15,6 +15,7 @@ pub(crate) fn is_supplied(kind: &NodeKind) -> bool {
     matches!(
         kind,
         NodeKind::FunctionScan(_)
+            | NodeKind::TuplestoreScan(_)
             | NodeKind::ValuesScan(_)
             | NodeKind::CteScan(_)
             | NodeKind::Result { child: None, .. }
@@ -54,6 +55,7 @@ impl Translator<'_> {
                 let slots = slots.chain([&scan.ordinality]).enumerate();
                 Ok((scan.range, slots.filter_map(|(at, slot)| Some((at, (*slot)?))).collect()))
             }
+            NodeKind::TuplestoreScan(scan) => Ok((scan.range, scan.columns.to_vec())),
             NodeKind::ValuesScan(scan) => {
                 scan.rows.iter().try_for_each(|row| match row {
                     ValuesRow::Constant(_) => Ok(()),

@@ -136,6 +136,7 @@ fn is_steady(plan: &Plan, id: NodeId) -> bool {
         NodeKind::SeqScan(_)
         | NodeKind::IndexScan(_)
         | NodeKind::BitmapHeapScan(_)
+        | NodeKind::TuplestoreScan(_)
         | NodeKind::ValuesScan(_)
         | NodeKind::FunctionScan(_) => true,
         NodeKind::Limit(_)

@@ -107,7 +107,8 @@ fn sort_of<'a>(x: &Exec<'a>, id: NodeId) -> (&'a [SortKey], &'a Option<Bound>) {
 fn is_computed_anew(x: &Exec<'_>, key: &SortKey) -> bool {
     let Expr::Var(var) = &key.expr else { return false };
     let RangeKind::Computed(exprs) = &x.plan.ranges[var.rt].kind else { return false };
-    properties::is_volatile(&exprs[var.attno as usize - 1])
+    let value = &exprs[var.attno as usize - 1];
+    redoubt_analyze::visit::any(value, &mut |node, depth| depth == 0 && properties::calls_volatile(node))
 }
 
 /// The number of rows wanted, if it is limited.

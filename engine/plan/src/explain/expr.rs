@@ -5,15 +5,16 @@
 //! table with a name that is then replaced by its text.
 
 use super::ExplainContext;
+use super::layout::{Layout, Source, is_column, is_init_plan, row_of, subplan_of};
 use super::names::Names;
 use crate::node::{NodeKind, Plan};
 use crate::range::RangeKind;
-use crate::subplan::{SubPlanId, SubPlanKind};
+use crate::subplan::{SubPlan, SubPlanId, SubPlanKind};
 use redoubt_analyze::query::{AttributeKind, CallForm, Expr, Var};
 use redoubt_analyze::visit;
-use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
+use redoubt_analyze::{DeparseContext, TableShape, converted_row, deparse_expr};
 use redoubt_error::PgResult;
-use redoubt_functions::{Attribute, TupleDesc, quote_identifier};
+use redoubt_functions::{Attribute, TupleDesc, quote_identifier, types};
 use redoubt_version::Behavior;
 
 /// Whether columns are printed with their relation's name.
@@ -21,19 +22,21 @@ use redoubt_version::Behavior;
 pub(super) enum Prefix {
     /// As the plan has one relation or several.
     ByPlan,
-    /// As `ByPlan`, in the conditions of an aggregate node: its own calls stand bare.
-    Aggregate,
     /// Not for this scan's own columns.
     Except(usize),
     /// Always.
     Always,
 }
 
-/// Prints plan expressions.
+/// Prints the expressions of one line.
+#[derive(Clone, Copy)]
 pub(super) struct Printer<'a> {
     pub plan: &'a Plan,
     pub context: &'a ExplainContext<'a>,
     pub names: &'a Names,
+    pub layout: &'a Layout<'a>,
+    /// The line.
+    pub at: usize,
     pub verbose: bool,
 }
 
@@ -43,15 +46,102 @@ const MARK: &str = "zqxcolumn";
 const TESTED: usize = usize::MAX;
 
 impl Printer<'_> {
-    /// The scanned column that is passed on by a subquery which has no node.
-    fn source_of(&self, var: &Var) -> Option<(usize, i16)> {
-        let (slots, used) = (&self.plan.column_slots, &self.names.used);
-        let own = slots.get(&(var.rt, var.attno)).filter(|_| !used.contains(&var.rt))?;
-        slots
-            .iter()
-            .filter(|(column, slot)| *slot == own && used.contains(&column.0))
-            .map(|(column, _)| *column)
-            .min()
+    /// An entry of the line's row.
+    pub(super) fn entry(&self, expr: &Expr) -> PgResult<String> {
+        if let Expr::Var(row @ Var { attno: 0, .. }) = expr {
+            // Its conversion to a parent's type goes without saying here.
+            return self.column(&Var { type_oid: types::RECORD, ..*row }, Prefix::ByPlan);
+        }
+        if self.layout.computes(self.at) || matches!(expr, Expr::Const { .. }) {
+            return self.expr(expr, Prefix::ByPlan);
+        }
+        Printer { at: self.layout.origin(self.at), ..*self }.reference(expr, Prefix::ByPlan)
+    }
+
+    /// An entry of the line's row that is sorted or grouped by.
+    pub(super) fn key(&self, expr: &Expr) -> PgResult<String> {
+        if self.layout.computes(self.at) { self.labelled(expr, Prefix::ByPlan) } else { self.entry(expr) }
+    }
+
+    /// A value of this line as another line shows it: in parentheses, unless it is a scanned column.
+    fn reference(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
+        let (mut value, mut at) = (without_idle_collate(expr), self.at);
+        while let Expr::Var(var) = value
+            && let Some((inner, line)) = self.layout.value(var, at)
+        {
+            if matches!(inner, Expr::Grouping { .. }) {
+                return Ok(format!("({})", Printer { at: line, ..*self }.column(var, prefix)?));
+            }
+            (value, at) = (without_idle_collate(inner), line);
+        }
+        let text = Printer { at, ..*self }.labelled(value, prefix)?;
+        let is_bare = is_column(self.plan, value) || matches!(value, Expr::Placeholder { .. });
+        Ok(if is_bare { text } else { format!("({text})") })
+    }
+
+    /// An expression with the change of collation around it, which is shown as a cast.
+    fn labelled(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
+        let mut shown = expr.clone();
+        self.simplify(&mut shown);
+        if let Expr::Relabel { explicit, .. } = &mut shown {
+            *explicit = true;
+        }
+        self.expr(&shown, prefix)
+    }
+
+    /// Gives the top of an expression the form that it has in plans.
+    fn simplify(&self, node: &mut Expr) {
+        while let Some(simpler) = self.simpler(node) {
+            *node = simpler;
+        }
+        match node {
+            // A plan shows all arguments in their places, defaults included.
+            Expr::Call(call) if matches!(call.form, CallForm::Named(_)) => call.form = CallForm::Function,
+            // Nobody has written a cast of the row that stands for a view's.
+            Expr::Row { ty, names, .. } if !names.is_empty() => ty.type_oid = types::RECORD,
+            // A record from a subquery that does not run has no names for its fields.
+            Expr::FieldSelect { name, arg, field, .. } if self.is_of_dropped_subquery(arg) => {
+                *name = format!("f{field}").into()
+            }
+            _ => {}
+        }
+    }
+
+    fn simpler(&self, node: &Expr) -> Option<Expr> {
+        match node {
+            Expr::Var(var) => {
+                let (value, line) = self.layout.value(var, self.at)?;
+                let is_own = line == self.at && self.layout.computes(line);
+                (is_own && !matches!(value, Expr::Grouping { .. })).then(|| value.clone())
+            }
+            Expr::Collate { arg, .. } => Some(match &**arg {
+                Expr::Const { value, .. } => Expr::Const { value: value.clone(), ty: node.ty() },
+                Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => (**arg).clone().labelled(node.ty()),
+                other => other.clone().labelled(node.ty()),
+            }),
+            _ => converted_row(node).map(|row| Expr::Relabel {
+                arg: Box::new(row.clone()),
+                ty: node.ty(),
+                explicit: true,
+            }),
+        }
+    }
+
+    fn is_of_dropped_subquery(&self, expr: &Expr) -> bool {
+        let Expr::Var(var) = expr else { return false };
+        self.plan.ranges.get(var.rt).is_some_and(|range| matches!(range.kind, RangeKind::Subquery))
+            && self.layout.source(var.rt, self.at).is_none()
+    }
+
+    /// One of the values of `SET (a, b) = (SELECT ...)`.
+    fn assigned_value(&self, row: &Expr, field: i16) -> Option<String> {
+        let subplan = &self.plan.subplans[subplan_of(self.plan, row)?.index()];
+        let param =
+            subplan.params.clone().nth(usize::try_from(field - 1).ok()?).filter(|_| subplan.is_assignment)?;
+        Some(
+            Behavior::RevisedExplain
+                .choose(format!("({}).col{field}", name_of(subplan)), format!("${param}")),
+        )
     }
 
     /// `excluded.*`, which is planned as the row of its columns.
@@ -85,12 +175,7 @@ impl Printer<'_> {
         let mut columns: Vec<(Attribute, String)> = Vec::new();
         let mut failure = None;
         visit::rewrite(&mut expr, 0, &mut |node, _| {
-            // A plan shows all arguments in their places, defaults included.
-            if let Expr::Call(call) = node
-                && matches!(call.form, CallForm::Named(_))
-            {
-                call.form = CallForm::Function;
-            }
+            self.simplify(node);
             windows.extend(self.window_name(node));
             let replaced = match node {
                 Expr::Var(Var { rt: TESTED, .. }) => Ok(Some(tested.to_owned())),
@@ -105,7 +190,11 @@ impl Printer<'_> {
                     }
                     _ => "CURRENT OF a variable".to_owned(),
                 })),
-                Expr::SubLink(link) => self.sublink(link.identity, prefix).map(Some),
+                Expr::FieldSelect { arg, field, .. } => Ok(self.assigned_value(arg, *field)),
+                Expr::SubLink(_) => match subplan_of(self.plan, node) {
+                    Some(id) => self.subplan(id, prefix).map(Some),
+                    None => Ok(Some("(SubPlan)".to_owned())),
+                },
                 _ => Ok(None),
             };
             match replaced {
@@ -160,30 +249,31 @@ impl Printer<'_> {
 
     fn column(&self, var: &Var, prefix: Prefix) -> PgResult<String> {
         let Some(range) = self.plan.ranges.get(var.rt) else { return Ok("?".to_owned()) };
-        if let RangeKind::Computed(exprs) = &range.kind {
-            let Some(inner) = exprs.get(var.attno as usize - 1) else { return Ok("?".to_owned()) };
-            let text = match inner {
-                Expr::Grouping { keys, .. } => {
-                    let keys =
-                        keys.iter().filter_map(|key| exprs.get(*key)).map(|key| self.expr(key, prefix));
-                    format!("GROUPING({})", keys.collect::<PgResult<Vec<_>>>()?.join(", "))
-                }
-                _ => self.expr(inner, prefix)?,
-            };
-            let own = matches!(prefix, Prefix::Aggregate)
-                && matches!(inner, Expr::Aggregate(_) | Expr::Grouping { .. });
-            return Ok(if own || matches!(inner, Expr::Var(_)) { text } else { format!("({text})") });
+        match (self.layout.value(var, self.at), &range.kind) {
+            (Some((Expr::Grouping { keys, .. }, line)), _) if line == self.at => {
+                let keys = keys
+                    .iter()
+                    .map(|key| self.expr(&Expr::Var(Var { attno: *key as i16 + 1, ..*var }), prefix));
+                return Ok(format!("GROUPING({})", keys.collect::<PgResult<Vec<_>>>()?.join(", ")));
+            }
+            (Some(_), _) => return self.reference(&Expr::Var(*var), prefix),
+            (None, RangeKind::SubPlan(id)) => return self.subplan(*id, prefix),
+            (None, _) => {}
         }
-        if matches!(range.kind, RangeKind::Subquery)
-            && let Some((rt, attno)) = self.source_of(var)
-        {
-            return self.column(&Var { rt, attno, ..*var }, prefix);
-        }
-        if let RangeKind::SubPlan(id) = range.kind {
-            return self.subplan(id, prefix);
-        }
+        let scanned = match self.layout.source(var.rt, self.at) {
+            Some((_, Source::Scan(scanned))) => *scanned,
+            Some((at, Source::Values(values))) if var.attno == 0 => {
+                return Printer { at, ..*self }.reference(&row_of(values), prefix);
+            }
+            _ => var.rt,
+        };
+        let alias = &self.names.aliases[scanned];
         let column = match var.attno {
-            0 => return Ok(format!("{}.*", quote_identifier(self.names.qualifier(var.rt)))),
+            0 if self.is_converted(scanned) && var.type_oid != types::RECORD => {
+                let item_type = self.context.env.type_name(var.type_oid, -1)?;
+                return Ok(format!("({}.*)::{item_type}", quote_identifier(alias)));
+            }
+            0 => return Ok(format!("{}.*", quote_identifier(alias))),
             _ if var.kind() == AttributeKind::Presence => return Ok("true".to_owned()),
             -1 => "ctid".to_owned(),
             -2 => "xmin".to_owned(),
@@ -198,15 +288,23 @@ impl Printer<'_> {
         };
         let prefixed = match prefix {
             Prefix::Always => true,
-            Prefix::ByPlan | Prefix::Aggregate => self.names.prefix || self.verbose,
-            Prefix::Except(own) => self.verbose || var.rt != own,
+            Prefix::ByPlan => self.names.prefix || self.verbose,
+            Prefix::Except(own) => self.verbose || scanned != own,
         };
-        let alias = self.names.qualifier(var.rt);
         Ok(if prefixed && !alias.is_empty() {
             format!("{}.{column}", quote_identifier(alias))
         } else {
             column
         })
+    }
+
+    /// Whether a scan delivers its whole row as one of another table.
+    fn is_converted(&self, range: usize) -> bool {
+        let table = |range: usize| match self.plan.ranges[range].kind {
+            RangeKind::Relation { relid, .. } => Some(relid),
+            _ => None,
+        };
+        self.plan.ranges[range].parent.is_some_and(|item| table(item) != table(range))
     }
 
     fn window_name(&self, function: &Expr) -> Option<&str> {
@@ -222,32 +320,22 @@ impl Printer<'_> {
         })
     }
 
-    /// A subquery that was not named when it was compiled. If its copies have different plans, it stays without a name.
-    fn sublink(&self, identity: redoubt_analyze::query::Identity, prefix: Prefix) -> PgResult<String> {
-        let mut plans = (0..).zip(&self.plan.subplans).filter(|(_, plan)| plan.identity == identity);
-        match (plans.next(), plans.next()) {
-            (Some((at, _)), None) => self.subplan(SubPlanId(at), prefix),
-            _ => Ok("(SubPlan)".to_owned()),
-        }
-    }
-
     /// A subquery by its number.
     fn subplan(&self, id: SubPlanId, prefix: Prefix) -> PgResult<String> {
         let subplan = &self.plan.subplans[id.index()];
-        let name = match subplan.kind {
-            _ if subplan.init => "InitPlan",
-            SubPlanKind::HashedAny { .. } => "hashed SubPlan",
-            _ => "SubPlan",
+        let (name, is_init) = (name_of(subplan), is_init_plan(subplan));
+        let name = match (Behavior::RevisedExplain.is_on(), is_init, subplan.is_assignment) {
+            (_, true, true) => return Ok("NULL::record".to_owned()),
+            (false, true, false) => return Ok(format!("${}", subplan.params.start)),
+            (false, false, _) => return Ok(format!("({name}{})", returned_params(subplan))),
+            (true, false, true) => return Ok(format!("(rescan {name})")),
+            (true, _, false) => format!("({name})"),
         };
-        let name = format!("({name} {})", subplan.number);
-        if !Behavior::RevisedExplain.is_on() {
-            return Ok(if subplan.init { format!("${}", subplan.param) } else { name });
-        }
         let quantifier = match subplan.kind {
             SubPlanKind::Quantified { any: false, .. } => "ALL ",
             SubPlanKind::Quantified { .. } | SubPlanKind::HashedAny { .. } => "ANY ",
             SubPlanKind::RowCompare { .. } => "",
-            _ if subplan.init => return Ok(name + ".col1"),
+            _ if is_init => return Ok(name + ".col1"),
             SubPlanKind::Exists => return Ok(format!("EXISTS{name}")),
             SubPlanKind::Array { .. } => return Ok(format!("ARRAY{name}")),
             SubPlanKind::Scalar => return Ok(name),
@@ -267,6 +355,33 @@ impl Printer<'_> {
             [test] => format!("({quantifier}{test})"),
             _ => format!("({quantifier}({}))", tests.join(joint)),
         })
+    }
+}
+
+/// ` (returns $0)`, behind the name of a subplan whose values are shown by their numbers.
+pub(super) fn returned_params(subplan: &SubPlan) -> String {
+    if Behavior::RevisedExplain.is_on() || !(is_init_plan(subplan) || subplan.is_assignment) {
+        return String::new();
+    }
+    format!(
+        " (returns {})",
+        Vec::from_iter(subplan.params.clone().map(|param| format!("${param}"))).join(",")
+    )
+}
+
+fn name_of(subplan: &SubPlan) -> String {
+    let kind = match subplan.kind {
+        _ if is_init_plan(subplan) => "InitPlan",
+        SubPlanKind::HashedAny { .. } => "hashed SubPlan",
+        _ => "SubPlan",
+    };
+    format!("{kind} {}", subplan.number)
+}
+
+fn without_idle_collate(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Collate { arg, collation, .. } if arg.ty().collation == *collation => arg,
+        _ => expr,
     }
 }
 

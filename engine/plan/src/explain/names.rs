@@ -1,23 +1,21 @@
 //! What FROM items are called in an explanation: their aliases, made different from each other.
 
 use super::ExplainContext;
-use crate::node::{NodeId, NodeKind, Plan, children};
+use super::layout::Layout;
+use crate::node::{NodeKind, Plan};
 use crate::range::RangeKind;
+use redoubt_analyze::query::Expr;
+use redoubt_catalog::ddl::MAX_NAME_BYTES;
 use redoubt_error::PgResult;
-use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// Names of the plan's range-table entries.
 pub(super) struct Names {
-    /// Per entry; empty for one that does not occur.
+    /// Per entry.
     pub aliases: Vec<String>,
     /// Columns are shown with their relation's name, except in a scan's own conditions.
     pub prefix: bool,
-    /// The ranges that some node reads.
-    pub used: HashSet<usize>,
-    /// For the items of which the node that is being explained reads one table: that table.
-    members: RefCell<HashMap<usize, Option<usize>>>,
 }
 
 /// What a scan of a table is of.
@@ -27,55 +25,32 @@ pub(super) struct ObjectName {
 }
 
 impl Names {
-    pub(super) fn new(plan: &Plan, _: &ExplainContext<'_>) -> PgResult<Names> {
-        let mut used: HashSet<usize> = HashSet::new();
-        for node in &plan.nodes {
-            used.extend(range_of(&node.kind));
-        }
-        // Above a partitionwise join, an item needs its name though no Append reads it.
-        let (mut seen, items) = (HashSet::new(), used.iter().filter_map(|range| plan.ranges[*range].parent));
-        used.extend(Vec::from_iter(items.filter(|item| !seen.insert(*item))));
-        let mut taken: HashSet<String> = HashSet::new();
-        let mut aliases = Vec::with_capacity(plan.ranges.len());
-        let mut entries = 0;
-        for (index, range) in plan.ranges.iter().enumerate() {
-            let shown =
-                !matches!(range.kind, RangeKind::Computed(_) | RangeKind::NewRow | RangeKind::SubPlan(_));
-            entries += usize::from(shown);
-            let mut name = range.alias.to_string();
-            if used.contains(&index) {
-                let mut number = 0;
-                while !taken.insert(name.clone()) {
-                    number += 1;
-                    name = format!("{}_{number}", range.alias);
-                }
+    pub(super) fn new(layout: &Layout<'_>) -> Names {
+        let plan = layout.plan;
+        let mut aliases = Vec::from_iter(plan.ranges.iter().map(|range| range.alias.to_string()));
+        let (mut taken, mut counts) = (HashSet::new(), HashMap::new());
+        for range in layout.named_ranges() {
+            let alias = &plan.ranges[range].alias;
+            while !taken.insert(aliases[range].clone()) {
+                let count = counts.entry(alias).or_insert(0);
+                *count += 1;
+                let suffix = format!("_{count}");
+                let stem = &alias[..alias.floor_char_boundary(MAX_NAME_BYTES - suffix.len())];
+                aliases[range] = format!("{stem}{suffix}");
             }
-            aliases.push(name);
         }
-        Ok(Names { aliases, used, prefix: entries > 1, members: RefCell::default() })
+        let items = plan.ranges.iter().filter(|range| {
+            !matches!(range.kind, RangeKind::Computed(_) | RangeKind::NewRow | RangeKind::SubPlan(_))
+        });
+        let without_from = plan.nodes.iter().filter(|node| stands_for_from(&node.kind));
+        Names { aliases, prefix: items.count() + without_from.count() > 1 }
     }
+}
 
-    /// What qualifies an entry's columns.
-    pub(super) fn qualifier(&self, range: usize) -> &str {
-        &self.aliases[self.members.borrow().get(&range).copied().flatten().unwrap_or(range)]
-    }
-
-    /// Explains an input of an Append, where an item's columns are those of its only table in that input.
-    pub(super) fn within<T>(&self, plan: &Plan, input: NodeId, explain: impl FnOnce() -> T) -> T {
-        let (mut members, mut open) = (HashMap::new(), vec![input]);
-        while let Some(id) = open.pop() {
-            let kind = &plan.nodes[id.index()].kind;
-            if let Some(item) = kind.scanned_range().and_then(|range| plan.ranges[range].parent) {
-                members.entry(item).and_modify(|only| *only = None).or_insert(kind.scanned_range());
-            }
-            open.extend(children(kind));
-        }
-        let around = self.members.borrow().clone();
-        self.members.borrow_mut().extend(members);
-        let explained = explain();
-        self.members.replace(around);
-        explained
-    }
+/// The one row of a query without FROM counts as an item. The Result in the place of items that have no rows does not.
+fn stands_for_from(kind: &NodeKind) -> bool {
+    let NodeKind::Result { child: None, once } = kind else { return false };
+    !once.iter().flat_map(|once| &once.exprs).any(|condition| matches!(condition, Expr::Const { .. }))
 }
 
 /// The range-table entry that a node reads or changes.

@@ -2,20 +2,18 @@
 
 mod details;
 mod grouping_sets;
-mod output;
 mod window;
 
 use super::disabled::{is_disabled, shown_estimate};
-use super::expr::{Prefix, Printer};
+use super::expr::{Prefix, Printer, returned_params};
+use super::layout::{Attached, Layout, Role, is_append};
 use super::names::{Names, ObjectName, table_name};
 use super::{ExplainContext, ExplainOptions, Measurements, NodeStats};
 use crate::aggregate::AggStrategy;
 use crate::join::JoinType;
 use crate::modify::ModifyTable;
-use crate::node::{Estimate, NodeId, NodeKind, Plan, PlanNode};
-use crate::planner::children;
+use crate::node::{Estimate, NodeKind, Plan, PlanNode};
 use crate::range::RangeKind;
-use crate::subplan::SubPlanId;
 use redoubt_analyze::query::{CommandType, Expr, SetOp};
 use redoubt_error::PgResult;
 use redoubt_functions::quote_identifier;
@@ -77,79 +75,30 @@ pub(super) struct Summary<'a> {
     pub query_text: Option<&'a str>,
 }
 
-/// Makes the views.
+/// Makes the view of one line.
+#[derive(Clone, Copy)]
 pub(super) struct Explainer<'a> {
     pub plan: &'a Plan,
     pub options: &'a ExplainOptions,
     pub measured: Option<&'a Measurements>,
     pub context: &'a ExplainContext<'a>,
-    pub names: Names,
-    /// A subquery that several nodes call is shown at the first.
-    pub shown: std::cell::RefCell<std::collections::HashSet<SubPlanId>>,
+    pub layout: &'a Layout<'a>,
+    pub names: &'a Names,
+    /// The line.
+    pub at: usize,
 }
 
-impl<'a> Explainer<'a> {
-    pub(super) fn root(&self) -> PgResult<View> {
-        let mut view = self.level(self.plan.root, None)?;
-        // WITH queries belong to the level that defines them; those nobody reads have none.
-        let mut ctes = Vec::new();
-        for cte in self.plan.ctes.iter().flatten() {
-            let mut child = self.level(cte.root, Some("InitPlan"))?;
-            child.subplan = Some(format!("CTE {}", cte.name));
-            ctes.push(child);
-        }
-        view.children.splice(0..0, ctes);
-        Ok(view)
-    }
-
-    pub(super) fn printer(&self) -> Printer<'_> {
-        Printer { plan: self.plan, context: self.context, names: &self.names, verbose: self.options.verbose }
-    }
-
-    fn node_of(&self, id: NodeId) -> &'a PlanNode {
-        &self.plan.nodes[id.index()]
-    }
-
-    /// The top node of a query level, with the init plans of the level.
-    fn level(&self, id: NodeId, relationship: Option<&'static str>) -> PgResult<View> {
-        let mut view = self.node(id, relationship)?;
-        let mut inits = Vec::new();
-        self.init_plans(id, &mut inits);
-        let mut children = Vec::new();
-        inits.retain(|subplan| self.shown.borrow_mut().insert(*subplan));
-        for subplan in inits {
-            let plan = &self.plan.subplans[subplan.index()];
-            let mut child = self.level(plan.root, Some("InitPlan"))?;
-            let returns =
-                Behavior::RevisedExplain.choose(String::new(), format!(" (returns ${})", plan.param));
-            child.subplan = Some(format!("InitPlan {}{returns}", plan.number));
-            children.push(child);
-        }
-        view.children.splice(0..0, children);
-        Ok(view)
-    }
-
-    /// Init plans used in a level's nodes.
-    fn init_plans(&self, id: NodeId, found: &mut Vec<SubPlanId>) {
-        for &subplan in &self.node_of(id).subplans {
-            if self.plan.subplans[subplan.index()].init && !found.contains(&subplan) {
-                found.push(subplan);
-            }
-        }
-        if !matches!(self.node_of(id).kind, NodeKind::SubqueryScan { .. }) {
-            for child in children(&self.node_of(id).kind) {
-                self.init_plans(child, found);
-            }
-        }
-        found.sort_unstable_by_key(|id| self.plan.subplans[id.index()].number);
-    }
-
-    fn node(&self, id: NodeId, relationship: Option<&'static str>) -> PgResult<View> {
-        let node = self.node_of(id);
-        let (node_type, title, words) = self.title(node)?;
-        let stats = self.measured.and_then(|measured| measured.nodes.get(id.index()).copied());
-        let disabled = is_disabled(self.plan, node).map(|flag| ("Disabled", Property::Flag(flag)));
-        let mut view = View {
+impl Explainer<'_> {
+    pub(super) fn view(&self, relationship: Option<&'static str>) -> PgResult<View> {
+        let line = &self.layout.lines[self.at];
+        let node = &self.plan.nodes[line.node.index()];
+        let (node_type, title, words) = match line.role {
+            Role::Node => self.title(node)?,
+            Role::Result => ("Result", "Result".to_owned(), Vec::new()),
+            Role::SubqueryScan(range) => self.scan_title("Subquery Scan", range)?,
+        };
+        let stats = self.measured.and_then(|measured| measured.nodes.get(line.node.index()).copied());
+        Ok(View {
             relationship,
             subplan: None,
             node_type,
@@ -158,57 +107,80 @@ impl<'a> Explainer<'a> {
             estimate: self.options.costs.then(|| shown_estimate(self.plan, node.estimate)),
             stats,
             timing: self.options.timing,
-            properties: disabled
-                .into_iter()
-                .chain(self.output(node)?)
-                .chain(self.inner_unique(&node.kind))
-                .chain(self.details(node, stats)?)
-                .collect(),
-            children: Vec::new(),
-        };
-        if matches!(node.kind, NodeKind::IndexScan(_) | NodeKind::BitmapIndexScan(_))
-            && Behavior::RevisedExplain.is_on()
-        {
-            view.properties.extend(stats.map(|stats| ("Index Searches", Property::Count(stats.searches))));
-        }
-        view.properties
-            .extend(stats.iter().filter(|_| self.options.buffers).flat_map(|stats| stats.usage.buffers()));
-        view.properties.extend(stats.iter().filter(|_| self.options.wal).flat_map(|stats| stats.usage.wal()));
-        let kinds = children(&node.kind);
-        let append = matches!(
-            node.kind,
-            NodeKind::Append { .. }
-                | NodeKind::MergeAppend(_)
-                | NodeKind::BitmapAnd(_)
-                | NodeKind::BitmapOr(_)
+            properties: self.properties(node, stats)?,
+            children: self.children(&node.kind)?,
+        })
+    }
+
+    pub(super) fn printer(&self) -> Printer<'_> {
+        let Explainer { plan, context, layout, names, at, .. } = *self;
+        Printer { plan, context, layout, names, at, verbose: self.options.verbose }
+    }
+
+    fn properties(
+        &self,
+        node: &PlanNode,
+        stats: Option<NodeStats>,
+    ) -> PgResult<Vec<(&'static str, Property)>> {
+        let line = &self.layout.lines[self.at];
+        let is_node = line.role == Role::Node;
+        let mut list = Vec::from_iter(
+            is_disabled(self.plan, node).map(|flag| ("Disabled", Property::Flag(flag && is_node))),
         );
-        for (index, child) in kinds.into_iter().enumerate() {
-            let relationship = match (&node.kind, append, index) {
-                (NodeKind::SubqueryScan { .. }, _, _) => "Subquery",
-                (_, true, _) => "Member",
-                (_, _, 0) => "Outer",
+        let has_output = !(line.row.is_empty() || is_node && is_append(&node.kind));
+        if self.options.verbose && has_output {
+            let printer = Printer { verbose: false, ..self.printer() };
+            let row = line.row.iter().map(|entry| printer.entry(entry));
+            list.push(("Output", Property::List(row.collect::<PgResult<_>>()?)));
+        }
+        if is_node {
+            list.extend(self.inner_unique(&node.kind));
+            list.extend(self.details(node, stats)?);
+            if matches!(node.kind, NodeKind::IndexScan(_) | NodeKind::BitmapIndexScan(_))
+                && Behavior::RevisedExplain.is_on()
+            {
+                list.extend(stats.map(|stats| ("Index Searches", Property::Count(stats.searches))));
+            }
+        }
+        if self.options.buffers {
+            list.extend(stats.unwrap_or_default().usage.buffers());
+        }
+        list.extend(stats.iter().filter(|_| self.options.wal).flat_map(|stats| stats.usage.wal()));
+        Ok(list)
+    }
+
+    /// WITH queries and init plans, inputs, and subplans.
+    fn children(&self, kind: &NodeKind) -> PgResult<Vec<View>> {
+        use NodeKind as K;
+        let line = &self.layout.lines[self.at];
+        let (mut views, mut subplans) = (Vec::new(), Vec::new());
+        for &(attached, at) in &line.attached {
+            let (list, relationship) = match attached {
+                Attached::SubPlan(_) => (&mut subplans, "SubPlan"),
+                Attached::Cte(_) | Attached::InitPlan(_) => (&mut views, "InitPlan"),
+            };
+            let subplan = match attached {
+                Attached::Cte(cte) => self.plan.ctes[cte].as_ref().map(|cte| format!("CTE {}", cte.name)),
+                Attached::InitPlan(id) | Attached::SubPlan(id) => {
+                    let subplan = &self.plan.subplans[id.index()];
+                    Some(format!("{relationship} {}{}", subplan.number, returned_params(subplan)))
+                }
+            };
+            list.push(View { subplan, ..Explainer { at, ..*self }.view(Some(relationship))? });
+        }
+        for (place, &at) in line.inputs.iter().enumerate() {
+            let relationship = match (line.role, kind) {
+                (Role::SubqueryScan(_), _) | (Role::Node, K::SubqueryScan { .. }) => "Subquery",
+                (Role::Node, K::Append { .. } | K::MergeAppend(_) | K::BitmapAnd(_) | K::BitmapOr(_)) => {
+                    "Member"
+                }
+                _ if place == 0 => "Outer",
                 _ => "Inner",
             };
-            // A subquery scan starts a level of its own.
-            let child = if matches!(node.kind, NodeKind::SubqueryScan { .. }) {
-                self.level(child, Some(relationship))?
-            } else if append {
-                self.names.within(self.plan, child, || self.node(child, Some(relationship)))?
-            } else {
-                self.node(child, Some(relationship))?
-            };
-            view.children.push(child);
+            views.push(Explainer { at, ..*self }.view(Some(relationship))?);
         }
-        for &subplan in &node.subplans {
-            let plan = &self.plan.subplans[subplan.index()];
-            if plan.init || !self.shown.borrow_mut().insert(subplan) {
-                continue;
-            }
-            let mut child = self.level(plan.root, Some("SubPlan"))?;
-            child.subplan = Some(format!("SubPlan {}", plan.number));
-            view.children.push(child);
-        }
-        Ok(view)
+        views.append(&mut subplans);
+        Ok(views)
     }
 
     fn inner_unique(&self, kind: &NodeKind) -> Option<(&'static str, Property)> {
@@ -266,6 +238,7 @@ impl<'a> Explainer<'a> {
                 self.scan_title("Table Function Scan", scan.range)?
             }
             NodeKind::FunctionScan(scan) => self.scan_title("Function Scan", scan.range)?,
+            NodeKind::TuplestoreScan(_) => plain("Named Tuplestore Scan"),
             NodeKind::ValuesScan(scan) => self.scan_title("Values Scan", scan.range)?,
             NodeKind::CteScan(scan) => self.scan_title("CTE Scan", scan.range)?,
             NodeKind::WorkTableScan(scan) => self.scan_title("WorkTable Scan", scan.range)?,

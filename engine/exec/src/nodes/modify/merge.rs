@@ -8,6 +8,7 @@ use redoubt_access::{FetchBuf, Tid};
 use redoubt_analyze::query::{CheckedRow, CommandType, MatchKind, MergeCommand};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
+use redoubt_plan::explain::{NodeDetail, NodeStats};
 use redoubt_plan::modify::{MergeWhen, ModifyTable};
 
 /// Why a row could not be changed.
@@ -30,7 +31,9 @@ impl ModifyTableState {
             } else {
                 return Ok(false);
             };
-            if let Some(action) = self.merge(x, node)?
+            let action = self.merge(x, node)?;
+            x.note(self.id, |stats| count_action(stats, action));
+            if let Some(action) = action
                 && finish_action(x, node, action)?
             {
                 return Ok(true);
@@ -110,6 +113,20 @@ impl ModifyTableState {
                 }
             }
         }
+    }
+}
+
+fn count_action(stats: &mut NodeStats, action: Option<CommandType>) {
+    if let NodeDetail::Merged([inserted, updated, deleted, skipped]) =
+        stats.detail.get_or_insert(NodeDetail::Merged([0; 4]))
+    {
+        let count = match action {
+            Some(CommandType::Insert) => inserted,
+            Some(CommandType::Update) => updated,
+            Some(_) => deleted,
+            None => skipped,
+        };
+        *count += 1;
     }
 }
 

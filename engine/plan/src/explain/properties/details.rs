@@ -2,13 +2,14 @@
 
 use super::{Explainer, Property};
 use crate::aggregate::Aggregation;
-use crate::explain::expr::Prefix;
+use crate::explain::expr::{Prefix, Printer};
 use crate::explain::{CacheCounts, NodeDetail, NodeStats};
 use crate::modify::ModifyTable;
-use crate::node::{Filter, GroupKey, MergeAppend, NodeId, NodeKind, PlanNode, SortKey};
+use crate::node::{Filter, GroupKey, MergeAppend, NodeKind, PlanNode, SortKey};
 use crate::planner::collation::collated_call;
 use crate::planner::path::index_paths::BOOL_EQUALS;
 use crate::range::RangeKind;
+use crate::scan::{CteScan, TuplestoreScan, ValuesScan};
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::query::{BOOL_TYPE, CallForm, Expr};
 use redoubt_analyze::visit;
@@ -69,9 +70,11 @@ impl Explainer<'_> {
                 list.extend(self.function_calls(scan)?);
                 self.filter(&mut list, node, self.own_prefix(scan.range), stats)?
             }
-            NodeKind::ValuesScan(scan) => self.filter(&mut list, node, self.own_prefix(scan.range), stats)?,
-            NodeKind::CteScan(scan) | NodeKind::WorkTableScan(scan) => {
-                self.filter(&mut list, node, self.own_prefix(scan.range), stats)?;
+            NodeKind::ValuesScan(ValuesScan { range, .. })
+            | NodeKind::TuplestoreScan(TuplestoreScan { range, .. })
+            | NodeKind::CteScan(CteScan { range, .. })
+            | NodeKind::WorkTableScan(CteScan { range, .. }) => {
+                self.filter(&mut list, node, self.own_prefix(*range), stats)?
             }
             // PostgreSQL names the subquery here.
             NodeKind::SubqueryScan { .. } => self.filter(&mut list, node, Prefix::Always, stats)?,
@@ -96,14 +99,15 @@ impl Explainer<'_> {
             }
             NodeKind::Aggregate(aggregation) => {
                 self.group_properties(&mut list, aggregation)?;
-                self.filter(&mut list, node, Prefix::Aggregate, stats)?;
+                self.filter(&mut list, node, Prefix::ByPlan, stats)?;
             }
-            NodeKind::Memoize { child, keys, .. } => {
-                list.push(("Cache Key", self.group_key_list(keys, *child)?));
+            NodeKind::Memoize { keys, .. } => {
+                let keys = keys.iter().map(|key| self.printer().expr(&key.expr, Prefix::ByPlan));
+                list.push(("Cache Key", Property::List(keys.collect::<PgResult<_>>()?)));
                 list.push(("Cache Mode", Property::Text("binary".to_owned())));
             }
-            NodeKind::Group { child, keys } => {
-                list.push(("Group Key", self.group_key_list(keys, *child)?));
+            NodeKind::Group { keys, .. } => {
+                list.push(("Group Key", self.group_key_list(keys)?));
                 self.filter(&mut list, node, Prefix::ByPlan, stats)?;
             }
             NodeKind::Sort { keys, .. }
@@ -200,45 +204,31 @@ impl Explainer<'_> {
     fn group_properties(&self, list: &mut Properties, node: &Aggregation) -> PgResult<()> {
         let Some(sets) = &node.sets else {
             if !node.keys.is_empty() {
-                list.push(("Group Key", self.group_key_list(&node.keys, node.child)?));
+                list.push(("Group Key", self.group_key_list(&node.keys)?));
             }
             return Ok(());
         };
-        if let Property::List(keys) = self.group_key_list(&node.keys, node.child)? {
+        if let Property::List(keys) = self.group_key_list(&node.keys)? {
             list.extend(super::grouping_sets::properties(sets, &keys));
         }
         Ok(())
     }
 
-    /// Grouping keys as the child has them: what it computes itself stands without the parentheses
-    /// that a reference to an inner node's value has.
-    pub(super) fn group_key_list(&self, keys: &[GroupKey], child: NodeId) -> PgResult<Property> {
-        let passes_on = matches!(
-            self.plan.nodes[child.index()].kind,
-            NodeKind::Sort { .. } | NodeKind::Material(_) | NodeKind::Unique { .. }
-        );
-        let mut texts = Vec::with_capacity(keys.len());
-        for key in keys {
-            let own = match &key.expr {
-                Expr::Var(var) if !passes_on => match &self.plan.ranges[var.rt].kind {
-                    RangeKind::Computed(exprs) => exprs.get(var.attno as usize - 1),
-                    _ => None,
-                },
-                _ => None,
-            };
-            texts.push(self.printer().expr(own.unwrap_or(&key.expr), Prefix::ByPlan)?);
-        }
-        Ok(Property::List(texts))
+    /// Grouping keys as the input has them in its row.
+    pub(super) fn group_key_list(&self, keys: &[GroupKey]) -> PgResult<Property> {
+        let printer = Printer { at: self.layout.lines[self.at].inputs[0], ..self.printer() };
+        Ok(Property::List(keys.iter().map(|key| printer.key(&key.expr)).collect::<PgResult<_>>()?))
+    }
+
+    /// A sort key is the first entry of the row that has its value, under whichever collation.
+    fn sort_key(&self, key: &SortKey) -> PgResult<String> {
+        self.printer().key(self.layout.find(&self.layout.lines[self.at].row, &key.expr).unwrap_or(&key.expr))
     }
 
     fn sort_key_list(&self, keys: &[SortKey]) -> PgResult<Property> {
         let mut texts = Vec::with_capacity(keys.len());
         for key in keys {
-            let value = if let Expr::Collate { arg, .. } = &key.expr { arg } else { &key.expr };
-            let mut text = self.printer().expr(value, Prefix::ByPlan)?;
-            if !matches!(value, Expr::Var(_)) {
-                text = format!("({text})");
-            }
+            let mut text = self.sort_key(key)?;
             text.push_str(&self.printer().collate_clause(key.expr.ty())?);
             if key.descending {
                 text.push_str(" DESC");
@@ -348,11 +338,21 @@ fn measured(list: &mut Properties, detail: NodeDetail) {
             list.push(("Exact Heap Blocks", Property::Part(exact)));
             list.push(("Lossy Heap Blocks", Property::Part(lossy)));
         }
+        NodeDetail::Merged(counts) => merged_rows(list, counts),
         NodeDetail::Conflicts { inserted, conflicting } => {
             list.push(("Tuples Inserted", Property::Count(inserted)));
             list.push(("Conflicting Tuples", Property::Count(conflicting)));
         }
     }
+}
+
+fn merged_rows(list: &mut Properties, counts: [u64; 4]) {
+    let done =
+        ["inserted", "updated", "deleted", "skipped"].into_iter().zip(counts).filter(|(_, count)| *count > 0);
+    let words = Vec::from_iter(done.map(|(word, count)| format!("{word}={count}")));
+    list.push(("", Property::Line(format!("Tuples: {}", words.join(" ")))));
+    let names = ["Tuples Inserted", "Tuples Updated", "Tuples Deleted", "Tuples Skipped"];
+    list.extend(names.into_iter().zip(counts.map(Property::Part)));
 }
 
 /// Rows that a condition dropped, per loop, if any.
@@ -373,8 +373,7 @@ fn removed(
 impl Explainer<'_> {
     fn sort_properties(&self, list: &mut Properties, keys: &[SortKey]) -> PgResult<()> {
         list.push(("Sort Key", self.sort_key_list(keys)?));
-        let presorted =
-            keys.iter().filter(|key| key.presorted).map(|key| self.printer().expr(&key.expr, Prefix::ByPlan));
+        let presorted = keys.iter().filter(|key| key.presorted).map(|key| self.sort_key(key));
         let presorted: Vec<String> = presorted.collect::<PgResult<_>>()?;
         list.extend((!presorted.is_empty()).then_some(("Presorted Key", Property::List(presorted))));
         Ok(())
@@ -389,22 +388,15 @@ impl Explainer<'_> {
     ) -> PgResult<()> {
         let Some(definition) = self.window_definition(window)? else {
             self.filter(list, node, Prefix::ByPlan, stats)?;
-            return self.run_condition(list, node, window);
+            return self.run_condition(list, window);
         };
         list.push(definition);
-        self.run_condition(list, node, window)?;
+        self.run_condition(list, window)?;
         self.filter(list, node, Prefix::ByPlan, stats)
     }
 
-    fn run_condition(
-        &self,
-        list: &mut Properties,
-        node: &PlanNode,
-        window: &crate::window::Windowing,
-    ) -> PgResult<()> {
-        let mut exprs =
-            Vec::from_iter(window.run_condition.iter().flat_map(|condition| condition.exprs.clone()));
-        exprs.iter_mut().for_each(|expr| self.spell_out(node, expr));
-        self.condition(list, "Run Condition", &exprs, Prefix::ByPlan)
+    fn run_condition(&self, list: &mut Properties, window: &crate::window::Windowing) -> PgResult<()> {
+        let Some(condition) = &window.run_condition else { return Ok(()) };
+        self.condition(list, "Run Condition", &condition.exprs, Prefix::ByPlan)
     }
 }

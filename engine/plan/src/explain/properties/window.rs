@@ -13,7 +13,7 @@ impl Explainer<'_> {
         }
         let mut parts = Vec::new();
         for (words, keys) in [("PARTITION BY", &window.partition), ("ORDER BY", &window.order)] {
-            if let Property::List(keys) = self.group_key_list(keys, window.child)?
+            if let Property::List(keys) = self.group_key_list(keys)?
                 && !keys.is_empty()
             {
                 parts.push(format!("{words} {}", keys.join(", ")));

@@ -6,6 +6,7 @@ use crate::planner::inspect;
 use crate::planner::level::{LevelPlanner, PlannedLevel};
 use crate::planner::path;
 use crate::planner::plan::sublink::outer_columns;
+use crate::projection::{ProjectionKind, junk_targets};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::CtePlan;
 use redoubt_analyze::properties;
@@ -83,6 +84,8 @@ impl Builder<'_> {
         let root = self.create(&planned.level, &path)?;
         let columns = self.output_slots(root, &planned)?;
         self.subplan_numbers += 1;
+        // The store takes a number, and so does a working table.
+        self.param_numbers += 1 + usize::from(cte.recursive);
         let plan_number = self.subplan_numbers;
         let state = &mut self.ctes[store];
         (state.rows, state.width, state.total_cost) = (path.rows, path.width, path.total);
@@ -132,6 +135,7 @@ impl Builder<'_> {
             }
         }
         self.project_row(root, outputs)?;
+        self.describe_row(root, ProjectionKind::Row, junk_targets(&planned.level.targets));
         Ok(slots)
     }
 }

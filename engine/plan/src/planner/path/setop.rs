@@ -14,6 +14,7 @@ use crate::planner::level::LevelPlanner;
 use crate::planner::level::{Level, PlannedLevel};
 use crate::planner::path::{self, Path, PathKey, PathKind, SortItem};
 use crate::planner::relset::RelSet;
+use crate::projection::{ProjectionKind, junk_targets};
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -326,7 +327,8 @@ impl Builder<'_> {
             PathKind::SetLeaf { level, sub, range, result } => {
                 let child = self.create(level, sub)?;
                 self.set_leaf_columns(child, level, *result)?;
-                let _ = range;
+                let kind = ProjectionKind::Branch { range: *range, result: *result };
+                self.describe_row(child, kind, junk_targets(&level.targets));
                 Ok(child)
             }
             PathKind::Flag { sub, range, value } => {
@@ -334,7 +336,8 @@ impl Builder<'_> {
                 let slot = self.column(*range, 1);
                 let ty = self.ranges[*range].columns[0];
                 let flag = Expr::Const { value: Datum::Int4(*value), ty };
-                self.project(child, &[(flag, slot)])?;
+                self.project_row(child, vec![(flag, slot)])?;
+                self.describe_row(child, ProjectionKind::Computed(*range), Vec::new());
                 Ok(child)
             }
             PathKind::SetOp { sub, op, all, hashed, keys, flag } => {

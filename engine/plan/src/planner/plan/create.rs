@@ -17,6 +17,7 @@ use crate::planner::conditions::clause::Clause;
 use crate::planner::level::Level;
 use crate::planner::path::{Path, PathKind, SortItem};
 use crate::program::{SiteId, Value};
+use crate::projection::{Projection, ProjectionKind};
 use crate::slot::Slot;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
@@ -136,12 +137,11 @@ impl Builder<'_> {
     }
 
     /// As [`Builder::project`], for the row that a query level delivers: EXPLAIN shows it.
-    pub(crate) fn project_row(&mut self, node: NodeId, outputs: Vec<(Expr, Slot)>) -> PgResult<()> {
+    pub(crate) fn project_row(&mut self, node: NodeId, mut outputs: Vec<(Expr, Slot)>) -> PgResult<()> {
         let mark = self.trail_mark();
         self.project(node, &outputs)?;
-        let mut exprs: Vec<Expr> = outputs.into_iter().map(|(expr, _)| expr).collect();
-        self.name_subplans(&mut exprs, mark);
-        self.nodes[node.index()].output = exprs;
+        self.name_subplans(outputs.iter_mut().map(|(expr, _)| expr), mark);
+        self.node_mut(node).output.push(Projection::new(ProjectionKind::Row, outputs));
         Ok(())
     }
 
@@ -155,11 +155,8 @@ impl Builder<'_> {
             .enumerate()
             .map(|(index, expr)| (expr, self.column(range, index as i16 + 1)))
             .collect();
-        let mark = self.trail_mark();
-        self.project(child, &outputs)?;
-        let mut exprs: Vec<Expr> = outputs.into_iter().map(|(expr, _)| expr).collect();
-        self.name_subplans(&mut exprs, mark);
-        self.ranges[range].kind = crate::range::RangeKind::Computed(exprs);
+        self.project_row(child, outputs)?;
+        self.describe_row(child, ProjectionKind::Computed(range), Vec::new());
         Ok(child)
     }
 

@@ -14,7 +14,7 @@ use crate::aggregate::{AggCall, Aggregation};
 use crate::join::{HashJoin, MergeJoin};
 use crate::node::*;
 use crate::program::{Program, Step, StoredPart, Value};
-use crate::scan::{IndexCondition, IndexTest, ScanCall, ScanColumns, ValuesRow};
+use crate::scan::{FunctionScan, IndexCondition, IndexTest, ScanCall, ScanColumns, ValuesRow};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{SubPlanId, SubPlanKind};
 use crate::window::{Bound as FrameBound, WindowFunction, Windowing};
@@ -356,15 +356,10 @@ impl Pass<'_> {
                 scan_writes(&node.scan, effect);
                 node.tids.iter().for_each(|(value, _)| self.value(value, effect));
             }
-            NodeKind::FunctionScan(node) => {
-                for function in &node.functions {
-                    match &function.call {
-                        ScanCall::Set(call) => self.set_call(call, effect),
-                        ScanCall::Scalar(value) => self.value(value, effect),
-                    }
-                    effect.writes.extend(function.columns.iter().flatten().copied());
-                }
-                effect.writes.extend(node.ordinality);
+            NodeKind::FunctionScan(node) => self.function_scan(node, effect),
+            NodeKind::TuplestoreScan(node) => {
+                self.value(&node.rows, effect);
+                effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
             }
             NodeKind::ValuesScan(node) => {
                 effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
@@ -430,6 +425,17 @@ impl Pass<'_> {
             | NodeKind::BitmapOr(_)
             | NodeKind::Offload { .. } => {}
         }
+    }
+
+    fn function_scan(&mut self, node: &FunctionScan, effect: &mut Effect) {
+        for function in &node.functions {
+            match &function.call {
+                ScanCall::Set(call) => self.set_call(call, effect),
+                ScanCall::Scalar(value) => self.value(value, effect),
+            }
+            effect.writes.extend(function.columns.iter().flatten().copied());
+        }
+        effect.writes.extend(node.ordinality);
     }
 
     fn merge_append(&mut self, node: &MergeAppend, effect: &mut Effect) {

@@ -9,6 +9,7 @@ use crate::planner::TopPlan;
 use crate::planner::level::Level;
 use crate::planner::path;
 use crate::program::{Program, Value};
+use crate::projection::{Projection, ProjectionKind};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::{RowSlots, Slot, SlotSet};
 use crate::subplan::CtePlan;
@@ -217,6 +218,7 @@ impl Builder<'_> {
             return self.project_row(child, outputs);
         }
         self.project_row(child, outputs)?;
+        self.describe_row(child, ProjectionKind::Row, source_columns(level, target.range));
         node.recheck = self.mark_rows(level, child);
         Ok(())
     }
@@ -422,9 +424,9 @@ impl Builder<'_> {
             let step = self.compile_into(&expr, first_column.plus(at))?;
             program.append(step);
             columns.push(OutputColumn { name: entry.name, ty, origin: entry.origin });
-            output.push(expr);
+            output.push((expr, first_column.plus(at)));
         }
-        self.name_subplans(&mut output, mark);
+        self.name_subplans(output.iter_mut().map(|(expr, _)| expr), mark);
         node.returned = self.returned_slots(returned, target);
         node.returning_system = self.system_columns(target.new_range);
         for table in node.tree.iter_mut().flat_map(|tree| &mut tree.tables) {
@@ -437,7 +439,8 @@ impl Builder<'_> {
         }
         let id = self.node(NodeKind::ModifyTable(Box::new(node)));
         let slot = self.node_mut(id);
-        (slot.project, slot.output) = (program, output);
+        slot.project = program;
+        slot.output.extend((!output.is_empty()).then(|| Projection::new(ProjectionKind::Row, output)));
         slot.estimate = Estimate { rows: if columns.is_empty() { 0.0 } else { estimate.rows }, ..estimate };
         Ok(TopPlan { root: id, columns, first_column })
     }
@@ -449,6 +452,8 @@ impl Builder<'_> {
         let columns = (0..top.columns.len()).map(|at| top.first_column.plus(at)).collect();
         let estimate = self.nodes[top.root.index()].estimate;
         self.subplan_numbers += 1;
+        // The store takes a number, and so does the recheck of rows.
+        self.param_numbers += 2;
         let plan_number = self.subplan_numbers;
         let state = &mut self.ctes[number];
         (state.rows, state.width, state.total_cost) = (estimate.rows, estimate.width, estimate.total);
@@ -479,6 +484,19 @@ impl Builder<'_> {
         let recheck = self.mark_rows(level, child);
         Ok(self.node(NodeKind::LockRows(LockRows { child, locks, recheck })))
     }
+}
+
+/// What MERGE's clauses read besides the target, as [`Projection::hidden`].
+fn source_columns(level: &Level, target: usize) -> Vec<(usize, Expr)> {
+    let mut columns = Vec::new();
+    for step in &level.merge {
+        for expr in step.condition.iter().chain(step.assigned.iter().map(|entry| &entry.expr)) {
+            crate::planner::inspect::each_var(expr, &mut |var| {
+                columns.extend((var.rt != target).then_some((usize::MAX, Expr::Var(*var))));
+            });
+        }
+    }
+    columns
 }
 
 /// Notes which columns an index depends on.

@@ -84,7 +84,7 @@ impl Builder<'_> {
         };
         if !level.from.contains(range)
             || !matches!(self.ranges[range].kind, RangeKind::Subquery)
-            || top.output.iter().any(may_be_volatile)
+            || top.last_values().any(may_be_volatile)
         {
             return false;
         }

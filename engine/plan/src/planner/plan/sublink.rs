@@ -91,9 +91,10 @@ impl Builder<'_> {
             SubLinkKind::Any | SubLinkKind::All => 0.5,
             SubLinkKind::Expr | SubLinkKind::Array | SubLinkKind::RowCompare => 0.0,
         };
-        let outside = outer_columns(&link.query).len();
-        let correlated = outside > 0;
-        self.param_numbers += outside;
+        let around = std::mem::replace(&mut self.passed_columns, outer_columns(&link.query));
+        let correlated = !self.passed_columns.is_empty();
+        let from_caller = self.passed_columns.iter().filter(|column| !around.contains(column)).count();
+        self.param_numbers += from_caller;
         let planned = self.plan_level(query, fraction)?;
         let hashed = link.kind == SubLinkKind::Any && !correlated && self.hashable_tests(&link.tests)?;
         let best = if hashed {
@@ -104,6 +105,7 @@ impl Builder<'_> {
         let path = best.cloned().ok_or_else(|| PgError::internal("failed to find a path for a subquery"))?;
         let root = self.create(&planned.level, &path)?;
         let columns = self.output_slots(root, &planned)?;
+        let outer_columns = std::mem::replace(&mut self.passed_columns, around);
         let kind = self.sublink_kind(link, root, &columns, hashed)?;
         let is_read_again = matches!(kind, SubPlanKind::Quantified { .. } | SubPlanKind::RowCompare { .. });
         let is_volatile = properties::is_volatile_query(&link.query);
@@ -115,7 +117,10 @@ impl Builder<'_> {
         self.subplan_numbers += 1;
         let number = self.subplan_numbers;
         let param = self.param_numbers;
-        self.param_numbers += usize::from(!correlated);
+        self.param_numbers += match link.query.target_list.first().map(|entry| &entry.expr) {
+            Some(Expr::Row { fields, .. }) if link.assignment.is_some() => fields.len(),
+            _ => link.tests.len().max(usize::from(from_caller == 0)),
+        };
         let simple = matches!(link.kind, SubLinkKind::Exists | SubLinkKind::Expr | SubLinkKind::Array);
         let is_repeatable = correlated
             && link.kind == SubLinkKind::Expr
@@ -131,7 +136,9 @@ impl Builder<'_> {
             dependents: Default::default(),
             is_repeatable,
             number,
-            param,
+            params: param..self.param_numbers,
+            is_assignment: link.assignment.is_some(),
+            outer_columns,
             columns,
             tests: link.tests.iter().map(|test| Expr::Call(Box::new(test.call.clone()))).collect(),
         });
@@ -156,16 +163,20 @@ impl Builder<'_> {
     /// A node that has the rows of this one, and computes them once.
     pub(crate) fn keeping_rows(&mut self, child: NodeId, is_volatile: bool) -> NodeId {
         let node = self.node_mut(child);
-        let (estimate, output) = (node.estimate, node.output.clone());
-        let has_them =
-            matches!(node.kind, NodeKind::Sort { .. } | NodeKind::FunctionScan(_) | NodeKind::CteScan(_));
+        let estimate = node.estimate;
+        let has_them = matches!(
+            node.kind,
+            NodeKind::Sort { .. }
+                | NodeKind::FunctionScan(_)
+                | NodeKind::TuplestoreScan(_)
+                | NodeKind::CteScan(_)
+        );
         // Such a node would still compute its projection again.
         if !is_volatile && (has_them || !self.ctx.settings.enable_material) {
             return child;
         }
         let material = self.node(NodeKind::Material(child));
-        let node = self.node_mut(material);
-        (node.estimate, node.output) = (estimate, output);
+        self.node_mut(material).estimate = estimate;
         material
     }
 

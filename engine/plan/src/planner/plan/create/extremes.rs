@@ -56,7 +56,9 @@ impl Builder<'_> {
             dependents: Default::default(),
             is_repeatable: false,
             number: self.subplan_numbers,
-            param: self.param_numbers,
+            params: self.param_numbers..self.param_numbers + 1,
+            is_assignment: false,
+            outer_columns: Vec::new(),
             columns: vec![slot],
             tests: Vec::new(),
         });

@@ -6,6 +6,7 @@ use crate::node::{NodeId, NodeKind, SetCall};
 use crate::planner::level::Level;
 use crate::planner::path::{Path, PathKind};
 use crate::program::CallSite;
+use crate::projection::{ProjectionKind, junk_targets};
 use crate::range::RangeKind;
 use crate::scan::*;
 use crate::slot::Slot;
@@ -74,13 +75,9 @@ impl Builder<'_> {
             }
             PathKind::Subquery { range, level: inner, sub, clauses } => {
                 let child = self.create(inner, sub)?;
-                self.subquery_columns(child, inner, *range)?;
+                self.subquery_columns(child, inner, *range, only_joins(sub))?;
                 self.whole_row(child, *range)?;
-                // As in PostgreSQL, a scan stands between windows and a query that takes only some of their columns.
-                let narrows = matches!(self.nodes[child.index()].kind, NodeKind::Window(_))
-                    && (inner.targets.iter().any(|target| target.junk)
-                        || level.locals == path.relids && level.targets.len() < inner.targets.len());
-                if clauses.is_empty() && !self.rechecks && !narrows {
+                if clauses.is_empty() && !self.rechecks {
                     return Ok(child);
                 }
                 let filter = self.clause_filter(clauses)?;
@@ -153,14 +150,24 @@ impl Builder<'_> {
 
     /// Gives a subquery's columns their slots: a plain column of the subquery shares its slot,
     /// anything else is computed on the subquery's top node. A volatile one is computed for its effects even if nobody reads it.
-    fn subquery_columns(&mut self, child: NodeId, level: &Rc<Level>, range: usize) -> PgResult<()> {
-        let mut outputs = Vec::new();
+    fn subquery_columns(
+        &mut self,
+        child: NodeId,
+        level: &Rc<Level>,
+        range: usize,
+        only_joins: bool,
+    ) -> PgResult<()> {
+        let is_plain = only_joins
+            && !self.hiding.contains(range)
+            && !level.targets.iter().any(|entry| entry.junk || is_volatile(&entry.expr));
+        let (mut outputs, mut hidden) = (Vec::new(), Vec::new());
         let visible: Vec<&TargetEntry> = level.targets.iter().filter(|entry| !entry.junk).collect();
         let used = self.used_columns(range);
         let all = used.contains(&0);
         for (index, entry) in visible.iter().enumerate() {
             let attno = index as i16 + 1;
             if !all && !used.contains(&attno) && !is_volatile(&entry.expr) {
+                hidden.push((index, entry.expr.clone()));
                 continue;
             }
             match &entry.expr {
@@ -183,7 +190,10 @@ impl Builder<'_> {
                 }
             }
         }
-        self.project_row(child, outputs)
+        self.project_row(child, outputs)?;
+        hidden.extend(junk_targets(&level.targets));
+        self.describe_row(child, ProjectionKind::Subquery { range, is_plain }, hidden);
+        Ok(())
     }
 
     fn values_scan(&mut self, level: &Level, range: usize) -> PgResult<NodeId> {
@@ -248,6 +258,10 @@ impl Builder<'_> {
         else {
             return Err(PgError::internal("a function scan needs functions"));
         };
+        if let Some(rows) = functions[0].call.transition_rows() {
+            let (rows, columns) = (self.compile(rows)?, self.wanted_columns(range).into());
+            return Ok(self.node(NodeKind::TuplestoreScan(TuplestoreScan { range, rows, columns })));
+        }
         let wanted: HashMap<usize, Slot> = self.wanted_columns(range).into_iter().collect();
         let mut next_column = 0;
         let mut scan_functions = Vec::with_capacity(functions.len());
@@ -379,6 +393,25 @@ impl Builder<'_> {
             scan.row_type = self.row_types.get(&item).copied().unwrap_or(types::RECORD);
         }
     }
+}
+
+/// Whether a query level ends with its scans and joins, or is a UNION ALL.
+fn only_joins(path: &Path) -> bool {
+    !matches!(
+        path.kind,
+        PathKind::Compute { .. }
+            | PathKind::ProjectSet { .. }
+            | PathKind::Sort { .. }
+            | PathKind::Unique { .. }
+            | PathKind::Distinct { .. }
+            | PathKind::Aggregate { .. }
+            | PathKind::Group { .. }
+            | PathKind::Extremes { .. }
+            | PathKind::Window { .. }
+            | PathKind::Limit { .. }
+            | PathKind::SetOp { .. }
+            | PathKind::LockRows { .. }
+    )
 }
 
 /// The row that a function in FROM is expected to return.

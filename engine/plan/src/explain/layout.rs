@@ -1,0 +1,215 @@
+//! The lines of an explanation, and where each column comes from.
+//!
+//! A plan passes no rows: its nodes share a frame, and any node may compute values for several query levels. An explanation
+//! has a row for each line, as PostgreSQL's has. `build.rs` derives those from the top down.
+
+mod build;
+mod columns;
+mod inputs;
+
+pub(super) use columns::{is_column, row_of};
+
+use crate::node::{NodeId, Plan};
+use crate::range::RangeKind;
+use crate::subplan::{SubPlan, SubPlanId};
+use redoubt_analyze::query::{Expr, Identity, Var};
+use redoubt_analyze::visit;
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+/// The lines of the statement, then those of each subplan and WITH query. A line comes before its inputs.
+pub(super) struct Layout<'a> {
+    pub plan: &'a Plan,
+    pub lines: Vec<Line>,
+    /// By range, and by the line at which its columns arise.
+    sources: HashMap<usize, BTreeMap<usize, Source>>,
+    /// The column of a computed range that a slot holds.
+    computed: HashMap<crate::Slot, (usize, i16)>,
+}
+
+/// A node, or a part of its projection.
+pub(super) struct Line {
+    pub node: NodeId,
+    pub role: Role,
+    /// What it delivers.
+    pub row: Vec<Expr>,
+    /// Its input computes all of that.
+    pub passes_on: bool,
+    pub inputs: Vec<usize>,
+    /// The line that it is shown under.
+    parent: Option<usize>,
+    /// The first line behind its inputs and theirs.
+    end: usize,
+    /// It is the top of a query level.
+    starts_level: bool,
+    /// The subplans and WITH queries that are shown under it, with their top lines.
+    pub attached: Vec<(Attached, usize)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Node,
+    /// The values that are computed on the rows of a sort or the like.
+    Result,
+    /// The values that are computed on the rows of this subquery.
+    SubqueryScan(usize),
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Attached {
+    Cte(usize),
+    InitPlan(SubPlanId),
+    SubPlan(SubPlanId),
+}
+
+/// What the columns of a range are at some line.
+pub(super) enum Source {
+    /// Those of this range, by name: itself, or one table of its tree.
+    Scan(usize),
+    Values(Vec<Expr>),
+}
+
+impl<'a> Layout<'a> {
+    pub(super) fn new(plan: &'a Plan) -> Self {
+        let mut computed = HashMap::new();
+        for (&column, &slot) in &plan.column_slots {
+            if matches!(plan.ranges[column.0].kind, RangeKind::Computed(_)) {
+                let first = computed.entry(slot).or_insert(column);
+                *first = column.min(*first);
+            }
+        }
+        let mut layout = Layout { plan, lines: Vec::new(), sources: HashMap::new(), computed };
+        layout.add_root(plan.root, false);
+        let mut roots = vec![0];
+        for (at, cte) in plan.ctes.iter().enumerate().filter_map(|(at, cte)| Some((at, cte.as_ref()?))) {
+            let root = layout.add_root(cte.root, false);
+            layout.attach(0, Attached::Cte(at), root);
+            roots.push(root);
+        }
+        let mut shown = HashSet::new();
+        roots.into_iter().for_each(|root| layout.add_subplans(root, &mut shown));
+        layout
+    }
+
+    /// Where the columns of a range arise for a line: among its inputs, or else among those of the lines around it.
+    pub(super) fn source(&self, range: usize, at: usize) -> Option<(usize, &Source)> {
+        let sources = self.sources.get(&range)?;
+        let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
+        let nearest = around.find_map(|at| sources.range(at..self.lines[at].end).next());
+        nearest.or(sources.first_key_value()).map(|(line, source)| (*line, source))
+    }
+
+    /// The expression that a column stands for, and the line that computes it.
+    pub(super) fn value(&self, var: &Var, at: usize) -> Option<(&Expr, usize)> {
+        let (values, line) = match (self.source(var.rt, at), &self.plan.ranges.get(var.rt)?.kind) {
+            (Some((line, Source::Values(values))), _) => (values, line),
+            (None, RangeKind::Computed(values)) => (values, at),
+            _ => return None,
+        };
+        Some((values.get(usize::try_from(var.attno).ok()?.checked_sub(1)?)?, line))
+    }
+
+    /// The line that computes what this one delivers.
+    pub(super) fn origin(&self, mut at: usize) -> usize {
+        while self.lines[at].passes_on {
+            at = self.lines[at].inputs[0];
+        }
+        at
+    }
+
+    /// The ranges that are shown by name, those of outer query levels first.
+    pub(super) fn named_ranges(&self) -> Vec<usize> {
+        let mut numbers = vec![0; self.lines.len()];
+        for &(attached, root) in self.lines.iter().flat_map(|line| &line.attached) {
+            numbers[root..self.lines[root].end].fill(self.number(attached));
+        }
+        let mut named = Vec::new();
+        for (&range, sources) in &self.sources {
+            let own =
+                sources.iter().filter(|(_, source)| matches!(source, Source::Scan(own) if *own == range));
+            named.extend(own.map(|(at, _)| (numbers[*at], self.level_of(*at), range)).min());
+        }
+        named.sort_unstable();
+        named.into_iter().map(|(.., range)| range).collect()
+    }
+
+    fn number(&self, attached: Attached) -> usize {
+        match attached {
+            Attached::Cte(at) => self.plan.ctes[at].as_ref().map_or(0, |cte| cte.number),
+            Attached::InitPlan(id) | Attached::SubPlan(id) => self.plan.subplans[id.index()].number,
+        }
+    }
+
+    fn level_of(&self, at: usize) -> usize {
+        let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
+        around.find(|at| self.lines[*at].starts_level).unwrap_or(0)
+    }
+
+    fn attach(&mut self, line: usize, attached: Attached, root: usize) {
+        self.lines[root].parent = Some(line);
+        self.lines[line].attached.push((attached, root));
+    }
+
+    /// Adds the subplans that a tree of lines calls. One that several lines call is shown at the first.
+    fn add_subplans(&mut self, root: usize, shown: &mut HashSet<SubPlanId>) {
+        let plan = self.plan;
+        let lines = root..self.lines[root].end;
+        let mut calls = Vec::new();
+        for at in lines.clone().filter(|at| self.computes(*at)) {
+            for expr in &self.lines[at].row {
+                visit::visit(expr, 0, &mut |node, _| {
+                    calls.extend(subplan_of(plan, node).map(|id| (id, at)));
+                    !matches!(node, Expr::SubLink(_))
+                });
+            }
+        }
+        for at in lines.filter(|at| self.lines[*at].role == Role::Node) {
+            calls.extend(plan.nodes[self.lines[at].node.index()].subplans.iter().map(|id| (*id, at)));
+        }
+        calls.retain(|(id, _)| shown.insert(*id));
+        calls.sort_by_key(|(id, _)| plan.subplans[id.index()].number);
+        for (id, at) in calls {
+            let subplan = &plan.subplans[id.index()];
+            let top = self.add_root(subplan.root, subplan.is_assignment);
+            match is_init_plan(subplan) {
+                true => self.attach(self.level_of(at), Attached::InitPlan(id), top),
+                false => self.attach(at, Attached::SubPlan(id), top),
+            }
+            self.add_subplans(top, shown);
+        }
+    }
+
+    /// Whether the expressions in a line's row are its own, and not its inputs'.
+    pub(super) fn computes(&self, at: usize) -> bool {
+        let line = &self.lines[at];
+        line.role != Role::Node || !line.passes_on && !is_append(&self.plan.nodes[line.node.index()].kind)
+    }
+}
+
+/// Whether a node delivers the rows of several inputs as they are.
+pub(super) fn is_append(kind: &crate::NodeKind) -> bool {
+    use crate::NodeKind as K;
+    matches!(kind, K::Append { .. } | K::MergeAppend(_) | K::RecursiveUnion(_))
+}
+
+/// Whether a subplan runs once for its query level.
+pub(super) fn is_init_plan(subplan: &SubPlan) -> bool {
+    subplan.init || subplan.is_kept && !subplan.is_assignment && !subplan.params.is_empty()
+}
+
+/// The subplan that an expression is the value of.
+pub(super) fn subplan_of(plan: &Plan, expr: &Expr) -> Option<SubPlanId> {
+    match expr {
+        Expr::Var(var) => match plan.ranges.get(var.rt)?.kind {
+            RangeKind::SubPlan(id) => Some(id),
+            _ => None,
+        },
+        Expr::SubLink(link) => only_plan(plan, link.identity),
+        _ => None,
+    }
+}
+
+/// A subquery that was not named when it was compiled. If its copies have different plans, it stays without a name.
+fn only_plan(plan: &Plan, identity: Identity) -> Option<SubPlanId> {
+    let mut plans = (0..).zip(&plan.subplans).filter(|(_, plan)| plan.identity == identity);
+    plans.next().filter(|_| plans.next().is_none()).map(|(at, _)| SubPlanId(at))
+}

@@ -1,0 +1,302 @@
+//! Makes the lines. Each is asked for a row, and asks its inputs for what that takes.
+//!
+//! A node's projections are taken off one by one, the last first. Most only put their expressions in the places of their
+//! columns. That of a subquery gets a line of its own unless the subquery's row is just what is asked for.
+
+use super::columns::{all_columns, column, is_column, substitute};
+use super::inputs::keys_of;
+use super::{Layout, Line, Role, Source, is_append};
+use crate::explain::range_of;
+use crate::node::{NodeId, NodeKind, children};
+use crate::projection::{Projection, ProjectionKind};
+use crate::range::RangeKind;
+use redoubt_analyze::query::Expr;
+
+/// What is asked of a line.
+#[derive(Clone)]
+pub(super) struct Request {
+    pub row: Vec<Expr>,
+    pub fit: Fit,
+    /// Below a join: the columns that the query level delivers. They come first, in this order.
+    pub leading: Option<Vec<Expr>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fit {
+    /// The row is kept or sent, so it has nothing else.
+    Exact,
+    /// The same for one table of several, which is shown as computing its values before any sort.
+    Member,
+    /// The reader picks its columns, so a scan may offer all of its own.
+    Loose,
+    /// The reader is the scan node of this subquery.
+    Scanned(usize),
+}
+
+impl Request {
+    pub(super) fn new(row: Vec<Expr>, fit: Fit) -> Self {
+        Request { row, fit, leading: None }
+    }
+}
+
+/// A node with the first of its projections.
+#[derive(Clone, Copy)]
+struct Stage<'a> {
+    node: NodeId,
+    projections: &'a [Projection],
+}
+
+impl<'a> Layout<'a> {
+    /// Adds the lines of a statement, a subplan or a WITH query.
+    pub(super) fn add_root(&mut self, node: NodeId, is_assignment: bool) -> usize {
+        let mut row = self.last_projection(node).map(Projection::targets).unwrap_or_default();
+        if is_assignment && let [Expr::Row { fields, .. }] = &row[..] {
+            row = fields.clone();
+        }
+        self.add_level(self.whole(node), row)
+    }
+
+    /// The row that the planner has asked of a node, or of the one that it was put above later.
+    pub(super) fn last_projection(&self, node: NodeId) -> Option<&'a Projection> {
+        let node = &self.plan.nodes[node.index()];
+        match node.kind {
+            NodeKind::Material(child) | NodeKind::Offload { child, .. } if node.output.is_empty() => {
+                self.last_projection(child)
+            }
+            _ => node.output.last(),
+        }
+    }
+
+    fn whole(&self, node: NodeId) -> Stage<'a> {
+        Stage { node, projections: &self.plan.nodes[node.index()].output }
+    }
+
+    fn add_level(&mut self, stage: Stage<'a>, mut row: Vec<Expr>) -> usize {
+        self.extend_row(&mut row, self.kept_by(stage));
+        let top = self.add_stage(stage, Request::new(row, Fit::Exact));
+        self.lines[top].starts_level = true;
+        top
+    }
+
+    /// The node's bookkeeping, unless that stays within a subquery.
+    fn kept_by(&self, stage: Stage<'a>) -> Vec<Expr> {
+        if stage.projections.iter().any(Projection::ends_subquery) {
+            Vec::new()
+        } else {
+            self.bookkeeping(stage.node)
+        }
+    }
+
+    fn add_stage(&mut self, stage: Stage<'a>, request: Request) -> usize {
+        let Some((last, projections)) = stage.projections.split_last() else {
+            return self.add_projecting(stage.node, request);
+        };
+        let (below, targets) = (Stage { projections, ..stage }, last.targets());
+        match last.kind {
+            ProjectionKind::Row => self.add_stage(below, request),
+            ProjectionKind::Computed(range) => self.add_inlined(below, request, range, targets),
+            ProjectionKind::Subquery { range, is_plain: true } if request.fit != Fit::Scanned(range) => {
+                self.add_inlined(below, request, range, targets)
+            }
+            ProjectionKind::Subquery { range, .. } if self.takes_as_is(&request, range, &targets, below) => {
+                let top = self.add_level(below, targets.clone());
+                self.define(range, self.origin(top), Source::Values(targets));
+                top
+            }
+            ProjectionKind::Subquery { range, .. } => {
+                self.add_subquery_scan(below, request.row, range, targets)
+            }
+            ProjectionKind::Branch { range, result } => {
+                let has_flag = request.row.iter().any(|expr| matches!(expr, Expr::Const { .. }));
+                if !has_flag && last.hidden.is_empty() {
+                    let top = self.add_inlined(below, request, result, targets);
+                    self.lines[top].starts_level = true;
+                    return top;
+                }
+                let top = self.add_subquery_scan(below, request.row, range, targets);
+                self.define(result, top, Source::Values(all_columns(self.plan, range)));
+                top
+            }
+        }
+    }
+
+    /// Whether a subquery's row serves a request without a projection.
+    fn takes_as_is(&self, request: &Request, range: usize, targets: &[Expr], stage: Stage<'a>) -> bool {
+        let is_in_place = |(at, expr): (usize, &Expr)| match expr {
+            Expr::Var(var) => var.rt == range && usize::try_from(var.attno) == Ok(at + 1),
+            _ => matches!(expr, Expr::Const { .. }) && *expr == targets[at],
+        };
+        let is_exact = request.row.len() == targets.len() && request.row.iter().enumerate().all(is_in_place);
+        request.fit == Fit::Scanned(range)
+            || (is_exact || takes_any_row(request, range)) && self.kept_by(stage).is_empty()
+    }
+
+    fn add_inlined(
+        &mut self,
+        stage: Stage<'a>,
+        mut request: Request,
+        range: usize,
+        values: Vec<Expr>,
+    ) -> usize {
+        request.row.iter_mut().for_each(|expr| substitute(expr, range, &values));
+        let top = self.add_stage(stage, Request { leading: None, ..request });
+        self.define(range, self.origin(top), Source::Values(values));
+        top
+    }
+
+    fn add_subquery_scan(
+        &mut self,
+        stage: Stage<'a>,
+        row: Vec<Expr>,
+        range: usize,
+        targets: Vec<Expr>,
+    ) -> usize {
+        let at = self.open_line(stage.node, Role::SubqueryScan(range), row);
+        self.define(range, at, Source::Scan(range));
+        let input = self.add_level(stage, targets);
+        self.close_line(at, vec![input])
+    }
+
+    /// Adds a node, below a Result if it computes values that PostgreSQL's node of its kind could not.
+    fn add_projecting(&mut self, node: NodeId, request: Request) -> usize {
+        let plan = self.plan;
+        let (kind, own) = (&plan.nodes[node.index()].kind, self.computed_range(node));
+        let is_own = |expr: &Expr| matches!(expr, Expr::Var(var) if Some(var.rt) == own);
+        let mut computed = request.row.iter().filter(|expr| !is_column(plan, expr));
+        let needs_result = match kind {
+            NodeKind::Sort { .. } | NodeKind::Unique { .. } | NodeKind::SetOp(_) => {
+                let keys = keys_of(kind);
+                let is_given = |expr: &Expr| {
+                    matches!(expr, Expr::Const { .. } | Expr::Param { .. })
+                        || self.find(&keys, expr).is_some()
+                };
+                request.fit != Fit::Member && !computed.all(is_given)
+            }
+            NodeKind::ProjectSet(_) => self.columns_of(computed).iter().any(is_own),
+            _ => is_append(kind) && computed.next().is_some() && !self.appends_partitions(node),
+        };
+        if !needs_result {
+            return self.add_node(node, request);
+        }
+        let mut columns = self.supplied_with(node, &[], self.columns_of(&request.row));
+        columns.sort_by_key(|column| !is_own(column));
+        let at = self.open_line(node, Role::Result, request.row);
+        let input = self.add_node(node, Request::new(columns, Fit::Exact));
+        self.close_line(at, vec![input])
+    }
+
+    /// What is computed on the rows of partitions is shown with each.
+    fn appends_partitions(&self, node: NodeId) -> bool {
+        let kind = &self.plan.nodes[node.index()].kind;
+        match range_of(kind) {
+            Some(item) => matches!(self.plan.ranges[item].kind, RangeKind::Relation { relkind: 'p', .. }),
+            None => !self.items_below(node, true).is_empty(),
+        }
+    }
+
+    /// The FROM items of which a subtree scans single tables, within one query level.
+    fn items_below(&self, node: NodeId, enters_groups: bool) -> Vec<usize> {
+        let mut items = Vec::new();
+        for child in children(&self.plan.nodes[node.index()].kind) {
+            let below = &self.plan.nodes[child.index()];
+            let ends_level = below.output.iter().any(Projection::ends_subquery);
+            if !ends_level && (enters_groups || !matches!(below.kind, NodeKind::Aggregate(_))) {
+                items.extend(below.kind.scanned_range().and_then(|range| self.plan.ranges[range].parent));
+                items.extend(self.items_below(child, enters_groups));
+            }
+        }
+        items
+    }
+
+    fn add_node(&mut self, node: NodeId, mut request: Request) -> usize {
+        let plan = self.plan;
+        let kind = &plan.nodes[node.index()].kind;
+        let passes_on = self.passes_on(kind, &request.row);
+        if passes_on || is_append(kind) {
+            self.extend_row(&mut request.row, keys_of(kind));
+        }
+        let row = self.scanned_row(kind, &request).unwrap_or_else(|| request.row.clone());
+        let at = self.open_line(node, Role::Node, row);
+        self.lines[at].passes_on = passes_on;
+        self.define_own(node, at);
+        let requests = self.requests(node, request, passes_on);
+        let inputs = children(kind).into_iter().zip(requests);
+        let inputs = inputs.map(|(child, request)| self.add_stage(self.whole(child), request)).collect();
+        self.close_line(at, inputs)
+    }
+
+    /// Notes the columns that arise at a node.
+    fn define_own(&mut self, node: NodeId, at: usize) {
+        let plan = self.plan;
+        let kind = &plan.nodes[node.index()].kind;
+        let is_table = |range: &usize| matches!(plan.ranges[*range].kind, RangeKind::Relation { .. });
+        match range_of(kind).filter(|range| !is_append(kind) || is_table(range)) {
+            Some(range) => {
+                for shown in [range].into_iter().chain(plan.ranges[range].parent) {
+                    self.define(shown, at, Source::Scan(range));
+                }
+            }
+            None if is_append(kind) => {
+                for item in self.items_below(node, false) {
+                    self.define(item, at, Source::Scan(item));
+                }
+            }
+            None => {}
+        }
+        if let Some((range, values)) = self.computed_values(node) {
+            self.define(range, at, Source::Values(values));
+        }
+    }
+
+    /// All columns of a scan whose reader picks among them.
+    fn scanned_row(&self, kind: &NodeKind, request: &Request) -> Option<Vec<Expr>> {
+        let range = kind.scanned_range().filter(|range| takes_any_row(request, *range))?;
+        let entry = &self.plan.ranges[range];
+        let has_gaps = match &entry.kind {
+            RangeKind::Relation { desc, .. } => desc.attrs.iter().any(|column| column.dropped),
+            _ => entry.column_names.iter().any(|name| name.is_empty()),
+        };
+        match kind {
+            _ if entry.parent.is_some() => None,
+            NodeKind::IndexScan(scan) if scan.index_only => {
+                let keys = scan.index.columns.iter();
+                keys.map(|key| (key.attno > 0).then(|| column(self.plan, range, key.attno))).collect()
+            }
+            NodeKind::BitmapHeapScan(_) if request.row.is_empty() => None,
+            _ => (!has_gaps).then(|| all_columns(self.plan, range)),
+        }
+    }
+
+    fn define(&mut self, range: usize, at: usize, source: Source) {
+        self.sources.entry(range).or_default().entry(at).or_insert(source);
+    }
+
+    fn open_line(&mut self, node: NodeId, role: Role, row: Vec<Expr>) -> usize {
+        let at = self.lines.len();
+        self.lines.push(Line {
+            node,
+            role,
+            row,
+            passes_on: false,
+            inputs: Vec::new(),
+            parent: None,
+            end: at + 1,
+            starts_level: false,
+            attached: Vec::new(),
+        });
+        at
+    }
+
+    fn close_line(&mut self, at: usize, inputs: Vec<usize>) -> usize {
+        inputs.iter().for_each(|input| self.lines[*input].parent = Some(at));
+        self.lines[at].end = self.lines.len();
+        self.lines[at].inputs = inputs;
+        at
+    }
+}
+
+/// Whether any row will do that has the ordinary columns of a range.
+fn takes_any_row(request: &Request, range: usize) -> bool {
+    matches!(request.fit, Fit::Loose | Fit::Scanned(_))
+        && request.row.iter().all(|expr| matches!(expr, Expr::Var(var) if var.rt == range && var.attno > 0))
+}

@@ -1,0 +1,183 @@
+//! The columns that expressions read and that nodes supply.
+
+use super::{Layout, subplan_of};
+use crate::builder::column_var;
+use crate::explain::range_of;
+use crate::node::{NodeId, NodeKind, Plan, children};
+use crate::planner::inspect::replace_vars;
+use crate::projection::Projection;
+use crate::range::RangeKind;
+use redoubt_analyze::query::{AttributeKind, ColumnType, Expr, Var};
+use redoubt_analyze::visit;
+use redoubt_functions::types;
+use std::collections::HashSet;
+
+impl Layout<'_> {
+    /// The columns that some expressions read, each once, in the order of their first use.
+    pub(super) fn columns_of<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> Vec<Expr> {
+        let (mut columns, mut seen) = (Vec::new(), HashSet::new());
+        exprs.into_iter().for_each(|expr| self.collect_columns(expr, &mut columns));
+        columns.into_iter().filter(|var| seen.insert((var.rt, var.attno))).map(Expr::Var).collect()
+    }
+
+    fn collect_columns(&self, expr: &Expr, columns: &mut Vec<Var>) {
+        visit::visit(expr, 0, &mut |node, _| {
+            if let Some(id) = subplan_of(self.plan, node) {
+                let subplan = &self.plan.subplans[id.index()];
+                subplan
+                    .tests
+                    .iter()
+                    .chain(&subplan.outer_columns)
+                    .for_each(|read| self.collect_columns(read, columns));
+                return false;
+            }
+            if let Expr::Var(var) = node
+                && var.kind() != AttributeKind::Presence
+            {
+                columns.push(self.of_item(var));
+            }
+            true
+        });
+    }
+
+    /// A column of one table of a tree as the FROM item's.
+    fn of_item(&self, var: &Var) -> Var {
+        let ranges = &self.plan.ranges;
+        let Some(item) = ranges.get(var.rt).and_then(|range| range.parent) else { return *var };
+        let AttributeKind::Column(at) = var.kind() else { return Var { rt: item, ..*var } };
+        let name = ranges[var.rt].column_names.get(at);
+        let place = ranges[item].column_names.iter().position(|other| Some(other) == name);
+        place.map_or(*var, |place| Var { rt: item, attno: place as i16 + 1, ..*var })
+    }
+
+    /// Those of some columns that the reader of a node can get from it.
+    pub(super) fn supplied_by(&self, node: NodeId, columns: Vec<Expr>) -> Vec<Expr> {
+        self.supplied_with(node, &self.plan.nodes[node.index()].output, columns)
+    }
+
+    /// The same when the node has only these projections. What is inside a subquery is out of reach.
+    pub(super) fn supplied_with(
+        &self,
+        node: NodeId,
+        projections: &[Projection],
+        mut columns: Vec<Expr>,
+    ) -> Vec<Expr> {
+        let (mut ranges, mut open) = (HashSet::new(), vec![(node, projections)]);
+        while let Some((id, projections)) = open.pop() {
+            let last_level = projections.iter().rposition(Projection::ends_subquery);
+            ranges.extend(projections[last_level.unwrap_or(0)..].iter().filter_map(Projection::range));
+            if last_level.is_none() {
+                let kind = &self.plan.nodes[id.index()].kind;
+                ranges.extend(range_of(kind).map(|range| self.plan.ranges[range].parent.unwrap_or(range)));
+                ranges.extend(self.computed_range(id));
+                open.extend(
+                    children(kind)
+                        .into_iter()
+                        .map(|child| (child, &self.plan.nodes[child.index()].output[..])),
+                );
+            }
+        }
+        columns.retain(|column| matches!(column, Expr::Var(var) if ranges.contains(&var.rt)));
+        columns
+    }
+
+    /// The range of the aggregates, window functions or sets that a node computes.
+    pub(super) fn computed_range(&self, node: NodeId) -> Option<usize> {
+        let slot = match &self.plan.nodes[node.index()].kind {
+            NodeKind::Aggregate(node) => {
+                let moved = node.keys.iter().zip(&node.key_outs).filter(|(key, out)| key.slot != **out);
+                moved.map(|(_, out)| *out).chain(node.calls.iter().map(|call| call.out)).next()?
+            }
+            NodeKind::Window(node) => node.calls.first()?.out,
+            NodeKind::ProjectSet(node) => node.calls.first()?.out,
+            _ => return None,
+        };
+        self.computed.get(&slot).map(|(range, _)| *range)
+    }
+
+    /// That range, and its columns over the node's input.
+    pub(super) fn computed_values(&self, node: NodeId) -> Option<(usize, Vec<Expr>)> {
+        let range = self.computed_range(node)?;
+        let RangeKind::Computed(mut values) = self.plan.ranges[range].kind.clone() else { return None };
+        if let NodeKind::Aggregate(node) = &self.plan.nodes[node.index()].kind {
+            for (key, out) in node.keys.iter().zip(&node.key_outs) {
+                if let Some((_, attno)) = self.computed.get(out).filter(|(own, _)| *own == range) {
+                    values[*attno as usize - 1] = key.expr.clone();
+                }
+            }
+        }
+        Some((range, values))
+    }
+
+    /// Adds the values that a row lacks.
+    pub(super) fn extend_row(&self, row: &mut Vec<Expr>, values: impl IntoIterator<Item = Expr>) {
+        for value in values {
+            if self.find(row, &value).is_none() {
+                row.push(value);
+            }
+        }
+    }
+
+    /// The first entry of a row that has this value.
+    pub(in crate::explain) fn find<'r>(&self, row: &'r [Expr], value: &Expr) -> Option<&'r Expr> {
+        let wanted = self.essence(value);
+        row.iter().find(|entry| match (&self.essence(entry), &wanted) {
+            (Expr::Var(own), Expr::Var(other)) => (own.rt, own.attno) == (other.rt, other.attno),
+            (own, other) => own == other,
+        })
+    }
+
+    /// An expression over FROM items, without the labels around it that leave its value as it is.
+    fn essence(&self, expr: &Expr) -> Expr {
+        let mut expr = expr.clone();
+        replace_vars(&mut expr, &mut |var| match (&self.plan.ranges.get(var.rt)?.kind, var.kind()) {
+            (RangeKind::Computed(values), AttributeKind::Column(at)) => values
+                .get(at)
+                .filter(|value| !matches!(value, Expr::Const { .. }))
+                .map(|value| self.essence(value)),
+            _ => Some(Expr::Var(self.of_item(var))),
+        });
+        while let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = expr {
+            expr = *arg;
+        }
+        expr
+    }
+}
+
+pub(in crate::explain) fn is_column(plan: &Plan, expr: &Expr) -> bool {
+    matches!(expr, Expr::Var(_)) && subplan_of(plan, expr).is_none()
+}
+
+/// A column that is only shown. The types of system columns and whole rows do not matter then.
+pub(super) fn column(plan: &Plan, range: usize, attno: i16) -> Expr {
+    let ty = usize::try_from(attno - 1).ok().and_then(|at| plan.ranges[range].columns.get(at).copied());
+    column_var(range, attno, ty.unwrap_or(ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 }))
+}
+
+pub(super) fn all_columns(plan: &Plan, range: usize) -> Vec<Expr> {
+    (1..).zip(&plan.ranges[range].columns).map(|(attno, ty)| column_var(range, attno, *ty)).collect()
+}
+
+/// Puts the values of a range in the places of its columns.
+pub(super) fn substitute(expr: &mut Expr, range: usize, values: &[Expr]) {
+    replace_vars(expr, &mut |var| match var.kind() {
+        AttributeKind::Column(at) if var.rt == range => values.get(at).cloned(),
+        AttributeKind::WholeRow if var.rt == range => Some(row_of(values)),
+        _ => None,
+    });
+}
+
+pub(in crate::explain) fn row_of(values: &[Expr]) -> Expr {
+    let ty = ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 };
+    Expr::Row { fields: values.to_vec(), ty, names: Vec::new() }
+}
+
+/// A node and all below it.
+pub(super) fn subtree(plan: &Plan, node: NodeId) -> impl Iterator<Item = NodeId> {
+    let mut open = vec![node];
+    std::iter::from_fn(move || {
+        let id = open.pop()?;
+        open.extend(children(&plan.nodes[id.index()].kind));
+        Some(id)
+    })
+}

@@ -1,0 +1,216 @@
+//! What each kind of node asks of its inputs.
+
+use super::build::{Fit, Request};
+use super::columns::{all_columns, column, is_column, substitute, subtree};
+use super::{Layout, is_append, subplan_of};
+use crate::modify::{MarkedRow, ModifyTable, SourceMark};
+use crate::node::{GroupKey, MergeAppend, NodeId, NodeKind, PlanNode, children};
+use redoubt_analyze::query::{CommandType, Expr};
+use redoubt_analyze::visit;
+use redoubt_version::Behavior;
+
+const CTID: i16 = -1;
+const TABLEOID: i16 = -6;
+
+impl Layout<'_> {
+    /// Whether a node is shown as delivering its input's row. One that skips rows computes nothing for them, and so
+    /// keeps its expressions.
+    pub(super) fn passes_on(&self, kind: &NodeKind, row: &[Expr]) -> bool {
+        use NodeKind as K;
+        match kind {
+            K::Limit(limit) if limit.offset.is_none() => true,
+            K::Limit(_) | K::LockRows(_) => {
+                row.iter().all(|expr| is_column(self.plan, expr) || matches!(expr, Expr::Const { .. }))
+            }
+            K::Sort { .. } | K::Unique { .. } | K::SetOp(_) => true,
+            _ => matches!(kind, K::Hash(_) | K::Material(_) | K::Memoize { .. } | K::Offload { .. }),
+        }
+    }
+
+    /// One request for each input.
+    pub(super) fn requests(&self, id: NodeId, mut request: Request, passes_on: bool) -> Vec<Request> {
+        let kind = &self.plan.nodes[id.index()].kind;
+        let inputs = children(kind);
+        match kind {
+            NodeKind::Offload { .. } => vec![request],
+            _ if passes_on || is_append(kind) => {
+                self.extend_row(&mut request.row, self.bookkeeping(id));
+                let fit = if matches!(kind, NodeKind::MergeAppend(_)) { Fit::Member } else { Fit::Exact };
+                vec![Request { fit, ..request }; inputs.len()]
+            }
+            NodeKind::SubqueryScan { range, .. } => {
+                vec![Request::new(all_columns(self.plan, *range), Fit::Scanned(*range))]
+            }
+            NodeKind::NestedLoop(_) | NodeKind::HashJoin(_) | NodeKind::MergeJoin(_) => {
+                self.join_requests(id, &inputs, request)
+            }
+            NodeKind::ModifyTable(modify) => {
+                vec![Request::new(self.modified_row(modify, &request.row), Fit::Exact)]
+            }
+            NodeKind::BitmapHeapScan(_) | NodeKind::BitmapAnd(_) | NodeKind::BitmapOr(_) => {
+                vec![Request::new(Vec::new(), Fit::Exact); inputs.len()]
+            }
+            _ => {
+                let is_kept =
+                    matches!(kind, NodeKind::Window(_) | NodeKind::Limit(_) | NodeKind::LockRows(_));
+                let fit = if is_kept { Fit::Exact } else { Fit::Loose };
+                inputs
+                    .iter()
+                    .map(|input| Request::new(self.input_row(id, *input, &request.row), fit))
+                    .collect()
+            }
+        }
+    }
+
+    /// A node's keys, and then the other columns that it reads.
+    fn input_row(&self, id: NodeId, input: NodeId, row: &[Expr]) -> Vec<Expr> {
+        let node = &self.plan.nodes[id.index()];
+        let mut read = Vec::from_iter(row.iter().chain(conditions_of(node)).cloned());
+        if let Some((range, values)) = self.computed_values(id) {
+            read.iter_mut().for_each(|expr| substitute(expr, range, &values));
+            read.extend(values);
+        }
+        let (keys, mut row) = (keys_of(&node.kind), Vec::new());
+        self.extend_row(&mut row, read.iter().filter(|expr| keys.contains(expr)).cloned());
+        self.extend_row(&mut row, keys);
+        self.extend_row(&mut row, self.supplied_by(input, self.columns_of(&read)));
+        row
+    }
+
+    /// The columns of each FROM item stand together: those that the query level delivers, then those of conditions.
+    fn join_requests(&self, id: NodeId, inputs: &[NodeId], request: Request) -> Vec<Request> {
+        let node = &self.plan.nodes[id.index()];
+        let leading = request.leading.unwrap_or_else(|| self.columns_of(&request.row));
+        let mut read = Vec::from_iter(conditions_of(node));
+        if matches!(&node.kind, NodeKind::NestedLoop(join) if !join.params.is_empty()) {
+            read.extend(self.lateral_exprs(inputs[0], inputs[1]));
+        }
+        let mut columns = self.columns_of(read.into_iter().chain(&request.row));
+        columns.sort_by_cached_key(|column| {
+            let range = if let Expr::Var(var) = column { var.rt } else { 0 };
+            (range, leading.iter().position(|first| first == column).unwrap_or(usize::MAX))
+        });
+        let each = |input: &NodeId| {
+            let row = self.supplied_by(*input, columns.clone());
+            Request { row, fit: Fit::Loose, leading: Some(leading.clone()) }
+        };
+        inputs.iter().map(each).collect()
+    }
+
+    /// The expressions on the inner side of a nested loop that read its outer side.
+    fn lateral_exprs(&self, outer: NodeId, inner: NodeId) -> Vec<&Expr> {
+        let mut exprs = Vec::new();
+        for id in subtree(self.plan, inner) {
+            let node = &self.plan.nodes[id.index()];
+            exprs.extend(conditions_of(node));
+            exprs.extend(node.output.iter().flat_map(|part| &part.values).map(|(expr, _)| expr));
+            if let NodeKind::FunctionScan(scan) = &node.kind {
+                exprs.extend(scan.functions.iter().map(|function| &function.expr));
+            }
+        }
+        exprs.retain(|expr| !self.supplied_by(outer, self.columns_of([*expr])).is_empty());
+        exprs
+    }
+
+    /// What the top of a query level has in its row for its own use: row marks, or the side of a set operation.
+    pub(super) fn bookkeeping(&self, node: NodeId) -> Vec<Expr> {
+        match &self.plan.nodes[node.index()].kind {
+            NodeKind::Limit(limit) if self.plan.nodes[limit.child.index()].output.is_empty() => {
+                self.bookkeeping(limit.child)
+            }
+            NodeKind::LockRows(lock) => {
+                let mut marks = Vec::from_iter(&lock.recheck.marks);
+                marks.sort_by_key(|mark| !lock.locks.iter().any(|lock| lock.range == mark.range));
+                self.supplied_by(
+                    lock.child,
+                    marks.into_iter().flat_map(|mark| self.mark_columns(mark)).collect(),
+                )
+            }
+            NodeKind::SetOp(node) if !Behavior::RevisedExplain.is_on() => Vec::from_iter(
+                self.computed.get(&node.flag).map(|&(range, attno)| column(self.plan, range, attno)),
+            ),
+            _ => Vec::new(),
+        }
+    }
+
+    fn mark_columns(&self, mark: &SourceMark) -> Vec<Expr> {
+        let row = if matches!(mark.row, MarkedRow::Place(_)) { CTID } else { 0 };
+        let is_tree = self.plan.ranges.iter().any(|range| range.parent == Some(mark.range));
+        [row]
+            .into_iter()
+            .chain(is_tree.then_some(TABLEOID))
+            .map(|attno| column(self.plan, mark.range, attno))
+            .collect()
+    }
+
+    /// The new values, what identifies the rows, and what MERGE and RETURNING read of other tables.
+    fn modified_row(&self, modify: &ModifyTable, returning: &[Expr]) -> Vec<Expr> {
+        let Some(projection) = self.last_projection(modify.child) else { return Vec::new() };
+        let mut values = projection.values.clone();
+        values.sort_by_key(|(_, slot)| {
+            let assigned = modify.assigned.iter().find(|(_, own)| own == slot);
+            (assigned.map_or(i16::MAX, |(attno, _)| *attno), *slot)
+        });
+        let mut row = Vec::from_iter(values.into_iter().map(|(expr, _)| expr));
+        if modify.operation == CommandType::Insert {
+            return row;
+        }
+        row.extend(self.assigned_subplans(&row));
+        let own = |attno| column(self.plan, modify.range, attno);
+        let is_table = modify.tree.is_none() && modify.rules.relation.kind != 'v';
+        let others = modify.recheck.marks.iter().filter(|mark| mark.range != modify.range);
+        let mut read = Vec::from_iter(projection.hidden.iter().map(|(_, expr)| expr.clone()));
+        read.extend(others.flat_map(|mark| self.mark_columns(mark)));
+        row.extend(is_table.then(|| own(CTID)));
+        self.extend_row(
+            &mut row,
+            self.supplied_by(modify.child, self.columns_of(read.iter().chain(returning))),
+        );
+        row.extend(modify.tree.iter().flat_map(|_| [own(TABLEOID), own(CTID)]));
+        row
+    }
+
+    /// The subqueries of `SET (a, b) = (SELECT ...)`, each once.
+    fn assigned_subplans(&self, values: &[Expr]) -> Vec<Expr> {
+        let mut found = std::collections::BTreeMap::new();
+        for value in values {
+            visit::visit(value, 0, &mut |node, _| {
+                let id =
+                    subplan_of(self.plan, node).filter(|id| self.plan.subplans[id.index()].is_assignment);
+                found.extend(id.map(|id| (id.index(), node.clone())));
+                true
+            });
+        }
+        found.into_values().collect()
+    }
+}
+
+/// What a node sorts or groups by.
+pub(super) fn keys_of(kind: &NodeKind) -> Vec<Expr> {
+    let exprs = |keys: &[GroupKey]| Vec::from_iter(keys.iter().map(|key| key.expr.clone()));
+    match kind {
+        NodeKind::Sort { keys, .. } | NodeKind::MergeAppend(MergeAppend { keys, .. }) => {
+            keys.iter().map(|key| key.expr.clone()).collect()
+        }
+        NodeKind::Unique { keys, .. } | NodeKind::Group { keys, .. } => exprs(keys),
+        NodeKind::Aggregate(node) => exprs(&node.keys),
+        NodeKind::SetOp(node) => exprs(&node.keys),
+        NodeKind::Window(node) => [exprs(&node.order), exprs(&node.partition)].concat(),
+        _ => Vec::new(),
+    }
+}
+
+/// What a node tests its rows by.
+fn conditions_of(node: &PlanNode) -> impl Iterator<Item = &Expr> {
+    let (keys, condition): (&[Expr], _) = match &node.kind {
+        NodeKind::NestedLoop(join) => (&[], join.condition.as_ref()),
+        NodeKind::HashJoin(join) => (&join.exprs, join.condition.as_ref()),
+        NodeKind::MergeJoin(join) => (&join.exprs, join.condition.as_ref()),
+        NodeKind::IndexScan(scan) => (&scan.order_by, Some(&scan.recheck)),
+        NodeKind::BitmapHeapScan(scan) => (&[], Some(&scan.recheck)),
+        NodeKind::TidScan(scan) => (&scan.exprs, None),
+        NodeKind::Result { once, .. } => (&[], once.as_ref()),
+        _ => (&[], None),
+    };
+    keys.iter().chain(condition.into_iter().chain(&node.filter).flat_map(|filter| &filter.exprs))
+}
