@@ -13,6 +13,7 @@ mod default_privileges;
 mod delete;
 mod dependency;
 mod describe;
+mod enum_labels;
 mod extensions;
 mod foreign_keys;
 mod functions;

@@ -19,6 +19,7 @@ mod cache;
 pub mod common_combinations;
 mod database_storage;
 pub mod ddl;
+mod enum_positions;
 mod facts;
 mod feature_tables;
 pub mod function_properties;

@@ -440,7 +440,10 @@ impl Ddl<'_> {
         let key = [Datum::Oid(oid)];
         let kind = self.view().type_by_oid(oid)?.map(|row| row.typtype);
         match kind {
-            Some('e') => self.remove_all::<PgEnum>(index::ENUM_TYPE, &key)?,
+            Some('e') => {
+                self.remove_all::<PgSeclabel>(index::SECLABEL_OBJECT, &crate::enum_positions::key(oid))?;
+                self.remove_all::<PgEnum>(index::ENUM_TYPE, &key)?;
+            }
             Some('r') => self.remove_all::<PgRange>(index::RANGE_TYPE, &key)?,
             _ => {}
         }

@@ -3,9 +3,9 @@
 use super::{Ddl, DependencyKind, ObjectAddress, class};
 use crate::acl::Acl;
 use crate::index_oids as index;
-use crate::rows::{PgClass, PgEnum, PgType};
+use crate::rows::{PgClass, PgType};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Datum, Oid};
+use redoubt_functions::Oid;
 use std::sync::Arc;
 
 /// OIDs of the I/O functions that whole kinds of type share.
@@ -194,81 +194,9 @@ impl Ddl<'_> {
         self.insert_type(&row)?;
         self.create_array_type(array, &row)?;
         for (at, label) in labels.iter().enumerate() {
-            self.insert_label(oid, label.as_ref(), at as f32 + 1.0)?;
+            self.insert_label(oid, self.allocate_label_oid()?, label.as_ref(), at as f32 + 1.0)?;
         }
         Ok(oid)
-    }
-
-    fn insert_label(&self, type_oid: Oid, label: &str, position: f32) -> PgResult<()> {
-        if label.len() > super::MAX_NAME_BYTES {
-            return Err(PgError::new(code::INVALID_NAME, format!("invalid enum label \"{label}\""))
-                .detail(format!("Labels must be {} bytes or less.", super::MAX_NAME_BYTES)));
-        }
-        let oid = self.allocate_oid()?;
-        self.insert(&PgEnum { oid, enumtypid: type_oid, enumsortorder: position, enumlabel: label.into() })?;
-        Ok(())
-    }
-
-    /// Adds a label to an enum type.
-    ///
-    /// # Errors
-    /// `42710` when it is there already, `22023` when the neighbour is not.
-    pub fn add_enum_label(&self, type_oid: Oid, label: &str, place: NewEnumLabel<'_>) -> PgResult<()> {
-        let members = self.view().enum_members(type_oid)?;
-        if members.iter().any(|member| &*member.enumlabel == label) {
-            return Err(PgError::new(
-                code::DUPLICATE_OBJECT,
-                format!("enum label \"{label}\" already exists"),
-            ));
-        }
-        let find = |neighbour: &str| {
-            let at = members.iter().position(|member| &*member.enumlabel == neighbour);
-            at.ok_or_else(|| {
-                PgError::new(
-                    code::INVALID_PARAMETER_VALUE,
-                    format!("\"{neighbour}\" is not an existing enum label"),
-                )
-            })
-        };
-        // The new label goes before the member at this index.
-        let at = match place {
-            NewEnumLabel::Last => members.len(),
-            NewEnumLabel::Before(neighbour) => find(neighbour)?,
-            NewEnumLabel::After(neighbour) => find(neighbour)? + 1,
-        };
-        let order = |at: usize| members[at].enumsortorder;
-        let position = match (at.checked_sub(1), members.get(at)) {
-            (None, None) => 1.0,
-            (None, Some(first)) => first.enumsortorder - 1.0,
-            (Some(last), None) => order(last) + 1.0,
-            (Some(before), Some(after)) => {
-                let middle = (order(before) + after.enumsortorder) / 2.0;
-                if middle == order(before) || middle == after.enumsortorder {
-                    // Values are stored with their places: those of old rows cannot move.
-                    return Err(PgError::unsupported("a label between two that have no number between them"));
-                }
-                middle
-            }
-        };
-        self.insert_label(type_oid, label, position)
-    }
-
-    /// Renames a label of an enum type.
-    ///
-    /// # Errors
-    /// `22023` when it is not there, `42710` when the new one is.
-    pub fn rename_enum_label(&self, type_oid: Oid, from: &str, to: &str) -> PgResult<()> {
-        let rows = self.find::<PgEnum>(index::ENUM_TYPE, &[Datum::Oid(type_oid)])?;
-        let Some((id, row)) = rows.iter().find(|(_, row)| &*row.enumlabel == from) else {
-            return Err(PgError::new(
-                code::INVALID_PARAMETER_VALUE,
-                format!("\"{from}\" is not an existing enum label"),
-            ));
-        };
-        if rows.iter().any(|(_, row)| &*row.enumlabel == to) {
-            return Err(PgError::new(code::DUPLICATE_OBJECT, format!("enum label \"{to}\" already exists")));
-        }
-        self.update(*id, row, &PgEnum { enumlabel: to.into(), ..row.clone() })
     }
 
     /// Makes a domain and returns its OID.

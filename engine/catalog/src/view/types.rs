@@ -2,8 +2,11 @@
 
 use super::CatalogView;
 use crate::cache::{KeyRef, Lookup};
+use crate::enum_positions;
 use crate::index_oids as index;
-use crate::rows::{PgCollation, PgConstraint, PgEnum, PgProc, PgRange, PgTsConfig, PgTsDict, PgType};
+use crate::rows::{
+    PgCollation, PgConstraint, PgEnum, PgProc, PgRange, PgSeclabel, PgTsConfig, PgTsDict, PgType,
+};
 use crate::store::{Store, probe_list, probe_one};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::{self, Code};
@@ -242,7 +245,7 @@ impl CatalogView<'_> {
         Ok(found.expect("a list is never absent"))
     }
 
-    /// The members of an enum type, in sort order.
+    /// The members of an enum type, in sort order. Their `enumsortorder` is the position that values hold, which two may share.
     ///
     /// # Errors
     /// Those of reading pages.
@@ -250,6 +253,13 @@ impl CatalogView<'_> {
         let found = self.object(KeyRef::oid(Lookup::EnumByType, type_oid), |store| {
             let mut rows: Vec<PgEnum> = probe_list(store, index::ENUM_TYPE, &[Datum::Oid(type_oid)])?;
             rows.sort_by(|a, b| a.enumsortorder.total_cmp(&b.enumsortorder));
+            let kept =
+                probe_list::<PgSeclabel>(store, index::SECLABEL_OBJECT, &enum_positions::key(type_oid))?;
+            for member in enum_positions::from_rows(&kept)? {
+                if let Some(row) = rows.iter_mut().find(|row| row.oid == member.oid) {
+                    row.enumsortorder = member.sort;
+                }
+            }
             Ok(Some(rows.into_iter().map(Arc::new).collect::<Vec<_>>()))
         })?;
         Ok(found.expect("a list is never absent"))

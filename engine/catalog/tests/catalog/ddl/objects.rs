@@ -113,17 +113,11 @@ fn enum_labels_find_their_places() {
     ddl.add_enum_label(made.e, "z", NewEnumLabel::Last).unwrap();
     ddl.add_enum_label(made.e, "w", NewEnumLabel::Before("x")).unwrap();
     assert_eq!(labels(), ["w", "x", "y", "z"]);
-    for n in 0..20 {
+    for n in 0..60 {
         ddl.add_enum_label(made.e, &format!("x{n}"), NewEnumLabel::After("x")).unwrap();
         assert_eq!(labels()[1..3], ["x".to_string(), format!("x{n}")]);
     }
-    assert_eq!(labels().len(), 24);
-    // Halving the distance each time, there is no number left in the end. Rows hold the numbers, so none is moved.
-    let mut more = 20..60;
-    let refused =
-        more.find_map(|n| ddl.add_enum_label(made.e, &format!("x{n}"), NewEnumLabel::After("x")).err());
-    let message = refused.expect("a float has an end").message().to_string();
-    assert_eq!(message, "a label between two that have no number between them is not supported yet");
+    assert_eq!(labels().len(), 64);
     fails(ddl.add_enum_label(made.e, "x", NewEnumLabel::Last), "enum label \"x\" already exists");
     fails(
         ddl.add_enum_label(made.e, "n", NewEnumLabel::After("nil")),

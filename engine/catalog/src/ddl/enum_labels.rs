@@ -1,0 +1,143 @@
+//! The labels of enums.
+
+use super::{Ddl, NewEnumLabel};
+use crate::enum_positions::{self, number_between, pairs_between};
+use crate::index_oids as index;
+use crate::rows::{PgEnum, PgSeclabel};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, EnumValue, Oid};
+use redoubt_version::is_built_in;
+
+impl Ddl<'_> {
+    pub(super) fn insert_label(&self, type_oid: Oid, oid: Oid, label: &str, position: f32) -> PgResult<()> {
+        if label.len() > super::MAX_NAME_BYTES {
+            return Err(PgError::new(code::INVALID_NAME, format!("invalid enum label \"{label}\""))
+                .detail(format!("Labels must be {} bytes or less.", super::MAX_NAME_BYTES)));
+        }
+        self.insert(&PgEnum { oid, enumtypid: type_oid, enumsortorder: position, enumlabel: label.into() })?;
+        Ok(())
+    }
+
+    /// Adds a label to an enum type.
+    ///
+    /// # Errors
+    /// `42710` when it is there already, `22023` when the neighbour is not, `54000` when there is no room for it.
+    pub fn add_enum_label(&self, type_oid: Oid, label: &str, place: NewEnumLabel<'_>) -> PgResult<()> {
+        let members = self.view().enum_members(type_oid)?;
+        if members.iter().any(|member| &*member.enumlabel == label) {
+            return Err(PgError::new(
+                code::DUPLICATE_OBJECT,
+                format!("enum label \"{label}\" already exists"),
+            ));
+        }
+        let find = |neighbour: &str| {
+            let at = members.iter().position(|member| &*member.enumlabel == neighbour);
+            at.ok_or_else(|| {
+                PgError::new(
+                    code::INVALID_PARAMETER_VALUE,
+                    format!("\"{neighbour}\" is not an existing enum label"),
+                )
+            })
+        };
+        // The new label goes before the member at this index.
+        let at = match place {
+            NewEnumLabel::Last => members.len(),
+            NewEnumLabel::Before(neighbour) => find(neighbour)?,
+            NewEnumLabel::After(neighbour) => find(neighbour)? + 1,
+        };
+        let values = members.iter().map(|row| EnumValue { oid: row.oid, sort: row.enumsortorder });
+        self.insert_label_at(type_oid, label, &Vec::from_iter(values), at)
+    }
+
+    fn insert_label_at(&self, type_oid: Oid, label: &str, values: &[EnumValue], at: usize) -> PgResult<()> {
+        let (view, key) = (self.view(), enum_positions::key(type_oid));
+        let mut rows: Vec<PgEnum> = view.probe(index::ENUM_TYPE, &[Datum::Oid(type_oid)])?;
+        rows.sort_by(|a, b| a.enumsortorder.total_cmp(&b.enumsortorder));
+        let number = number_between(neighbours(&rows, at).map(|row| Some(row?.enumsortorder)));
+        let mut kept = enum_positions::from_rows(&view.probe::<PgSeclabel>(index::SECLABEL_OBJECT, &key)?)?;
+        if number.is_none() && kept.is_empty() {
+            kept = values.to_vec();
+            kept.sort_by_key(|member| member.oid);
+        }
+        let value = self.value_between(neighbours(values, at).map(|member| member.copied()), &kept)?;
+        if !kept.is_empty() {
+            // The change of `pg_enum` that follows invalidates what is cached of this row.
+            kept.push(value);
+            self.remove_all::<PgSeclabel>(index::SECLABEL_OBJECT, &key)?;
+            self.insert(&enum_positions::to_row(type_oid, &kept))?;
+        }
+        if number.is_none() {
+            self.renumber_labels(&rows)?;
+        }
+        self.insert_label(type_oid, value.oid, label, number.unwrap_or(at as f32 + 0.5))
+    }
+
+    /// Renames a label of an enum type.
+    ///
+    /// # Errors
+    /// `22023` when it is not there, `42710` when the new one is.
+    pub fn rename_enum_label(&self, type_oid: Oid, from: &str, to: &str) -> PgResult<()> {
+        let rows = self.find::<PgEnum>(index::ENUM_TYPE, &[Datum::Oid(type_oid)])?;
+        let Some((id, row)) = rows.iter().find(|(_, row)| &*row.enumlabel == from) else {
+            return Err(PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                format!("\"{from}\" is not an existing enum label"),
+            ));
+        };
+        if rows.iter().any(|(_, row)| &*row.enumlabel == to) {
+            return Err(PgError::new(code::DUPLICATE_OBJECT, format!("enum label \"{to}\" already exists")));
+        }
+        self.update(*id, row, &PgEnum { enumlabel: to.into(), ..row.clone() })
+    }
+
+    /// The counter may come to an OID that [`Ddl::value_between`] has chosen.
+    pub(super) fn allocate_label_oid(&self) -> PgResult<Oid> {
+        loop {
+            let oid = self.allocate_oid()?;
+            if self.is_free_label_oid(oid)? {
+                return Ok(oid);
+            }
+        }
+    }
+
+    fn is_free_label_oid(&self, oid: Oid) -> PgResult<bool> {
+        Ok(self.find::<PgEnum>(index::ENUM_OID, &[Datum::Oid(oid)])?.is_empty())
+    }
+
+    /// The value of a new label. `earlier` are those of the others, the oldest first.
+    fn value_between(
+        &self,
+        neighbours: [Option<EnumValue>; 2],
+        earlier: &[EnumValue],
+    ) -> PgResult<EnumValue> {
+        if let Some(sort) = number_between(neighbours.map(|member| Some(member?.sort))) {
+            return Ok(EnumValue { oid: self.allocate_label_oid()?, sort });
+        }
+        let turn = |oid: Oid| earlier.iter().position(|member| member.oid == oid);
+        if let [Some(low), Some(high)] = neighbours {
+            for pair in pairs_between(low, high, turn(low.oid) > turn(high.oid)) {
+                if !is_built_in(pair.oid) && turn(pair.oid).is_none() && self.is_free_label_oid(pair.oid)? {
+                    return Ok(pair);
+                }
+            }
+        }
+        Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "too many enum labels were added at this place")
+            .hint("Create a type with all the labels, and change the columns to it."))
+    }
+
+    /// Gives labels, which are in order, the numbers from 1.
+    fn renumber_labels(&self, rows: &[PgEnum]) -> PgResult<()> {
+        let numbered = || rows.iter().enumerate().map(|(at, row)| (row, at as f32 + 1.0));
+        // In this order no two have the same number at any time.
+        let falling = numbered().filter(|(row, number)| *number < row.enumsortorder);
+        let rising = numbered().rev().filter(|(row, number)| *number > row.enumsortorder);
+        falling.chain(rising).try_for_each(|(row, number)| {
+            self.change::<PgEnum>(index::ENUM_OID, row.oid, |row| row.enumsortorder = number)
+        })
+    }
+}
+
+/// The items on both sides of a new one that goes before index `at`.
+fn neighbours<T>(items: &[T], at: usize) -> [Option<&T>; 2] {
+    [at.checked_sub(1).and_then(|before| items.get(before)), items.get(at)]
+}
