@@ -1,4 +1,6 @@
-//! Trigger functions that PostgreSQL has in libraries: `autoinc`, `lo_manage` and `moddatetime`, and those of its suite's `regress`.
+//! Trigger functions that PostgreSQL has in libraries: `autoinc`, `lo_manage`, `moddatetime`, and those of `refint` and of its suite's `regress`.
+
+mod refint;
 
 use super::builtin_triggers::misuse;
 use crate::caller::Caller;
@@ -12,6 +14,8 @@ type Function = fn(&Fired<'_, '_>, RecordValue) -> PgResult<Datum>;
 
 const FUNCTIONS: &[(&str, Function)] = &[
     ("autoinc", number_row),
+    ("check_foreign_key", refint::act_on_references),
+    ("check_primary_key", refint::check_reference),
     ("lo_manage", unlink_replaced),
     ("moddatetime", stamp_row),
     ("trigger_return_old", |fired, row| {

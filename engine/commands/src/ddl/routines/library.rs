@@ -19,6 +19,7 @@ const WITH_FUNCTIONS: &[&str] = &[
     "pgrowlocks",
     "pgstattuple",
     "plpgsql",
+    "refint",
     "regress",
     "sslinfo",
     "tablefunc",
@@ -63,8 +64,9 @@ pub(crate) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol
     Ok(())
 }
 
+/// Whether an extension's script can name a library. `refint` is not offered, since its cascade differs from PostgreSQL's.
 pub(crate) fn has_functions(library: &str) -> bool {
-    check_built_in(library, WITH_FUNCTIONS).is_ok()
+    check_built_in(library, WITH_FUNCTIONS).is_ok() && check_built_in(library, &["refint"]).is_err()
 }
 
 fn check_built_in(library: &str, known: &[&str]) -> PgResult<()> {

@@ -1,0 +1,127 @@
+//! `refint`: references between tables that triggers keep. The other tables and their columns are given as SQL text.
+
+use super::Fired;
+use crate::routine::deeper;
+use redoubt_analyze::equal::same_datum;
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Execution;
+use redoubt_functions::{Datum, Oid, RecordValue};
+use redoubt_statement::run::Bound;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// `check_primary_key(column, ..., table, column, ...)`: the row's key is in the table, or has a NULL.
+pub(super) fn check_reference(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
+    let arguments = fired.occasion.trigger.arguments();
+    if arguments.len() < 3 || arguments.len().is_multiple_of(2) || fired.occasion.new.is_null() {
+        return Err(fired.wrong("a new row, its columns, a table and as many of its columns were expected"));
+    }
+    let (own, other) = arguments.split_at(arguments.len() / 2);
+    let (key, table) = (Key::of(fired, &row, own)?, &other[0]);
+    if !key.has_null() && key.run(fired, &format!("select 1 from {table}"), &other[1..])? == 0 {
+        let name = &fired.occasion.trigger.tgname;
+        return Err(PgError::new(code::TRIGGERED_ACTION_EXCEPTION, "tuple references non-existent key")
+            .detail(format!("Trigger \"{name}\" found tuple referencing non-existent key in \"{table}\".")));
+    }
+    Ok(Datum::Record(row.into()))
+}
+
+/// `check_foreign_key(tables, action, column, ..., table, column, ..., ...)`: when a key goes or changes, the rows that
+/// refer to it forbid that (`restrict`), are deleted (`cascade`), or lose their reference (`setnull`).
+pub(super) fn act_on_references(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
+    let (arguments, name) = (fired.occasion.trigger.arguments(), &fired.occasion.trigger.tgname);
+    let misfit = || fired.wrong("an old row, a number of tables, an action and their keys were expected");
+    let ([tables, action, keys @ ..], Datum::Record(old)) = (&arguments[..], &fired.occasion.old) else {
+        return Err(misfit());
+    };
+    let tables = usize::from(tables.parse::<u16>().map_err(|_| misfit())?);
+    let width = keys.len().saturating_sub(tables) / (tables + 1);
+    if tables == 0 || width == 0 || keys.len() != width + tables * (width + 1) {
+        return Err(misfit());
+    }
+    let (own, others) = keys.split_at(width);
+    let (key, new_key) = (Key::of(fired, old, own)?, Key::of(fired, &row, own)?);
+    let stays = !fired.occasion.new.is_null()
+        && (0..width).all(|at| same_datum(key.types[at], &key.values[at], &new_key.values[at]));
+    if stays || key.has_null() {
+        return Ok(Datum::Record(row.into()));
+    }
+    for (table, columns) in others.chunks(width + 1).filter_map(<[String]>::split_first) {
+        let (command, outcome) = match action.to_ascii_lowercase().as_str() {
+            "restrict" => (format!("select 1 from {table}"), None),
+            "cascade" => (format!("delete from {table}"), Some("deleted")),
+            "setnull" => {
+                (format!("update {table} set {} = null", columns.join(" = null, ")), Some("set to null"))
+            }
+            _ => return Err(fired.wrong(&format!("invalid action {action}"))),
+        };
+        let count = key.run(fired, &command, columns)?;
+        if let Some(outcome) = outcome {
+            let message = format!("{name}: {count} tuple(s) of {table} are {outcome}");
+            fired.caller.tx.note(code::SUCCESSFUL_COMPLETION, message);
+        } else if count > 0 {
+            let message = format!("\"{name}\": tuple is referenced in \"{table}\"");
+            return Err(PgError::new(code::TRIGGERED_ACTION_EXCEPTION, message));
+        }
+    }
+    Ok(Datum::Record(row.into()))
+}
+
+/// Some columns of a trigger's row.
+struct Key {
+    types: Vec<Oid>,
+    values: Vec<Datum>,
+}
+
+impl Key {
+    fn of(fired: &Fired<'_, '_>, row: &RecordValue, columns: &[String]) -> PgResult<Key> {
+        let (table, mut key) = (fired.occasion.table, Key { types: Vec::new(), values: Vec::new() });
+        for name in columns {
+            let Some(at) = table.desc.position(name) else {
+                let message = format!("there is no attribute \"{name}\" in relation \"{}\"", table.name);
+                return Err(PgError::new(code::UNDEFINED_COLUMN, message));
+            };
+            key.types.push(table.desc.attrs[at].type_oid);
+            key.values.push(row.fields[at].clone());
+        }
+        Ok(key)
+    }
+
+    fn has_null(&self) -> bool {
+        self.values.iter().any(Datum::is_null)
+    }
+
+    /// Runs a command on the rows that have the key in `columns`, and counts them. A query stops at the first.
+    fn run(&self, fired: &Fired<'_, '_>, command: &str, columns: &[String]) -> PgResult<u64> {
+        let tests = columns.iter().zip(1..).map(|(column, number)| format!("{column} = ${number} "));
+        let (tx, text) = (fired.caller.tx, format!("{command} where {}", Vec::from_iter(tests).join("and ")));
+        let function = fired.scope.catalog().row_by_oid(fired.occasion.trigger.tgfoid)?;
+        deeper(tx, &function, || self.execute(tx, &text)).map_err(|error| match error.fields().position {
+            Some(_) => error.in_internal_query(&text),
+            None => error.context(format!("SQL statement \"{text}\"")),
+        })
+    }
+
+    fn execute(&self, tx: Transaction<'_>, text: &str) -> PgResult<u64> {
+        let statements = redoubt_sql::parse(text)?;
+        let dml = statements.first().filter(|_| statements.len() == 1).and_then(|only| only.kind.as_dml());
+        let dml = dml.ok_or_else(|| PgError::new(code::SYNTAX_ERROR, "invalid name of a table or column"))?;
+        tx.txn().advance_command()?;
+        let look = || StatementScope::current(tx);
+        let planned = tx.plan_locked(look, |scope| {
+            let (env, params) = (scope.env(), Params::fixed(self.types.clone()));
+            let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+            let (query, params) = analyze_statement(&dml, context)?;
+            tx.plan_by_rows(scope, query, &params)
+        })?;
+        let _query = tx.begin_inner_query(&planned.plan);
+        let mut audit =
+            tx.audit_plan(&planned.plan, Some(text), Bound::numbered(&planned.param_types, &self.values))?;
+        let mut execution = Execution::new(planned.plan.clone(), &self.values);
+        let has_row = look()?.with_executor(|context| execution.next(context))?;
+        let count = if has_row { 1 } else { execution.processed() };
+        audit.finish(count);
+        Ok(count)
+    }
+}
