@@ -6,6 +6,8 @@ use redoubt_functions::Oid;
 /// OIDs of `RI_FKey_check_ins` and `RI_FKey_check_upd`.
 pub(crate) const CHECK_INSERT: Oid = 1644;
 pub(crate) const CHECK_UPDATE: Oid = 1645;
+/// That of `unique_key_recheck`.
+pub(crate) const RECHECK_KEY: Oid = 1250;
 
 /// What a trigger fires for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +89,7 @@ impl PgTrigger {
         self.is_for(event) && self.is_row() && self.timing() == TriggerTiming::Before
     }
 
-    /// Whether it fires in some sessions, and is not one of those that foreign keys are made of.
+    /// Whether it fires in some sessions, and is not one of those that constraints are made of.
     pub fn fires(&self) -> bool {
         !self.tgisinternal && self.tgenabled != 'D'
     }
@@ -99,7 +101,12 @@ impl PgTrigger {
 
     /// Whether it is a foreign key's, on the referenced table.
     pub fn acts_for_foreign_key(&self) -> bool {
-        self.tgisinternal && !self.checks_foreign_key()
+        self.tgisinternal && !self.checks_foreign_key() && !self.rechecks_key()
+    }
+
+    /// Whether it is a deferrable unique or exclusion constraint's. It fires only for rows that have met a rival.
+    pub fn rechecks_key(&self) -> bool {
+        self.tgisinternal && self.tgfoid == RECHECK_KEY
     }
 
     /// `tgargs` as texts.

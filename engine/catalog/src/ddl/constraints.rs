@@ -90,7 +90,8 @@ impl Ddl<'_> {
     pub fn create_constraint(&self, new: &NewConstraint) -> PgResult<Oid> {
         self.check_constraint_name(new.relation, new.domain, &new.name)?;
         let oid = self.allocate_oid()?;
-        self.insert(&constraint_row(new, oid))?;
+        let row = constraint_row(new, oid);
+        self.insert(&row)?;
         let address = ObjectAddress::new(class::CONSTRAINT, oid);
         if new.relation != 0 {
             let mut columns: Vec<ObjectAddress> =
@@ -105,6 +106,7 @@ impl Ddl<'_> {
         if new.kind == 'c' && new.relation != 0 {
             self.change_relation(new.relation, |row| row.relchecks += 1)?;
         }
+        self.add_recheck_trigger(&row)?;
         Ok(oid)
     }
 
@@ -154,12 +156,13 @@ impl Ddl<'_> {
         Ok(self.find(index::CONSTRAINT_CONRELID, &key)?.pop().map(|(_, row)| row))
     }
 
-    /// Names the index that enforces a constraint.
+    /// Names the index that enforces a new constraint.
     ///
     /// # Errors
     /// `XX000` when there is no such constraint; those of writing pages.
     pub fn set_constraint_index(&self, constraint: Oid, index: Oid) -> PgResult<()> {
-        self.change_constraint(constraint, |row| row.conindid = index)
+        self.change_constraint(constraint, |row| row.conindid = index)?;
+        self.add_recheck_trigger(&self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?.1)
     }
 
     /// Changes a constraint's row.

@@ -3,7 +3,7 @@
 use super::{Behavior, Ddl, DependencyKind, ObjectAddress, class};
 use crate::index_oids as index;
 use crate::rows::{PgConstraint, PgTrigger};
-use crate::trigger::{CHECK_INSERT, CHECK_UPDATE};
+use crate::trigger::{CHECK_INSERT, CHECK_UPDATE, RECHECK_KEY};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
@@ -163,18 +163,30 @@ impl Ddl<'_> {
         let deferrable = action == 'a' && row.condeferrable;
         let trigger = trigger_row(row, function, event, deferrable);
         let trigger = PgTrigger { tgrelid: row.confrelid, tgconstrrelid: row.conrelid, ..trigger };
-        self.add_constraint_trigger(row.oid, trigger, 'a')
+        self.add_constraint_trigger(row.oid, trigger, "RI_ConstraintTrigger_a")
     }
 
     fn add_check_trigger(&self, row: &PgConstraint, function: Oid, event: i16) -> PgResult<()> {
         let trigger = trigger_row(row, function, event, row.condeferrable);
         let trigger = PgTrigger { tgrelid: row.conrelid, tgconstrrelid: row.confrelid, ..trigger };
-        self.add_constraint_trigger(row.oid, trigger, 'c')
+        self.add_constraint_trigger(row.oid, trigger, "RI_ConstraintTrigger_c")
     }
 
-    fn add_constraint_trigger(&self, constraint: Oid, trigger: PgTrigger, letter: char) -> PgResult<()> {
+    /// Adds the trigger of a unique or exclusion constraint, if it is deferrable and has its index.
+    pub(super) fn add_recheck_trigger(&self, row: &PgConstraint) -> PgResult<()> {
+        if !row.condeferrable || row.conindid == 0 || !matches!(row.contype, 'p' | 'u' | 'x') {
+            return Ok(());
+        }
+        let trigger =
+            PgTrigger { tgrelid: row.conrelid, ..trigger_row(row, RECHECK_KEY, INSERT | UPDATE, true) };
+        let prefix = if row.contype == 'p' { "PK_ConstraintTrigger" } else { "Unique_ConstraintTrigger" };
+        self.add_constraint_trigger(row.oid, trigger, prefix)?;
+        self.change_relation(row.conrelid, |class| class.relhastriggers = true)
+    }
+
+    fn add_constraint_trigger(&self, constraint: Oid, trigger: PgTrigger, prefix: &str) -> PgResult<()> {
         let oid = self.allocate_oid()?;
-        let name = format!("RI_ConstraintTrigger_{letter}_{oid}");
+        let name = format!("{prefix}_{oid}");
         self.insert(&PgTrigger { oid, tgname: name.into(), ..trigger })?;
         self.record_dependency(
             ObjectAddress::new(class::TRIGGER, oid),

@@ -45,7 +45,7 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) 
         storage.relations.log_change(node.rules.relid, old.as_deref(), new.as_deref())?;
     }
     for trigger in &node.rules.relation.triggers {
-        if !trigger.is_for(event) || !storage.relations.is_enabled(trigger) {
+        if !trigger.is_for(event) || trigger.rechecks_key() || !storage.relations.is_enabled(trigger) {
             continue;
         }
         let key = key_of(&node.rules, trigger);

@@ -2,7 +2,7 @@
 
 use crate::cursor::Cursor;
 use crate::tree::*;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
@@ -20,12 +20,10 @@ impl Cursor<'_> {
         };
         let mut events: Vec<TriggerEvent> = Vec::new();
         loop {
-            let at = self.pos();
             let event = self.trigger_event()?;
             let same = |known: &TriggerEvent| std::mem::discriminant(known) == std::mem::discriminant(&event);
             if events.iter().any(same) {
-                let message = "duplicate trigger events specified";
-                return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(at)));
+                return Err(self.error_near("duplicate trigger events specified"));
             }
             events.push(event);
             if !self.eat("or") {

@@ -230,7 +230,8 @@ pub(crate) fn enable_triggers(
     for trigger in &table.triggers {
         let wanted = match target {
             TriggerTarget::Named(name) => *trigger.tgname == *name.name,
-            TriggerTarget::All => true,
+            // An owner could do this before deferrable keys had triggers. They stay as they are.
+            TriggerTarget::All => !trigger.rechecks_key() || tx.facts.superuser(),
             TriggerTarget::User => !trigger.tgisinternal,
         };
         if !wanted {

@@ -184,6 +184,12 @@ impl ModifyTableState {
         let mut queue = RowQueue::for_row(heap, x.ctx.storage.txn, tid, mode);
         match heap.lock_in_queue(&mut queue, LockWait::Block, &mut target.locked)? {
             TmResult::Ok => Ok(None),
+            // PostgreSQL has one word for both events here.
+            TmResult::SelfModified { cmax }
+                if node.operation == CommandType::Delete && cmax != x.ctx.storage.txn.command() =>
+            {
+                Err(already_modified("updated"))
+            }
             other => self.after_failure(x, node, heap, queue, other).map(Some),
         }
     }
@@ -386,11 +392,15 @@ pub(super) fn self_modified(node: &ModifyTable, cmax: CommandId, command: Comman
         CommandType::Merge => "updated or deleted",
         _ => "updated",
     };
-    Err(PgError::new(
+    Err(already_modified(what))
+}
+
+fn already_modified(what: &str) -> PgError {
+    PgError::new(
         code::TRIGGERED_DATA_CHANGE_VIOLATION,
         format!("tuple to be {what} was already modified by an operation triggered by the current command"),
     )
-    .hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows."))
+    .hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
 }
 
 /// `40001`.

@@ -113,8 +113,7 @@ impl Feed {
         let mut target = Target::open(&x, node)?;
         target.gin_batch = GinBatch::of(node, &target);
         // A trigger's queries tell rows apart by their commands, and a foreign key's check by their transaction.
-        let freezes = self.freezes
-            && node.rules.relation.triggers.iter().all(|trigger| !trigger.is_for(TriggerEvent::Insert));
+        let freezes = self.freezes && !has_insert_trigger(node);
         let mut batch =
             Batch { freezes, appends: is_new_storage(&x, &target.table.table.heap), ..Batch::default() };
         let mut params = Vec::new();
@@ -325,9 +324,7 @@ impl Batch {
                     }
                 }
             }
-            if x.ctx.storage.txn.logs_changes()
-                || node.rules.relation.triggers.iter().any(|trigger| trigger.is_for(TriggerEvent::Insert))
-            {
+            if x.ctx.storage.txn.logs_changes() || has_insert_trigger(node) {
                 load(x, node, target, &self.tuples[row])?;
                 row_changed(x, node, Change::Inserted(self.tids[row]))?;
             }
@@ -416,4 +413,13 @@ fn run_singly<'a>(
     source.all_stored();
     x.run_events()?;
     Ok(x.processed)
+}
+
+/// Whether a user's trigger or a foreign key looks at the new rows.
+fn has_insert_trigger(node: &ModifyTable) -> bool {
+    node.rules
+        .relation
+        .triggers
+        .iter()
+        .any(|trigger| trigger.is_for(TriggerEvent::Insert) && !trigger.rechecks_key())
 }

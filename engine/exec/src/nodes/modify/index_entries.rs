@@ -119,8 +119,11 @@ pub(super) fn check_later(
     index: &IndexMaintenance,
     tid: Tid,
 ) -> PgResult<()> {
-    // Replicated changes come row by row, and the origin has checked their outcome.
-    if x.ctx.storage.relations.is_replica() {
+    // Replicated changes come row by row, and the origin has checked their outcome. A constraint from an
+    // earlier release has no trigger.
+    let (relations, mut triggers) = (&x.ctx.storage.relations, node.rules.relation.triggers.iter());
+    let trigger = triggers.find(|trigger| trigger.rechecks_key() && trigger.tgconstrindid == index.index.oid);
+    if trigger.map_or_else(|| relations.is_replica(), |trigger| !relations.is_enabled(trigger)) {
         return Ok(());
     }
     let (source, new) = (Source::Index(index.index.oid), Some(values(x, index)));
