@@ -14,6 +14,8 @@ use redoubt_access::{
     BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, LongKey, Nearest,
     RowChain, RowVersions, Tid, TupleRef, deform, gist_position,
 };
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{properties, visit};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, code};
@@ -183,6 +185,7 @@ pub(crate) fn with_sorted_keys<R>(
     scope.check_may_compute(&index_facts.predicate)?;
     let mut maker = KeyMaker::new(index_facts.clone(), relation, &planner)?;
     let ctx = ExecContext { env: &env, storage: &storage };
+    maker.settle_predicate(scope)?;
     let (mut pairs, workers) =
         (ExternalSort::new(&storage.work, memory_for(scope.tx)), workers_for(scope.tx));
     if fill.is_some() {
@@ -426,6 +429,18 @@ impl KeyMaker {
         let read_columns = if evaluator.is_some() || predicate.is_some() { table.desc.len() } else { last };
         let desc = table.desc.clone();
         Ok(KeyMaker { table: table.oid, index, desc, read_columns, predicate, evaluator, row: Vec::new() })
+    }
+
+    /// A predicate that reads no column is computed before the first row, as in PostgreSQL, and not again if it holds.
+    fn settle_predicate(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
+        if let Some(predicate) = &self.index.predicate
+            && properties::is_immutable(predicate)
+            && !visit::any(predicate, &mut |node, _| matches!(node, Expr::Var(_)))
+            && matches!(crate::ddl::tables::rewrite::evaluate(scope, predicate)?, Datum::Bool(true))
+        {
+            self.predicate = None;
+        }
+        Ok(())
     }
 
     /// Makes the key of a row, and says whether a column of it is NULL; `None` if the index leaves the row out.
