@@ -38,6 +38,7 @@ pub const REWRITE: &str = "table_rewrite";
 pub(super) enum Reason {
     NewColumn = 2,
     ColumnType = 4,
+    AccessMethod = 8,
 }
 
 /// What CREATE, ALTER and DROP fire event triggers for, by catalog.

@@ -1,7 +1,10 @@
 //! Access methods of users' making: other names for the heap and for GiST.
 
+use crate::ddl::event_trigger::{Reason, before_rewrite};
 use crate::ddl::objects::named_object::{check_superuser, is_free, row_named};
 use crate::ddl::routines::handler::{self, find_function};
+use crate::ddl::tables::alter_table::current;
+use crate::ddl::tables::rewrite::{Versions, rebuild_indexes, rewrite_rows};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::rows::PgAm;
@@ -55,14 +58,19 @@ pub(crate) fn for_table(scope: &StatementScope<'_>, said: Option<&Ident>) -> PgR
     ))
 }
 
-/// SET ACCESS METHOD. All methods of tables are the heap, so the rows stay where they are.
+/// SET ACCESS METHOD. Another method gets new storage, as in PostgreSQL.
 pub(crate) fn set(tx: Transaction<'_>, table: Oid, name: Option<&Ident>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let (ddl, method, address) = (
-        Ddl::new(scope.store(), &scope.path),
-        for_kind(&scope, scope.relation(table)?.kind, name, None)?,
-        ObjectAddress::relation(table),
-    );
+    let relation = scope.relation(table)?;
+    let method = for_kind(&scope, relation.kind, name, None)?;
+    drop(scope);
+    if relation.has_storage() && relation.class.relam != method {
+        before_rewrite(tx, &relation, Reason::AccessMethod)?;
+        rewrite_rows(tx, table, [&current(tx, table)?.desc; 2], Versions::All, |_| Ok(()))?;
+        rebuild_indexes(tx, table)?;
+    }
+    let scope = StatementScope::current(tx)?;
+    let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::relation(table));
     ddl.forget_dependencies(address, None, Some(class::ACCESS_METHOD))?;
     ddl.record_dependency(address, ObjectAddress::new(class::ACCESS_METHOD, method), DependencyKind::Normal)?;
     ddl.change_relation(table, |row| row.relam = method)
