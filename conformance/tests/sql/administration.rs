@@ -218,9 +218,3 @@ fn settings_about_the_machine_take_a_privilege_to_read() {
         assert_eq!(["plain", "monitor"].map(listed), ["0", "1"], "{name}");
     }
 }
-
-#[test]
-fn the_refusal_to_move_a_database_names_the_clause() {
-    let server = start("moved-database", &[]);
-    refused(&server, "ALTER DATABASE template1 SET TABLESPACE pg_default", "SET TABLESPACE is not supported");
-}

@@ -36,7 +36,8 @@ impl Analyzer<'_> {
         name: &ast::RelationName,
         perms: Perms,
     ) -> PgResult<(Arc<Relation>, NsItem)> {
-        let relation = self.open_relation(&name.name)?;
+        let relation =
+            self.open_relation(&name.name).map_err(|error| self.missing_target(&name.name, error))?;
         let cannot = |what: &str| {
             let message = format!("cannot change {what} \"{}\"", relation.name);
             Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
@@ -51,6 +52,17 @@ impl Analyzer<'_> {
         self.level().rtable[item.rt].only = !name.inherit;
         self.level().scope.target = Some(item.rt);
         Ok((relation, item))
+    }
+
+    /// The error for a target that cannot be opened: it may be a trigger's transition table.
+    fn missing_target(&self, name: &ast::ObjectName, error: PgError) -> PgError {
+        let ([name], Some(variables)) = (&name.parts[..], self.params.names()) else { return error };
+        if error.code() != code::UNDEFINED_TABLE || variables.tables.iter().all(|table| table.0 != name.name)
+        {
+            return error;
+        }
+        let message = format!("relation \"{}\" cannot be the target of a modifying statement", name.name);
+        PgError::new(code::FEATURE_NOT_SUPPORTED, message)
     }
 
     /// The column of this name, which must be one that can be assigned to.

@@ -58,7 +58,7 @@ impl Params {
     }
 
     /// Their names, if they have any.
-    pub(crate) fn names(&self) -> Option<Arc<VariableNames>> {
+    pub fn names(&self) -> Option<Arc<VariableNames>> {
         self.names.clone()
     }
 

@@ -27,7 +27,7 @@ pub use data_types::domain::{alter_domain, create_domain};
 pub use data_types::type_definition::{alter_enum, alter_type_owner, create_type, move_type, rename_in_type};
 pub use databases::database::{OtherSessions, database_lock};
 pub use databases::database::{
-    alter_database, alter_database_owner, create_database, drop_database, rename_database,
+    alter_database, alter_database_owner, create_database, drop_database, move_database, rename_database,
 };
 pub use databases::database_settings::{UNFINISHED_IMPORT, alter_database_set, alter_role_set};
 pub use databases::schema::create_schema;

@@ -166,6 +166,7 @@ fn compiled(
         row: Some(row),
         arguments: &shape.arguments,
         result: shape.result,
+        begins: None,
     };
     let compiled = compile(&scope, &source).map_err(|error| match error.fields().position {
         Some(_) => error.in_internal_query(&*row.prosrc),
@@ -176,11 +177,12 @@ fn compiled(
     Ok(function)
 }
 
-/// Whether a function's body can be compiled (`plpgsql_validator`).
+/// Whether a function's body can be compiled (`plpgsql_validator`). Warnings point into the client's statement if
+/// the body `begins` there.
 ///
 /// # Errors
 /// PostgreSQL's, with positions in the body.
-pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> {
+pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc, begins: Option<usize>) -> PgResult<()> {
     let catalog = scope.catalog();
     let shown = |oid| catalog.format_type(oid, None, &scope.path);
     let invalid = |message| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -205,6 +207,7 @@ pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<
         row: Some(&row),
         arguments: &arguments,
         result: stand_in(row.prorettype),
+        begins,
     };
     compile(scope, &source).map(drop)
 }
@@ -221,6 +224,7 @@ pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResu
         row: None,
         arguments: &[],
         result: types::VOID,
+        begins: None,
     };
     let function = Arc::new(compile(&scope, &source)?);
     drop(scope);

@@ -58,7 +58,7 @@ impl Session {
         if memchr::memchr2(b'\\', b'&', text.as_bytes()).is_none() {
             return Ok(Cow::Borrowed(text));
         }
-        self.tx().backslashes().standardize(text, |warning| {
+        self.tx().backslashes().standardize(text, |warning, _| {
             if self.settings.bool(Parameter::EscapeStringWarning) {
                 self.notice_in(&warning, text);
             }

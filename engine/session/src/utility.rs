@@ -316,8 +316,8 @@ impl Session {
             UtilityStatement::Lock { relations, mode, nowait } => {
                 table_locks::lock_named_tables(self.tx(), relations, *mode, *nowait)?
             }
-            UtilityStatement::AlterDatabaseTablespace { .. } => {
-                return Err(PgError::unsupported("ALTER DATABASE ... SET TABLESPACE"));
+            UtilityStatement::AlterDatabaseTablespace { name, tablespace } => {
+                ddl::move_database(self.tx(), self, name, tablespace)?;
             }
             UtilityStatement::NotYet { what } => return Err(PgError::unsupported(what)),
             other => return Err(PgError::unsupported(other.tag())),

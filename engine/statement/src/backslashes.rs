@@ -20,7 +20,7 @@ impl Transaction<'_> {
 
     /// The standard form of SQL that a routine contains or makes.
     pub fn standard_source(self, text: &str, escape_everywhere: bool) -> PgResult<Cow<'_, str>> {
-        Backslashes { escape_everywhere, may_quote: true }.standardize(text, |warning| {
+        Backslashes { escape_everywhere, may_quote: true }.standardize(text, |warning, _| {
             if self.settings.bool(Parameter::EscapeStringWarning) {
                 self.notice(warning.in_internal_query(text));
             }

@@ -4,7 +4,7 @@
 use crate::scope::StatementScope;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
-use redoubt_catalog::rows::{CatalogRow, PgCast, PgClass, PgEnum, PgIndex, PgTrigger};
+use redoubt_catalog::rows::{CatalogRow, PgCast, PgClass, PgDatabase, PgEnum, PgIndex, PgTrigger};
 use redoubt_catalog::{Relation, SystemCatalog, WriteStore};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -15,7 +15,7 @@ const UPDATABLE: &[(&str, &[&str])] = &[
     ("pg_cast", &["castcontext"]),
     ("pg_class", &["relpages", "reltuples", "relallvisible"]),
     ("pg_constraint", &["convalidated"]),
-    ("pg_database", &["datistemplate", "datallowconn", "datconnlimit"]),
+    ("pg_database", &["datistemplate", "datallowconn", "datconnlimit", "datacl"]),
     ("pg_enum", &["enumlabel", "enumsortorder"]),
     ("pg_extension", &["extrelocatable"]),
     ("pg_index", &["indisvalid", "indisready"]),
@@ -56,6 +56,7 @@ impl StatementScope<'_> {
     fn is_valid_update(&self, catalog: &SystemCatalog, old: &[Datum], new: &[Datum]) -> PgResult<bool> {
         Ok(match catalog.name {
             "pg_cast" => "eai".contains(PgCast::from_datums(new)?.castcontext),
+            "pg_database" => PgDatabase::from_datums(new).is_ok(),
             "pg_trigger" => "ODRA".contains(PgTrigger::from_datums(new)?.tgenabled),
             "pg_class" => PgClass::from_datums(new)
                 .map(|row| row.reltuples.is_finite() && row.relpages >= -1 && row.relallvisible >= 0)?,
@@ -72,6 +73,9 @@ impl StatementScope<'_> {
                 let (old, new) = (PgEnum::from_datums(old)?, PgEnum::from_datums(new)?);
                 if old.enumsortorder.to_bits() != new.enumsortorder.to_bits() {
                     self.check_unused(ObjectAddress::type_(new.enumtypid))?;
+                    if self.catalog().is_renumbered_enum(new.enumtypid)? {
+                        return Err(PgError::unsupported("reordering the labels of a renumbered enum type"));
+                    }
                 }
                 new.enumsortorder.is_finite()
             }

@@ -317,6 +317,10 @@ behaviors! {
         EstonianStemmer,
         /// The error about a returned column's type names the column.
         ReturnMismatchNamesColumn,
+        /// The context of an error says "PL/pgSQL expression".
+        PlpgsqlExpressionContext,
+        /// The identity of a transform has no "on".
+        ShortTransformIdentity,
         /// `pgoutput` passes over a publication that does not exist, with a warning.
         MissingPublicationsSkipped,
         /// `has_table_privilege` does not know RULE.

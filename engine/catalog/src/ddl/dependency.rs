@@ -228,10 +228,22 @@ impl Ddl<'_> {
     /// # Errors
     /// Those of writing pages.
     pub fn set_tablespace(&self, relation: Oid, tablespace: Oid) -> PgResult<()> {
-        const TABLESPACE: char = 't';
-        let (object, place) =
-            (ObjectAddress::relation(relation), ObjectAddress::new(class::TABLESPACE, tablespace));
         self.change_relation(relation, |row| row.reltablespace = tablespace)?;
+        self.record_tablespace(ObjectAddress::relation(relation), tablespace)
+    }
+
+    /// The same for a database.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn set_database_tablespace(&self, database: Oid, tablespace: Oid) -> PgResult<()> {
+        self.change_database(database, |row| row.dattablespace = tablespace)?;
+        self.record_tablespace(ObjectAddress::new(class::DATABASE, database), tablespace)
+    }
+
+    fn record_tablespace(&self, object: ObjectAddress, tablespace: Oid) -> PgResult<()> {
+        const TABLESPACE: char = 't';
+        let place = ObjectAddress::new(class::TABLESPACE, tablespace);
         self.forget_roles(object, Some(TABLESPACE))?;
         self.record_shared(object, place, TABLESPACE)
     }

@@ -4,7 +4,8 @@ use super::{Ddl, ObjectAddress, class};
 use crate::index_oids as index;
 use crate::names::quote_identifier;
 use crate::rows::{
-    CatalogRow, PgAttrdef, PgCast, PgOpclass, PgOperator, PgOpfamily, PgPolicy, PgRewrite, PgTrigger,
+    CatalogRow, PgAttrdef, PgCast, PgOpclass, PgOperator, PgOpfamily, PgPolicy, PgRewrite, PgTransform,
+    PgTrigger,
 };
 use crate::store::Store;
 use crate::system::system_catalog;
@@ -139,6 +140,7 @@ impl CatalogView<'_> {
                 let source = self.format_type(row.castsource, None, path)?;
                 format!("cast from {source} to {}", self.format_type(row.casttarget, None, path)?)
             }
+            class::TRANSFORM => self.describe_transform(oid, path)?,
             class::OPERATOR => format!("operator {}", self.operator_signature(oid, path)?),
             class::OPCLASS => {
                 let row: PgOpclass = self.one(index::OPCLASS_OID, oid)?;
@@ -170,6 +172,12 @@ impl CatalogView<'_> {
         let relation = self.described_relation(oid)?;
         let name = self.relation_name(&relation, path)?;
         Ok(format!("{} {name}", relation_word(relation.kind)))
+    }
+
+    fn describe_transform(&self, oid: Oid, path: &[Oid]) -> PgResult<String> {
+        let row: PgTransform = self.one(index::TRANSFORM_OID, oid)?;
+        let language = self.describe_object(ObjectAddress::new(class::LANGUAGE, row.trflang), path)?;
+        Ok(format!("transform for {} {language}", self.format_type(row.trftype, None, path)?))
     }
 
     fn describe_constraint(&self, oid: Oid, path: &[Oid]) -> PgResult<String> {

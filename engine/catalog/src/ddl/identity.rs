@@ -90,6 +90,13 @@ impl CatalogView<'_> {
             class::MEMBERSHIP => {
                 Identity::of(self.describe_membership(object.object)?, Vec::new(), Vec::new())
             }
+            class::TRANSFORM => {
+                let row = PgTransform::from_datums(&row)?;
+                let (name, language) =
+                    (self.full_type_name(row.trftype)?, self.known(class::LANGUAGE, row.trflang)?.names);
+                let on = redoubt_version::Behavior::ShortTransformIdentity.choose("", " on");
+                Identity::of(format!("for {name}{on} language {}", language[0]), vec![name], language)
+            }
             class::DEFAULT_ACL => self.identify_default_acl(&PgDefaultAcl::from_datums(&row)?)?,
             class::USER_MAPPING | class::PUBLICATION_REL | class::PUBLICATION_NAMESPACE => {
                 self.identify_pair(object, &row)?

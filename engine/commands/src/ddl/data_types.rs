@@ -6,4 +6,5 @@ pub(crate) mod collation;
 pub(crate) mod domain;
 pub(crate) mod domain_rows;
 pub(crate) mod range_type;
+pub(crate) mod transform;
 pub(crate) mod type_definition;

@@ -4,6 +4,7 @@
 mod declarations;
 mod scope;
 mod statements;
+mod written;
 
 use super::expression::{Expression, Form, Input};
 use super::holds::type_of_value;
@@ -20,6 +21,7 @@ use redoubt_statement::settings::Parameter;
 use scope::Scope;
 use std::cell::Cell;
 use std::sync::Arc;
+use written::Written;
 
 /// What is to be compiled.
 pub(super) struct Source<'a> {
@@ -34,6 +36,15 @@ pub(super) struct Source<'a> {
     pub result: Oid,
     /// The collation of the call, 0 for none.
     pub collation: Oid,
+    /// Where the text begins in the client's statement, if it stands there.
+    pub begins: Option<usize>,
+}
+
+impl Source<'_> {
+    /// Whether CREATE FUNCTION is checking it, which is before it has an OID.
+    fn is_checked(&self) -> bool {
+        self.row.is_some_and(|row| row.oid == 0)
+    }
 }
 
 /// The variables that the language gives to trigger functions besides `new` and `old`.
@@ -54,6 +65,7 @@ pub(super) const TRIGGER_VARIABLES: [(&str, Oid); 10] = [
 struct Compiler<'a> {
     scope: &'a StatementScope<'a>,
     source: &'a Source<'a>,
+    written: &'a Written<'a>,
     variables: Vec<Variable>,
     cursors: Vec<DeclaredCursor>,
     scopes: Vec<Scope>,
@@ -76,10 +88,10 @@ struct Compiler<'a> {
 pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResult<Function> {
     let line = Cell::new(1);
     let has_escapes = crate::routine::has_escapes(scope.tx, source.row.map(|row| &**row));
-    let text = scope.tx.standard_source(source.text, has_escapes)?;
+    let (written, text) = Written::read(source.text, has_escapes)?;
     let source = &Source { text: &text, signature: source.signature.clone(), ..*source };
     let compiled = match redoubt_sql::plpgsql::parse_body(source.text) {
-        Ok(body) => compile_body(scope, source, &body, &line),
+        Ok(body) => compile_body(scope, source, &written, &body, &line),
         Err((error, at)) => {
             line.set(at);
             Err(error)
@@ -87,7 +99,7 @@ pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResu
     };
     // An error with a position says enough.
     compiled.map_err(|error| match error.fields().position {
-        Some(_) => error,
+        Some(_) => written.place(error),
         None => error.context(format!(
             "compilation of PL/pgSQL function \"{}\" near line {}",
             source.name,
@@ -99,31 +111,17 @@ pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResu
 fn compile_body(
     scope: &StatementScope<'_>,
     source: &Source<'_>,
+    written: &Written<'_>,
     body: &Body,
     line: &Cell<u32>,
 ) -> PgResult<Function> {
     body.notices.iter().for_each(|notice| scope.tx.notice(notice.clone()));
-    let settings = scope.tx.settings.borrow();
-    let mut conflict = match settings.text(Parameter::PlpgsqlVariableConflict) {
-        "use_column" => NameConflict::UseColumn,
-        "use_variable" => NameConflict::UseVariable,
-        _ => NameConflict::Error,
-    };
-    let mut print_strict_params = settings.bool(Parameter::PlpgsqlPrintStrictParams);
-    drop(settings);
-    for option in &body.options {
-        match option {
-            BodyOption::VariableConflict(Conflict::Error) => conflict = NameConflict::Error,
-            BodyOption::VariableConflict(Conflict::UseColumn) => conflict = NameConflict::UseColumn,
-            BodyOption::VariableConflict(Conflict::UseVariable) => conflict = NameConflict::UseVariable,
-            BodyOption::PrintStrictParams(on) => print_strict_params = *on,
-            BodyOption::Dump => return Err(PgError::unsupported("#option dump")),
-        }
-    }
+    let (conflict, print_strict_params) = options_of(scope, body)?;
     let recording = scope.catalog().record();
     let mut compiler = Compiler {
         scope,
         source,
+        written,
         variables: Vec::new(),
         cursors: Vec::new(),
         scopes: Vec::new(),
@@ -135,6 +133,9 @@ fn compile_body(
         line,
         looks_up: false,
     };
+    if source.is_checked() || source.row.is_none() {
+        compiler.warn_of_escapes(0, source.text.len());
+    }
     let (inputs, shape) = compiler.signature()?;
     let rows = compiler.trigger_variables()?;
     let found = compiler.add_value("found", types::BOOL)?;
@@ -176,10 +177,45 @@ fn compile_body(
     })
 }
 
+/// `variable_conflict` and `print_strict_params`, from the body or else the settings.
+fn options_of(scope: &StatementScope<'_>, body: &Body) -> PgResult<(NameConflict, bool)> {
+    let settings = scope.tx.settings.borrow();
+    let mut conflict = match settings.text(Parameter::PlpgsqlVariableConflict) {
+        "use_column" => NameConflict::UseColumn,
+        "use_variable" => NameConflict::UseVariable,
+        _ => NameConflict::Error,
+    };
+    let mut print_strict_params = settings.bool(Parameter::PlpgsqlPrintStrictParams);
+    for option in &body.options {
+        match option {
+            BodyOption::VariableConflict(Conflict::Error) => conflict = NameConflict::Error,
+            BodyOption::VariableConflict(Conflict::UseColumn) => conflict = NameConflict::UseColumn,
+            BodyOption::VariableConflict(Conflict::UseVariable) => conflict = NameConflict::UseVariable,
+            BodyOption::PrintStrictParams(on) => print_strict_params = *on,
+            BodyOption::Dump => return Err(PgError::unsupported("#option dump")),
+        }
+    }
+    Ok((conflict, print_strict_params))
+}
+
 impl Compiler<'_> {
     fn context<'c>(&'c self, env: &'c dyn redoubt_functions::Env) -> AnalyzeContext<'c> {
         let scope = self.scope;
         AnalyzeContext { catalog: scope.catalog(), env, path: &scope.path, params: Params::fixed(Vec::new()) }
+    }
+
+    /// Sends a warning whose position is in the body as it was written.
+    fn warn(&self, warning: PgError) {
+        self.scope.tx.notice(match self.source.begins {
+            Some(begins) => warning.moved_by(begins),
+            None => warning.in_internal_query(self.written.text),
+        });
+    }
+
+    fn warn_of_escapes(&self, from: usize, bytes: usize) {
+        if self.scope.tx.settings.bool(Parameter::EscapeStringWarning) {
+            self.written.warnings(from, bytes).for_each(|warning| self.warn(warning));
+        }
     }
 
     fn new_id(&mut self) -> usize {
@@ -305,8 +341,15 @@ impl Compiler<'_> {
             }
         }
         let number = self.next_program.replace(self.next_program.get() + 2);
-        Expression::read(&fragment.text, form, inputs, self.conflict, number)
-            .map_err(|error| error.moved_by(fragment.pos))
+        let mut expression = Expression::read(&fragment.text, form, inputs, self.conflict, number)
+            .map_err(|error| error.moved_by(fragment.pos))?;
+        // As in PostgreSQL, a piece of SQL warns for itself: when it is checked, and when it is first used.
+        if self.source.is_checked() {
+            self.warn_of_escapes(fragment.pos, fragment.text.len());
+        } else if self.source.row.is_some() {
+            *expression.escape_warnings.get_mut() = self.written.warnings_of(fragment);
+        }
+        Ok(expression)
     }
 
     fn value(&self, fragment: &Fragment) -> PgResult<Expression> {

@@ -21,6 +21,7 @@ use redoubt_sql::tree::{self as ast, DmlStatement, StatementKind, UtilityStateme
 use redoubt_statement::plan_cache::{CachedPlan, unless_data_exception};
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use simple::Simple;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -38,6 +39,10 @@ pub(super) struct Expression {
     pub origin: Origin,
     /// That of its program in an activation. The next is that of the element which it appends to an array.
     pub number: usize,
+    /// If it constructs a row: a bit for each of the first fields that is a literal without a type.
+    pub untyped_fields: u64,
+    /// What its first use has to say of backslashes.
+    pub escape_warnings: Mutex<Vec<PgError>>,
     statement: StatementKind,
     inputs: Vec<Input>,
     /// The names in the text.
@@ -117,7 +122,9 @@ impl Expression {
         number: usize,
     ) -> PgResult<Expression> {
         let statement = match form {
-            Form::Value | Form::Perform => redoubt_sql::plpgsql::parse_value(text, 0)?.kind,
+            Form::Value | Form::Argument(_) | Form::Perform => {
+                redoubt_sql::plpgsql::parse_value(text, 0)?.kind
+            }
             Form::Assignment(from) => redoubt_sql::plpgsql::parse_value(text, from)?.kind,
             Form::Statement => {
                 let mut statements = redoubt_sql::parse(text)?;
@@ -132,6 +139,8 @@ impl Expression {
         Ok(Expression {
             origin: Origin { text: text.into(), form },
             number,
+            untyped_fields: untyped_fields(&statement),
+            escape_warnings: Mutex::default(),
             statement,
             inputs,
             names_system_column: names_system_column(&words),
@@ -167,10 +176,11 @@ impl Expression {
         self.origin.blame(error)
     }
 
-    /// An error of its program names it only for the sake of a position.
+    /// An error of its program names it only for the sake of a position, or as a cursor's argument.
     #[cold]
     pub fn blame_position(&self, error: PgError) -> PgError {
-        if error.fields().position.is_some() { self.blame(error) } else { error }
+        let is_named = error.fields().position.is_some() || matches!(self.origin.form, Form::Argument(_));
+        if is_named { self.blame(error) } else { error }
     }
 
     fn shapes(&self, machine: &Machine<'_>) -> Vec<Shape> {
@@ -206,8 +216,12 @@ impl Expression {
         same_tables && self.inputs.iter().zip(shapes).all(|(input, shape)| shape.fits(machine, input.slot))
     }
 
-    /// The variables as parameters: their names and types.
+    /// The variables as parameters: their names and types. Every analysis begins here, and the first sends the warnings.
     pub fn params(&self, machine: &Machine<'_>) -> Params {
+        let (tx, warnings) = (machine.caller.tx, std::mem::take(&mut *self.escape_warnings.lock()));
+        if !warnings.is_empty() && tx.settings.bool(Parameter::EscapeStringWarning) {
+            warnings.into_iter().for_each(|warning| tx.notice(warning));
+        }
         let mut names = Vec::with_capacity(self.inputs.len());
         let mut oids = Vec::with_capacity(self.inputs.len());
         for input in &self.inputs {
@@ -355,6 +369,16 @@ pub(super) fn columns_of(query: &Query) -> Columns {
     let outputs = query.outputs();
     let shown = outputs.iter().filter(|entry| !entry.junk);
     shown.map(|entry| (entry.name.clone(), entry.expr.ty())).collect()
+}
+
+fn untyped_fields(statement: &StatementKind) -> u64 {
+    let StatementKind::Query(query) = statement else { return 0 };
+    let ast::QueryBody::Select(select) = &query.body else { return 0 };
+    let [ast::Target { expr: ast::Expr::Row { fields, .. }, .. }] = &select.targets[..] else { return 0 };
+    let is_untyped = |field: &ast::Expr| {
+        matches!(field, ast::Expr::Literal { value: ast::Literal::String(_) | ast::Literal::Null, .. })
+    };
+    fields.iter().zip(0..u64::BITS).map(|(field, at)| u64::from(is_untyped(field)) << at).sum()
 }
 
 /// The fields of a record, for the analyzer. A dropped column is one that no name fits.

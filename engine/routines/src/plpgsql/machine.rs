@@ -67,6 +67,8 @@ pub(super) struct Machine<'s> {
     pub results: Vec<Datum>,
     /// What RETURN has given.
     pub returned: Option<Value>,
+    /// [`Expression::untyped_fields`] of that. They are texts here, but an error calls them what the author wrote.
+    pub returned_untyped: u64,
     /// The columns that the caller expects where the function is declared to return any.
     pub expected: Option<TupleDesc>,
     /// ROW_COUNT.
@@ -115,6 +117,7 @@ impl<'s> Machine<'s> {
             atomic,
             results: Vec::new(),
             returned: None,
+            returned_untyped: 0,
             expected: None,
             row_count: 0,
             handled: Vec::new(),
@@ -420,7 +423,7 @@ fn statement_text(Origin { text, form }: &Origin) -> String {
     match form {
         Form::Statement => text.to_string(),
         Form::Assignment(value_at) => format!("SELECT {}", text[*value_at..].trim_start()),
-        Form::Value | Form::Perform => format!("SELECT {}", text.trim_start()),
+        Form::Value | Form::Argument(_) | Form::Perform => format!("SELECT {}", text.trim_start()),
     }
 }
 

@@ -123,6 +123,16 @@ struct Dynamic {
     values: Vec<Datum>,
 }
 
+/// Where a statement's rows come from.
+#[derive(Clone, Copy)]
+enum Asked<'a> {
+    Body(&'a Expression),
+    Execute(&'a Dynamic),
+}
+
+/// Makes the error for a statement with this tag that should give rows, and does not.
+type WithoutRows = fn(&str, &Origin) -> PgError;
+
 impl<'s> Machine<'s> {
     /// A statement of SQL in the body.
     pub fn sql(&mut self, query: &Expression, into: Option<&Destination>) -> PgResult<()> {
@@ -137,7 +147,7 @@ impl<'s> Machine<'s> {
                 _ => {}
             }
             return match (self.static_utility(utility, query)?, into) {
-                (Some(rows), Some(_)) => self.deliver(rows, into, Some(query)).map(drop),
+                (Some(rows), Some(_)) => self.deliver(rows, into, Asked::Body(query)).map(drop),
                 (Some(_), None) => Err(no_destination()),
                 (None, Some(_)) => Err(no_rows_to_give()),
                 (None, None) => Ok(()),
@@ -163,7 +173,7 @@ impl<'s> Machine<'s> {
         if is_statement && into.is_none() && rows.is_select() {
             return Err(no_destination());
         }
-        self.deliver(rows, into, Some(query))
+        self.deliver(rows, into, Asked::Body(query))
     }
 
     /// Reads rows to their end, the first of them into variables.
@@ -171,7 +181,7 @@ impl<'s> Machine<'s> {
         &mut self,
         mut rows: RowStream<'s>,
         into: Option<&Destination>,
-        query: Option<&Expression>,
+        asked: Asked<'_>,
     ) -> PgResult<u64> {
         let Some(into) = into else {
             let fetched = rows.fetch_all(self, &mut |_| Ok(()))?;
@@ -183,11 +193,12 @@ impl<'s> Machine<'s> {
             return Err(no_rows_to_give());
         }
         // What changes rows must not change more of them than can be told of. EXECUTE is not so strict.
-        let one_only = into.strict || query.is_some() && !rows.is_select();
+        let is_static = matches!(asked, Asked::Body(_));
+        let one_only = into.strict || is_static && !rows.is_select();
         let too_many = if one_only {
             Some(Severity::Error)
         } else {
-            query.and_then(|_| severity_of(self.caller.tx, "too_many_rows"))
+            is_static.then(|| severity_of(self.caller.tx, "too_many_rows")).flatten()
         };
         let mut first = None;
         let mut fetched = 0;
@@ -196,25 +207,25 @@ impl<'s> Machine<'s> {
             if fetched == 1 {
                 first = Some(rows.row().to_vec());
                 // EXECUTE runs its query to the end.
-                if query.is_some() && too_many.is_none() && rows.may_stop() {
+                if is_static && too_many.is_none() && rows.may_stop() {
                     break;
                 }
             } else if let (2, Some(severity)) = (fetched, too_many) {
                 let mut finding =
                     PgError::report(severity, code::TOO_MANY_ROWS, "query returned more than one row");
-                if query.is_some() {
+                if is_static {
                     finding = finding.hint("Make sure the query returns a single row, or use LIMIT 1.");
                 }
-                report(self.caller.tx, self.with_params(finding, query)?)?;
+                report(self.caller.tx, self.with_params(finding, asked)?)?;
                 if rows.may_stop() {
                     break;
                 }
             }
         }
-        let processed = rows.finish(self, if query.is_some() { fetched.min(1) } else { fetched });
+        let processed = rows.finish(self, if is_static { fetched.min(1) } else { fetched });
         if first.is_none() && into.strict {
             let error = PgError::new(code::NO_DATA_FOUND, "query returned no rows");
-            return Err(self.with_params(error, query)?);
+            return Err(self.with_params(error, asked)?);
         }
         self.assign_row(&into.targets, first.as_deref(), &columns)?;
         self.row_count = processed;
@@ -222,15 +233,22 @@ impl<'s> Machine<'s> {
     }
 
     /// `plpgsql.print_strict_params`: what the query was asked with.
-    fn with_params(&mut self, error: PgError, query: Option<&Expression>) -> PgResult<PgError> {
-        let Some(query) = query.filter(|_| self.function.print_strict_params) else { return Ok(error) };
+    fn with_params(&mut self, error: PgError, asked: Asked<'_>) -> PgResult<PgError> {
+        let inputs = match asked {
+            _ if !self.function.print_strict_params => return Ok(error),
+            Asked::Body(query) => Vec::from_iter(query.shown_inputs().map(|(name, slot)| {
+                (name.to_string(), self.type_of(slot).type_oid, self.values[slot].clone())
+            })),
+            Asked::Execute(Dynamic { params, values, .. }) => {
+                let using = 0..values.len() - self.tables.len();
+                using.map(|at| (format!("${}", at + 1), params.types()[at], values[at].clone())).collect()
+            }
+        };
         let mut shown = Vec::new();
-        for (name, slot) in query.shown_inputs() {
-            let ty = self.type_of(slot);
-            let value = self.values[slot].clone();
+        for (name, type_oid, value) in inputs {
             shown.push(match value {
                 Datum::Null => format!("{name} = NULL"),
-                value => format!("{name} = '{}'", self.text(&value, ty.type_oid)?.replace('\'', "''")),
+                value => format!("{name} = '{}'", self.text(&value, type_oid)?.replace('\'', "''")),
             });
         }
         if shown.is_empty() {
@@ -246,24 +264,20 @@ impl<'s> Machine<'s> {
         using: &[Expression],
         into: Option<&Destination>,
     ) -> PgResult<()> {
-        let rows = self.start_dynamic(query, using)?;
-        let Some(rows) = rows else {
+        let dynamic = self.read_dynamic(query, using)?;
+        let Some(rows) = self.start_dynamic(&dynamic)? else {
             return if into.is_some() { Err(no_rows_to_give()) } else { Ok(()) };
         };
-        self.deliver(rows, into, None).map(drop)
+        self.deliver(rows, into, Asked::Execute(&dynamic)).map(drop)
     }
 
     /// Begins to run the statement that an expression gives; nothing if that is a utility without rows.
-    pub fn start_dynamic(
-        &mut self,
-        query: &Expression,
-        using: &[Expression],
-    ) -> PgResult<Option<RowStream<'s>>> {
-        let Dynamic { origin, statements, params, values } = self.read_dynamic(query, using)?;
+    fn start_dynamic(&mut self, dynamic: &Dynamic) -> PgResult<Option<RowStream<'s>>> {
+        let Dynamic { origin, statements, params, values } = dynamic;
         let mut result = None;
         for statement in statements {
             if let Some(rows) = result.take() {
-                self.deliver(rows, None, None)?;
+                self.deliver(rows, None, Asked::Execute(dynamic))?;
             }
             result = match &statement.kind {
                 StatementKind::Utility(utility) => {
@@ -280,12 +294,12 @@ impl<'s> Machine<'s> {
                         }
                         _ => {}
                     }
-                    self.utility(utility, &origin, Bound::named(&params, &values))?
+                    self.utility(utility, origin, Bound::named(params, values))?
                 }
                 kind => {
                     let dml = kind.as_dml().ok_or_else(|| PgError::internal("a statement is either"))?;
-                    let (planned, columns) = self.plan_dml(&dml, &params, &origin)?;
-                    Some(RowStream::Running(self.run_plan(planned, &values, columns, origin.clone())?))
+                    let (planned, columns) = self.plan_dml(&dml, params, origin)?;
+                    Some(RowStream::Running(self.run_plan(planned, values, columns, origin.clone())?))
                 }
             };
         }
@@ -470,19 +484,35 @@ impl<'s> Machine<'s> {
     }
 
     /// The rows of a query that is known or made.
-    pub fn open_stream(&mut self, rows: &Rows) -> PgResult<RowStream<'s>> {
+    pub fn open_stream(&mut self, rows: &Rows, without_rows: WithoutRows) -> PgResult<RowStream<'s>> {
         match rows {
             Rows::Query(query) => match query.utility() {
                 None => Ok(RowStream::Running(self.start(query)?)),
-                Some(utility) => self.static_utility(utility, query)?.ok_or_else(without_rows),
+                Some(utility) => self
+                    .static_utility(utility, query)?
+                    .ok_or_else(|| without_rows(&utility.tag(), &query.origin)),
             },
-            Rows::Execute(query, using) => self.start_dynamic(query, using)?.ok_or_else(without_rows),
+            Rows::Execute(query, using) => {
+                let dynamic = self.read_dynamic(query, using)?;
+                let Some(last) = dynamic.statements.last() else {
+                    return Err(without_rows("empty", &dynamic.origin));
+                };
+                let rows = match &last.kind {
+                    StatementKind::Utility(utility)
+                        if matches!(**utility, UtilityStatement::CreateTableAs(_)) =>
+                    {
+                        None
+                    }
+                    _ => self.start_dynamic(&dynamic)?,
+                };
+                rows.ok_or_else(|| without_rows(&last.kind.tag(), &dynamic.origin))
+            }
         }
     }
 
     /// FOR over the rows of a query.
     pub fn for_rows(&mut self, targets: &[Target], rows: &Rows, body: &Loop) -> PgResult<Flow> {
-        let mut rows = self.open_stream(rows)?;
+        let mut rows = self.open_stream(rows, |tag, _| cannot_open(&format!("{tag} query")))?;
         if let RowStream::Running(running) = &mut rows {
             running.is_looped_over = true;
             self.publish_statement(None);
@@ -515,10 +545,6 @@ impl<'s> Machine<'s> {
 
 fn cannot_open(what: &str) -> PgError {
     PgError::new(code::INVALID_CURSOR_DEFINITION, format!("cannot open {what} as cursor"))
-}
-
-fn without_rows() -> PgError {
-    cannot_open("a statement without rows")
 }
 
 fn no_destination() -> PgError {

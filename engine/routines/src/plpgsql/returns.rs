@@ -63,7 +63,9 @@ impl Machine<'_> {
 
     /// RETURN QUERY.
     pub fn return_rows(&mut self, rows: &Rows) -> PgResult<()> {
-        let mut rows = self.open_stream(rows)?;
+        let mut rows = self.open_stream(rows, |tag, origin| {
+            origin.blame(PgError::new(code::SYNTAX_ERROR, format!("{tag} query does not return tuples")))
+        })?;
         let columns = rows.columns();
         let given = described(&columns);
         let message = "structure of query does not match function result type";
@@ -226,9 +228,11 @@ fn check_columns(
                 Some(name) => format!("\"{name}\" (position {})", at + 1),
                 None => (at + 1).to_string(),
             };
+            let is_untyped =
+                given.type_oid == types::TEXT && machine.returned_untyped.unbounded_shr(at as u32) & 1 == 1;
             return wrong(format!(
                 "Returned type {} does not match expected type {} in column {column}.",
-                shown(given)?,
+                if is_untyped { "unknown".to_string() } else { shown(given)? },
                 shown(wanted)?,
             ));
         }

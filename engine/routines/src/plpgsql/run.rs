@@ -162,6 +162,7 @@ impl Machine<'_> {
             Kind::Return(value) => {
                 if let Some(value) = value {
                     self.set_returned(value)?;
+                    self.returned_untyped = value.untyped_fields;
                 }
                 return Ok(Flow::Return);
             }

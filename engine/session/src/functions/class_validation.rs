@@ -61,8 +61,12 @@ fn missing(class: &PgOpclass, operators: &[Arc<PgAmop>], procs: &[Arc<PgAmproc>]
     let has_operator = |pair: (Oid, Oid), strategy| {
         operators.iter().any(|of| (of.amoplefttype, of.amoprighttype) == pair && of.amopstrategy == strategy)
     };
+    // A hash class may have only the function with a seed, which partitions use.
+    let numbers = if class.opcmethod == HASH { 1..=2 } else { 1..=1 };
     let has_proc = |pair: (Oid, Oid)| {
-        procs.iter().any(|of| (of.amproclefttype, of.amprocrighttype) == pair && of.amprocnum == 1)
+        procs
+            .iter()
+            .any(|of| (of.amproclefttype, of.amprocrighttype) == pair && numbers.contains(&of.amprocnum))
     };
     let has_number = |number| procs.iter().any(|of| of.amprocnum == number);
     let (strategies, support, is_supported) = match class.opcmethod {

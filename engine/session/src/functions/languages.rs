@@ -15,7 +15,7 @@ pub(super) const HANDLERS: Family = session_functions! {
     "fmgr_sql": |env, context, args| sql::call(Session::of(env.tx).caller(), env, context, args);
     "plpgsql_call_handler": |env, context, args| plpgsql::call(Session::of(env.tx).caller(), env, context, args);
     "fmgr_sql_validator": |env, _, args| validate(env, args, "sql", check_sql_body);
-    "plpgsql_validator": |env, _, args| validate(env, args, "plpgsql", plpgsql::check_plpgsql_body);
+    "plpgsql_validator": |env, _, args| validate(env, args, "plpgsql", |scope, row| plpgsql::check_plpgsql_body(scope, row, None));
 };
 
 pub(super) const SET_HANDLERS: SetFamily = session_sets! {

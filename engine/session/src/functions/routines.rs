@@ -202,6 +202,10 @@ fn definition(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     if !is_procedure {
         writeln!(out, " RETURNS {}", result_type(env, &row)?).expect("a String takes all writes");
     }
+    if let Some(types) = &row.protrftypes {
+        let names = types.iter().map(|oid| env.catalog.format_type(*oid, None, env.path));
+        out += &format!(" TRANSFORM FOR TYPE {}\n", names.collect::<PgResult<Vec<_>>>()?.join(", FOR TYPE "));
+    }
     let language = env.catalog.language_by_oid(row.prolang)?;
     let language = language.map_or_else(|| "???".into(), |language| quote_identifier(&language.lanname));
     writeln!(out, " LANGUAGE {language}").expect("a String takes all writes");

@@ -34,7 +34,6 @@ type Context<'a> = CallContext<'a>;
 
 /// Bytes of a page, which is also the unit that storage grows by.
 const PAGE_BYTES: i64 = 8192;
-const DEFAULT_TABLESPACE: Oid = 1663;
 
 /// Pages of a relation's main fork; a view has none.
 fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
@@ -180,7 +179,7 @@ fn tablespace_size_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
 
 /// The size is told as far as it is the current database's.
 fn tablespace_size(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
-    sum_sizes(env, |class| is_in_tablespace(class, oid)).map(Datum::Int8)
+    sum_sizes(env, in_tablespace(env, oid)?).map(Datum::Int8)
 }
 
 /// Tablespaces are names only: all is in one volume.
@@ -198,10 +197,12 @@ fn relation_filenode(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
 }
 
 fn filenode_relation(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (tablespace, node) = (args[0].as_oid()?, args[1].as_oid()?);
-    let found = env.catalog.scan::<PgClass>()?.into_iter().find(|class| {
-        filenode_of(class) == Some(node) && class.relpersistence != 't' && is_in_tablespace(class, tablespace)
-    });
+    let (is_there, node) = (in_tablespace(env, args[0].as_oid()?)?, args[1].as_oid()?);
+    let found = env
+        .catalog
+        .scan::<PgClass>()?
+        .into_iter()
+        .find(|class| filenode_of(class) == Some(node) && class.relpersistence != 't' && is_there(class));
     Ok(found.map_or(Datum::Null, |class| Datum::Oid(class.oid)))
 }
 
@@ -214,8 +215,10 @@ fn filenode_of(class: &PgClass) -> Option<Oid> {
     })
 }
 
-fn is_in_tablespace(class: &PgClass, tablespace: Oid) -> bool {
-    class.reltablespace == tablespace || (class.reltablespace, tablespace) == (0, DEFAULT_TABLESPACE)
+fn in_tablespace(env: &Env<'_>, tablespace: Oid) -> PgResult<impl Fn(&PgClass) -> bool + use<>> {
+    let is_default =
+        env.catalog.database_by_oid(env.facts.database)?.is_some_and(|row| row.dattablespace == tablespace);
+    Ok(move |class: &PgClass| class.reltablespace == tablespace || is_default && class.reltablespace == 0)
 }
 
 /// The units of `pg_size_pretty`, and beyond which number of the unit before the next one is used.

@@ -98,7 +98,7 @@ pub(super) const COUNTERS: Family = session_functions! {
     "pg_stat_reset_single_function_counters": |env, _, args| Ok(reset_calls(env, Some(args[0].as_oid()?)));
     "pg_stat_reset": reset_database;
     "pg_stat_reset_shared": reset_shared;
-    "pg_stat_reset_single_table_counters": |env, _, args| reset_relation(env, args[0].as_oid()?).map(|()| Datum::Void);
+    "pg_stat_reset_single_table_counters": reset_one_relation;
 };
 
 #[rustfmt::skip]
@@ -255,14 +255,24 @@ fn have_statistics(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
     }))
 }
 
-fn reset_relation(env: &Env<'_>, relation: Oid) -> PgResult<()> {
-    env.facts.shared.counters.forget((env.facts.database, relation));
+fn reset_relation(env: &Env<'_>, database: Oid, relation: Oid) -> PgResult<()> {
+    env.facts.shared.counters.forget((database, relation));
     with_reads(env, relation, |reads| reads.copy_from(&Reads::default())).map(drop)
+}
+
+/// This also counts as a reset in the row of its database, which is 0 for a shared catalog.
+fn reset_one_relation(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let oid = args[0].as_oid()?;
+    let database = env.catalog.relation_by_oid(oid)?.map_or(env.facts.database, |table| table.database);
+    reset_relation(env, database, oid)?;
+    let now_us = redoubt_functions::timestamp::now_us();
+    Session::of(env.tx).instance.totals().databases.entry(database).or_default().reset_us = Some(now_us);
+    Ok(Datum::Void)
 }
 
 fn reset_database(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     for class in env.catalog.scan::<PgClass>()?.iter().filter(|class| !class.relisshared) {
-        reset_relation(env, class.oid)?;
+        reset_relation(env, env.facts.database, class.oid)?;
     }
     Session::of(env.tx).instance.totals().databases.entry(env.facts.database).or_default().reset();
     Ok(reset_calls(env, None))

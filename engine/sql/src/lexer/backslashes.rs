@@ -17,11 +17,11 @@ pub struct Backslashes {
 }
 
 impl Backslashes {
-    /// The text with `E` before each plain constant that has escapes; `warn` hears of each.
+    /// The text with `E` before each plain constant that has escapes; `warn` hears of each, and where its quote is now.
     ///
     /// # Errors
     /// The scanner's; `22P06` for a forbidden `\'`, `0A000` for Unicode escapes beside plain ones.
-    pub fn standardize(self, text: &str, mut warn: impl FnMut(PgError)) -> PgResult<Cow<'_, str>> {
+    pub fn standardize(self, text: &str, mut warn: impl FnMut(PgError, usize)) -> PgResult<Cow<'_, str>> {
         if !self.escape_everywhere && self.may_quote {
             return Ok(Cow::Borrowed(text));
         }
@@ -47,8 +47,8 @@ impl Backslashes {
                 return Err(unsafe_quote().at(Some(start)));
             }
             if let (Some(prefix), Some(first)) = (prefix, escaped(constant).next()) {
-                warn(nonstandard(first).at(Some(start + letters)));
                 out.extend([&text[copied..start], prefix]);
+                warn(nonstandard(first).at(Some(start + letters)), out.len());
                 copied = start + letters;
             }
         }

@@ -18,7 +18,7 @@ impl Cursor<'_> {
             if named {
                 c.advance();
             }
-            Ok(Argument { name, value: c.fragment(&[End::Comma, End::Rparen], ",\" or \")")? })
+            Ok(Argument { name, value: c.fragment(&[End::Comma, End::Rparen], ",\" or \")")?, end: c.pos() })
         })?;
         self.expect_rparen()?;
         Ok(Some(arguments))

@@ -270,6 +270,8 @@ pub enum StatementKind {
 pub struct Argument {
     pub name: Option<Ident>,
     pub value: Fragment,
+    /// Where the comma or parenthesis behind it is.
+    pub end: usize,
 }
 
 /// What OPEN opens.

@@ -101,6 +101,17 @@ pub enum ObjectStatement {
         name: Ident,
         if_exists: bool,
     },
+    CreateTransform {
+        name: TransformName,
+        or_replace: bool,
+        /// FROM SQL and TO SQL.
+        functions: Box<[Option<ObjectRef>; 2]>,
+    },
+    DropTransform {
+        name: TransformName,
+        if_exists: bool,
+        behavior: DropBehavior,
+    },
     /// ALTER TABLE ALL IN TABLESPACE.
     MoveAll {
         object: ObjectType,
@@ -248,6 +259,8 @@ impl ObjectStatement {
             Self::CreateTablespace { .. } => ("CREATE", O::Tablespace),
             Self::AlterTablespace { .. } => ("ALTER", O::Tablespace),
             Self::DropTablespace { .. } => ("DROP", O::Tablespace),
+            Self::CreateTransform { .. } => ("CREATE", O::Transform),
+            Self::DropTransform { .. } => ("DROP", O::Transform),
             Self::MoveAll { object, .. } => ("ALTER", *object),
         };
         format!("{verb} {}", object.tag_words())

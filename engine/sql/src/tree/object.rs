@@ -266,4 +266,12 @@ pub enum CommentTarget {
         target: TypeName,
     },
     LargeObject(String),
+    Transform(TransformName),
+}
+
+/// `FOR type LANGUAGE language`.
+#[derive(Clone, Debug)]
+pub struct TransformName {
+    pub type_name: TypeName,
+    pub language: Ident,
 }

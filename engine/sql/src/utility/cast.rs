@@ -1,4 +1,4 @@
-//! CREATE CAST and DROP CAST.
+//! CREATE and DROP of casts and transforms.
 
 use crate::cursor::Cursor;
 use crate::tree::*;
@@ -36,6 +36,36 @@ impl Cursor<'_> {
         let (source, target) = self.cast_types()?;
         let behavior = self.drop_behavior();
         Ok(UtilityStatement::DropCast { source, target, if_exists, behavior })
+    }
+
+    pub(super) fn create_transform(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
+        let (name, mut functions) = (self.transform_name()?, Box::new([None, None]));
+        self.expect_lparen()?;
+        self.comma_list(|c| {
+            let at = usize::from(c.at("to"));
+            if functions[at].is_some() {
+                return c.unexpected();
+            }
+            c.expect_one(&["from", "to"])?;
+            c.expect_seq(&["sql", "with", "function"])?;
+            functions[at] = Some(c.function_with_args()?);
+            Ok(())
+        })?;
+        self.expect_rparen()?;
+        Ok(ObjectStatement::CreateTransform { name, or_replace, functions }.into())
+    }
+
+    pub(super) fn drop_transform(&mut self) -> PgResult<UtilityStatement> {
+        self.expect("transform")?;
+        let (if_exists, name) = (self.if_exists()?, self.transform_name()?);
+        Ok(ObjectStatement::DropTransform { name, if_exists, behavior: self.drop_behavior() }.into())
+    }
+
+    pub(super) fn transform_name(&mut self) -> PgResult<TransformName> {
+        self.expect("for")?;
+        let type_name = self.type_name()?;
+        self.expect("language")?;
+        Ok(TransformName { type_name, language: self.col_id()? })
     }
 
     /// `(source AS target)`.

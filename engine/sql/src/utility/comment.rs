@@ -99,7 +99,7 @@ impl Cursor<'_> {
                 self.expect("object")?;
                 Ok((O::LargeObject, CommentTarget::LargeObject(self.numeric_only()?)))
             }
-            _ => Err(redoubt_error::PgError::unsupported("COMMENT ON TRANSFORM")),
+            _ => Ok((O::Transform, CommentTarget::Transform(self.transform_name()?))),
         }
     }
 

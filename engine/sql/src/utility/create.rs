@@ -5,15 +5,12 @@ use crate::tree::*;
 use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
-/// Objects whose CREATE is recognised but not built.
-const NOT_YET: &[(&[&str], &str)] = &[(&["transform"], "CREATE TRANSFORM")];
-
 impl Cursor<'_> {
     pub(super) fn create(&mut self) -> PgResult<UtilityStatement> {
         self.expect("create")?;
         let or_replace = self.eat_phrase(&["or", "replace"])?;
-        if let Some((_, what)) = NOT_YET.iter().find(|(words, _)| self.at_seq(words)) {
-            return self.not_yet(what);
+        if self.eat("transform") {
+            return self.create_transform(or_replace);
         }
         if self.at_any(&["trusted", "procedural", "language"]) {
             return self.create_language(or_replace);

@@ -68,7 +68,7 @@ impl Cursor<'_> {
             Some("operator") => self.drop_operator(),
             Some("trigger" | "rule" | "policy") => self.drop_of_relation(),
             Some("cast") => self.drop_cast(),
-            Some("transform") => self.not_yet("DROP TRANSFORM"),
+            Some("transform") => self.drop_transform(),
             Some("subscription") => self.drop_subscription(),
             _ => self.unexpected(),
         }

@@ -156,8 +156,10 @@ impl Cursor<'_> {
     ) -> PgResult<UtilityStatement> {
         let mut options = Vec::new();
         while let Some(option) = self.function_option()? {
-            if let FunctionOptionKind::As(..) | FunctionOptionKind::Language(_) | FunctionOptionKind::Window =
-                option.kind
+            if let FunctionOptionKind::As(..)
+            | FunctionOptionKind::Language(_)
+            | FunctionOptionKind::Window
+            | FunctionOptionKind::Transform(_) = option.kind
             {
                 return self.unexpected();
             }

@@ -344,8 +344,8 @@ fn copy() {
 #[test]
 fn what_is_recognised_but_not_built() {
     check(
-        "CREATE TRANSFORM FOR int LANGUAGE sql (FROM SQL WITH FUNCTION f(internal))",
-        expect![[r#"CREATE TRANSFORM: NotYet { what: "CREATE TRANSFORM" }"#]],
+        "ALTER INDEX i DEPENDS ON EXTENSION e",
+        expect![[r#"ALTER INDEX DEPENDS ON EXTENSION: NotYet { what: "ALTER INDEX DEPENDS ON EXTENSION" }"#]],
     );
     let statements =
         redoubt_sql::parse("CREATE RULE r AS ON INSERT TO t DO (SELECT 1; SELECT 2); SELECT 3").unwrap();

@@ -5,6 +5,7 @@
 //! in between.
 
 use super::database_options::{DatabaseOptions, NewDatabaseOptions};
+use super::tablespace;
 use crate::ddl::roles::role::{denied, role_named, role_oid};
 use redoubt_catalog::ddl::{Ddl, NewDatabase, class};
 use redoubt_catalog::rows::PgDatabase;
@@ -89,6 +90,10 @@ pub fn create_database(
         (row.datlocprovider, row.datlocale) = (locale.datlocprovider, locale.datlocale);
         row.datcollversion = locale.datcollversion;
     })?;
+    let named = options.tablespace.as_deref().map(|name| Ident { name: name.into(), pos: 0 });
+    let place = named
+        .map_or(Ok(template.dattablespace), |name| tablespace::for_database(&scope, &name, &template))?;
+    ddl.set_database_tablespace(oid, place)?;
     redoubt_buffer::blocking(|| copy_database(scope.store(), template.oid, oid))
 }
 
@@ -245,6 +250,32 @@ pub fn rename_database(
         format!("database \"{}\" is being accessed by other users", name.name)
     })?;
     Ddl::new(scope.store(), &scope.path).rename_database(row.oid, new_name.as_str())
+}
+
+/// ALTER DATABASE ... SET TABLESPACE. No page moves, but nobody may be making a relation meanwhile.
+pub fn move_database(
+    tx: Transaction<'_>,
+    others: &dyn OtherSessions,
+    name: &Ident,
+    to: &Ident,
+) -> PgResult<()> {
+    tx.check_outside("ALTER DATABASE SET TABLESPACE")?;
+    tx.ensure_transaction()?;
+    let row = lock_database(tx, name.as_str(), LockMode::AccessExclusive)?;
+    let row = row.ok_or_else(|| no_database(name.as_str()))?;
+    check_database_owner(&StatementScope::current(tx)?, &row)?;
+    if row.oid == tx.facts.database {
+        return Err(PgError::new(
+            code::OBJECT_IN_USE,
+            "cannot change the tablespace of the currently open database",
+        ));
+    }
+    wait_until_left(tx, others, row.oid, || {
+        format!("database \"{}\" is being accessed by other users", name.name)
+    })?;
+    let scope = StatementScope::current(tx)?;
+    Ddl::new(scope.store(), &scope.path)
+        .set_database_tablespace(row.oid, tablespace::for_database(&scope, to, &row)?)
 }
 
 /// ALTER DATABASE ... OWNER TO.

@@ -25,6 +25,7 @@ pub(crate) struct NewDatabaseOptions {
     pub changes: DatabaseOptions,
     pub owner: Option<String>,
     pub template: Option<String>,
+    pub tablespace: Option<String>,
     /// `LC_COLLATE` and `LC_CTYPE`.
     collate: Option<String>,
     ctype: Option<String>,
@@ -60,7 +61,7 @@ impl DatabaseOptions {
         let mut read = DatabaseOptions::default();
         for option in options {
             if option.name.as_str() == "tablespace" {
-                return Err(PgError::unsupported("tablespaces"));
+                return Err(PgError::unsupported("ALTER DATABASE ... TABLESPACE without SET"));
             }
             if !read.take(option)? {
                 return Err(not_recognized(option));
@@ -119,10 +120,7 @@ impl NewDatabaseOptions {
                 "locale_provider" => {
                     read.provider = text.map(|name| provider_named(&name, "locale")).transpose()?
                 }
-                "tablespace" => match text.as_deref() {
-                    None | Some("pg_default") => {}
-                    Some(_) => return Err(PgError::unsupported("tablespaces")),
-                },
+                "tablespace" => read.tablespace = text,
                 "strategy" => check_strategy(text.as_deref())?,
                 "icu_locale" => read.icu_locale = text,
                 "icu_rules" if Behavior::ExtendedCollations.is_on() => read.icu_rules = text,

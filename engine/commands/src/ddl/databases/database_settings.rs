@@ -94,6 +94,10 @@ fn keep_setting(
     let key = [Datum::Oid(database), Datum::Oid(role)];
     let rows: Vec<PgDbRoleSetting> = scope.catalog().probe(index::DB_ROLE_SETTING, &key)?;
     let kept = rows.into_iter().find_map(|row| row.setconfig).unwrap_or_default();
+    if kept.is_empty() && matches!(setting.action, SetAction::Default { .. } | SetAction::Reset { .. }) {
+        // As in PostgreSQL, the name is not looked at.
+        return Ok(());
+    }
     let kept = changed_settings_list(scope.tx, kept, setting)?;
     if database == 0 && !RdsRole::is_set_in(&kept) {
         crate::ddl::roles::rds_roles::check_may_lose_meaning(scope, role)?;

@@ -8,7 +8,7 @@ use crate::ddl::tables::storage_options::{tablespace_options, without};
 use crate::ddl::text_search::lock_own;
 use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::index_oids as index;
-use redoubt_catalog::rows::{PgClass, PgShdepend, PgTablespace};
+use redoubt_catalog::rows::{PgClass, PgDatabase, PgShdepend, PgTablespace};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{DefElem, Ident, ObjectType, RoleSpec};
@@ -120,7 +120,7 @@ pub(crate) fn place(tx: Transaction<'_>, relation: Oid, said: Option<&Ident>) ->
             .tablespace_by_name(&tx.settings.text(Parameter::DefaultTablespace))?
             .map_or(0, |row| row.oid),
     };
-    let stored = stored(chosen)?;
+    let stored = stored(&scope, chosen)?;
     if stored == relation.class.reltablespace {
         return Ok(());
     }
@@ -130,9 +130,25 @@ pub(crate) fn place(tx: Transaction<'_>, relation: Oid, said: Option<&Ident>) ->
     Ddl::new(scope.store(), &scope.path).set_tablespace(relation.oid, stored)
 }
 
+/// The same for a new table. The catalogs cannot tell a partitioned one's choice of the default from no choice.
+pub(crate) fn place_table(tx: Transaction<'_>, table: Oid, said: Option<&Ident>) -> PgResult<()> {
+    if let Some(name) = said.filter(|_| tx.refuses(Leniency::PartitionedDefaultTablespace)) {
+        let scope = StatementScope::current(tx)?;
+        if scope.relation(table)?.kind == 'p'
+            && row_named::<PgTablespace>(&scope, name)?.oid == of_database(&scope)?
+        {
+            let message = "cannot specify default tablespace for partitioned relations";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+    }
+    place(tx, table, said)
+}
+
 /// The clause that puts another index where this one is.
 pub(crate) fn clause_of(scope: &StatementScope<'_>, index: Oid) -> PgResult<Option<Ident>> {
-    let oid = Some(scope.relation(index)?.class.reltablespace).filter(|oid| *oid != 0).unwrap_or(PG_DEFAULT);
+    let oid = Some(scope.relation(index)?.class.reltablespace)
+        .filter(|oid| *oid != 0)
+        .unwrap_or(of_database(scope)?);
     Ok(scope.catalog().tablespace_by_oid(oid)?.map(|row| Ident { name: row.spcname.clone(), pos: 0 }))
 }
 
@@ -145,7 +161,8 @@ pub(crate) fn move_all(
 ) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let owners = owners.iter().map(|role| role_oid(&scope, role)).collect::<PgResult<Vec<_>>>()?;
-    let [source, target] = [from, to].map(|name| stored(row_named::<PgTablespace>(&scope, name)?.oid));
+    let [source, target] =
+        [from, to].map(|name| stored(&scope, row_named::<PgTablespace>(&scope, name)?.oid));
     let (source, word) = (target.and(source)?, object.tag_words().to_lowercase());
     let mut rows = scope.catalog().scan::<PgClass>()?;
     rows.retain(|row| {
@@ -181,16 +198,46 @@ pub(crate) fn move_all(
 pub(crate) fn check_may_place(tx: Transaction<'_>, name: &Ident) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
-    match stored(row_named::<PgTablespace>(&scope, name)?.oid)? {
+    match stored(&scope, row_named::<PgTablespace>(&scope, name)?.oid)? {
         0 => Ok(()),
         other => check_may_use(&scope, tx.facts.user_oid(), class::TABLESPACE, other),
     }
 }
 
+/// The tablespace that a statement names for a database which has the relations of `source`.
+pub(crate) fn for_database(scope: &StatementScope<'_>, name: &Ident, source: &PgDatabase) -> PgResult<Oid> {
+    let oid = row_named::<PgTablespace>(scope, name)?.oid;
+    if oid == source.dattablespace {
+        return Ok(oid);
+    }
+    check_may_use(scope, scope.facts().user_oid(), class::TABLESPACE, oid)?;
+    if oid == PG_GLOBAL {
+        return Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            "pg_global cannot be used as default tablespace",
+        ));
+    }
+    let users: Vec<PgShdepend> =
+        scope.catalog().probe(index::SHDEPEND_REFERENCE, &[class::TABLESPACE, oid].map(Datum::Oid))?;
+    if users.iter().any(|user| user.dbid == source.oid) {
+        let message = format!(
+            "some relations of database \"{}\" are already in tablespace \"{}\"",
+            source.datname, name.name
+        );
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    Ok(oid)
+}
+
+/// That of the current database.
+fn of_database(scope: &StatementScope<'_>) -> PgResult<Oid> {
+    Ok(scope.catalog().database_by_oid(scope.facts().database)?.map_or(PG_DEFAULT, |row| row.dattablespace))
+}
+
 /// `pg_class.reltablespace`.
-fn stored(tablespace: Oid) -> PgResult<Oid> {
+fn stored(scope: &StatementScope<'_>, tablespace: Oid) -> PgResult<Oid> {
     match tablespace {
-        PG_DEFAULT => Ok(0),
+        _ if tablespace == of_database(scope)? => Ok(0),
         PG_GLOBAL => Err(PgError::new(
             code::INVALID_PARAMETER_VALUE,
             "only shared relations can be placed in pg_global tablespace",

@@ -139,6 +139,10 @@ pub fn reindex_concurrently(
     }
     drop(scope);
     let indexes = if kind == ReindexKind::Table { replaceable(steps.tx(), &indexes)? } else { indexes };
+    if indexes.is_empty() && found.has_storage() && found.class.reltoastrelid == 0 {
+        let message = format!("table \"{}\" has no indexes that can be reindexed concurrently", found.name);
+        steps.tx().note(code::SUCCESSFUL_COMPLETION, message);
+    }
     for (at, index) in indexes.into_iter().enumerate() {
         if at > 0 {
             steps.commit()?;

@@ -81,6 +81,7 @@ pub(crate) fn address_of(
             })?;
             ObjectAddress::new(class::CONSTRAINT, row.oid)
         }
+        CommentTarget::Transform(name) => crate::ddl::data_types::transform::find(scope, name)?,
         CommentTarget::LargeObject(number) => super::named_object::find_large_object(scope, number)?,
     })
 }

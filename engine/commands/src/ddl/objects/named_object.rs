@@ -3,6 +3,7 @@
 
 use super::comment::commented_by_name;
 use super::move_object::check_may_become;
+use crate::ddl::data_types::transform;
 use crate::ddl::databases::tablespace;
 use crate::ddl::roles::role::role_oid;
 use crate::ddl::tables::statistics;
@@ -67,6 +68,10 @@ pub fn object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgR
         }
         S::AlterTablespace { name, options, reset } => tablespace::set_options(tx, name, options, *reset),
         S::DropTablespace { name, if_exists } => tablespace::remove(tx, name, *if_exists),
+        S::CreateTransform { name, or_replace, functions } => {
+            transform::create(tx, name, *or_replace, functions)
+        }
+        S::DropTransform { name, if_exists, behavior } => transform::remove(tx, name, *if_exists, *behavior),
         S::MoveAll { object, from, owners, to, nowait } => {
             tablespace::move_all(tx, *object, [from, to], owners, *nowait)
         }

@@ -12,7 +12,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::parse_type_name;
 use redoubt_sql::tree::{
-    CommentTarget, FunctionParameter, Ident, ObjectName, ObjectRef, ObjectType, ParameterMode,
+    CommentTarget, FunctionParameter, Ident, ObjectName, ObjectRef, ObjectType, ParameterMode, TransformName,
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
@@ -92,7 +92,7 @@ pub fn object_address(
             (class::ATTRDEF, oid, format!("default value for column \"{}\"", names.join(".")))
         }
         "user mapping" => {
-            let ([server], user) = (exactly(args, "argument")?, at_least(names, 1)?[0]);
+            let ([user], [server]) = (exactly(names, "name")?, exactly(args, "argument")?);
             let role =
                 if user == "public" { Some(0) } else { catalog.role_by_name(user)?.map(|role| role.oid) };
             let mut found = Vec::<PgUserMapping>::new();
@@ -124,6 +124,9 @@ pub fn object_address(
             (class::DEFAULT_ACL, found.map(|row| row.oid), format!("default ACL for user \"{user}\""))
         }
         "publication relation" | "publication namespace" => {
+            if kind == "publication namespace" {
+                exactly::<1>(names, "name")?;
+            }
             let ([name], names) = (exactly(args, "argument")?, at_least(names, 1)?);
             let publication = || row_named::<PgPublication>(scope, &ident(name)).map(|row| row.oid);
             let what = format!("{kind} \"{}\" in publication \"{name}\"", names.join("."));
@@ -167,6 +170,10 @@ fn named(
                 target: parse_type_name(argument()?)?,
             });
         }
+        O::Transform => {
+            let (type_name, language) = (parse_type_name(name()?)?, ident(argument()?));
+            return special(CommentTarget::Transform(TransformName { type_name, language }));
+        }
         O::DomainConstraint => {
             return special(CommentTarget::DomainConstraint {
                 domain: parse_type_name(name()?)?,
@@ -200,15 +207,7 @@ fn named(
             if object == O::Operator {
                 exactly::<2>(args, "argument")?;
             }
-            let parameter = |type_name| FunctionParameter {
-                pos: 0,
-                name: None,
-                mode: ParameterMode::Default,
-                type_name,
-                default: None,
-            };
-            target.args =
-                Some(args.iter().map(|text| parse_type_name(text).map(parameter)).collect::<PgResult<_>>()?);
+            target.args = Some(args.iter().copied().map(parameter).collect::<PgResult<_>>()?);
         }
         O::OperatorClass | O::OperatorFamily => {
             let (method, name) = at_least(names, 2)?.split_at(1);
@@ -269,6 +268,11 @@ fn at_least<'a>(names: &'a [&'a str], count: usize) -> PgResult<&'a [&'a str]> {
     } else {
         Ok(names)
     }
+}
+
+fn parameter(type_name: &str) -> PgResult<FunctionParameter> {
+    let type_name = parse_type_name(type_name)?;
+    Ok(FunctionParameter { pos: 0, name: None, mode: ParameterMode::Default, type_name, default: None })
 }
 
 fn ident(name: &str) -> Ident {

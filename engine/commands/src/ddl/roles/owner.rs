@@ -2,7 +2,7 @@
 
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::index_oids;
-use redoubt_catalog::rows::{PgPolicy, PgTrigger};
+use redoubt_catalog::rows::{PgPolicy, PgTransform, PgTrigger};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::object_names::kind_word;
@@ -84,6 +84,9 @@ pub(crate) fn owner_of(
         }
         class::DATABASE => {
             catalog.database_by_oid(oid)?.map(|row| (row.datdba, 0, format!("database {}", row.datname)))
+        }
+        class::TRANSFORM => {
+            owner_of(scope, ObjectAddress::type_(catalog.row_by_oid::<PgTransform>(oid)?.trftype))?
         }
         class::POLICY => {
             let rows: Vec<PgPolicy> = catalog.probe(index_oids::POLICY_OID, &[Datum::Oid(oid)])?;

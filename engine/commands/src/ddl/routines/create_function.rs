@@ -87,28 +87,39 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
     }
     let mut referenced = parameters.referenced;
     referenced.extend(body.referenced);
+    referenced.extend(crate::ddl::data_types::transform::apply(
+        &scope,
+        options.transforms,
+        &language,
+        &mut row,
+    )?);
     ddl.create_function(&NewFunction { row: row.clone(), aggregate: None, referenced }, replaced)?;
     // The check refuses `unknown`, by which a function would match a literal better than a built-in one does.
     let is_checked =
         tx.settings.bool(Parameter::CheckFunctionBodies) || row.proargtypes.contains(&types::UNKNOWN);
     if (is_plpgsql || language.oid == SQL_LANGUAGE) && is_checked {
-        let offset = options.body_begins;
-        let checked = redoubt_routines::routine::with_settings_of(tx, &row, || {
-            // The body may call the function itself.
-            let scope = StatementScope::current(tx)?;
-            if is_plpgsql {
-                plpgsql::check_plpgsql_body(&scope, &row)
-            } else {
-                routine::check_sql_body(&scope, &row)
-            }
-        });
-        checked.map_err(|error| match offset {
-            Some(offset) => error.moved_by(offset),
-            None if error.fields().position.is_some() => error.in_internal_query(&*row.prosrc),
-            None => error,
-        })?;
+        check_body(tx, &row, is_plpgsql, options.body_begins)?;
     }
     Ok(())
+}
+
+/// The body is at `offset` in the statement, if it stands there as it is.
+fn check_body(tx: Transaction<'_>, row: &PgProc, is_plpgsql: bool, offset: Option<usize>) -> PgResult<()> {
+    let checked = redoubt_routines::routine::with_settings_of(tx, row, || {
+        // The body may call the function itself.
+        let scope = StatementScope::current(tx)?;
+        if is_plpgsql {
+            let is_clients = tx.state.call_depth.get() == 0 && tx.catalog.extension_script().lock().is_none();
+            plpgsql::check_plpgsql_body(&scope, row, offset.filter(|_| is_clients))
+        } else {
+            routine::check_sql_body(&scope, row)
+        }
+    });
+    checked.map_err(|error| match offset {
+        Some(offset) => error.moved_by(offset),
+        None if error.fields().position.is_some() => error.in_internal_query(&*row.prosrc),
+        None => error,
+    })
 }
 
 /// A result type that does not exist becomes a shell, if the function can be one of its own. Says whether one was

@@ -4,7 +4,7 @@ use super::function_parameters::invalid;
 use crate::ddl::databases::database_settings::changed_settings_list;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_sql::tree::{FunctionOption, FunctionOptionKind as Kind, SetStatement};
+use redoubt_sql::tree::{FunctionOption, FunctionOptionKind as Kind, SetStatement, TypeName};
 use redoubt_statement::transaction::Transaction;
 use std::mem::discriminant;
 
@@ -17,6 +17,8 @@ pub(crate) struct FunctionOptions<'a> {
     pub body: Option<&'a [String]>,
     /// Where the body begins in the statement, if its characters stand there as they are.
     pub body_begins: Option<usize>,
+    /// TRANSFORM FOR TYPE.
+    pub transforms: &'a [TypeName],
     volatility: Option<char>,
     strict: Option<bool>,
     security_definer: Option<bool>,
@@ -38,7 +40,11 @@ impl<'a> FunctionOptions<'a> {
             }
             let for_functions_only = !matches!(
                 option.kind,
-                Kind::As(..) | Kind::Language(_) | Kind::Set(_) | Kind::SecurityDefiner(_)
+                Kind::As(..)
+                    | Kind::Language(_)
+                    | Kind::Set(_)
+                    | Kind::SecurityDefiner(_)
+                    | Kind::Transform(_)
             );
             if is_procedure && for_functions_only {
                 let message = "invalid attribute in procedure definition";
@@ -73,7 +79,7 @@ impl<'a> FunctionOptions<'a> {
                     }
                 });
             }
-            Kind::Transform(_) => return Err(PgError::unsupported("TRANSFORM FOR TYPE")),
+            Kind::Transform(types) => self.transforms = types,
         }
         Ok(())
     }

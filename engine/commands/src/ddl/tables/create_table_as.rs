@@ -198,6 +198,15 @@ fn check_no_parameters(tx: Transaction<'_>, create: &CreateTableAs, bound: Bound
     if is_valid(Params::default()) || !is_valid(bound.params()) {
         return Ok(());
     }
+    let names = bound.params().names().unwrap_or_default();
+    for (at, (table, _)) in names.tables.iter().enumerate() {
+        let mut others = (*names).clone();
+        others.tables.remove(at);
+        if !is_valid(Params::named(bound.types.to_vec(), Arc::new(others))) {
+            let message = format!("transition table \"{table}\" cannot be referenced in a persistent object");
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+    }
     Err(PgError::new(
         code::FEATURE_NOT_SUPPORTED,
         "materialized views may not be defined using bound parameters",

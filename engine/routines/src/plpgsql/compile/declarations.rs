@@ -3,7 +3,7 @@
 use super::Compiler;
 use super::scope::Scope;
 use crate::plpgsql::expression::Form;
-use crate::plpgsql::extra_checks::{report, severity_of};
+use crate::plpgsql::extra_checks::severity_of;
 use crate::plpgsql::holds::type_of_value;
 use crate::plpgsql::program::*;
 use redoubt_analyze::resolve_type_name;
@@ -13,26 +13,23 @@ use redoubt_sql::plpgsql::tree::{self as ast, DeclarationKind, DeclaredType, Var
 use redoubt_sql::tree::ObjectName;
 
 impl Compiler<'_> {
-    /// Only when a function is made, which is before it has an OID.
+    /// Only when a function is made.
     fn check_shadowing(&self, name: &redoubt_sql::tree::Ident) -> PgResult<()> {
         let is_taken =
             || self.scopes.iter().flat_map(|scope| &scope.names).any(|(known, _)| *known == name.name);
         match severity_of(self.scope.tx, "shadowed_variables") {
-            Some(severity) if self.source.row.is_some_and(|row| row.oid == 0) && is_taken() => {
+            Some(severity) if self.source.is_checked() && is_taken() => {
                 let finding = PgError::report(
                     severity,
                     code::DUPLICATE_ALIAS,
                     format!("variable \"{}\" shadows a previously defined variable", name.name),
                 )
                 .at(Some(name.pos));
-                report(
-                    self.scope.tx,
-                    if severity == redoubt_error::Severity::Error {
-                        finding
-                    } else {
-                        finding.in_internal_query(self.source.text)
-                    },
-                )
+                if severity == redoubt_error::Severity::Error {
+                    return Err(finding);
+                }
+                self.warn(self.written.place(finding));
+                Ok(())
             }
             _ => Ok(()),
         }

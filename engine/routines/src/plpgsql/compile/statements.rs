@@ -6,6 +6,7 @@ use super::scope::Scope;
 use crate::plpgsql::expression::Form;
 use crate::plpgsql::program::*;
 use redoubt_analyze::query::ColumnType;
+use redoubt_catalog::names::quote_identifier;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
 use redoubt_sql::plpgsql::tree::{self as ast, Fragment, Over, StatementKind as K, VariableRef};
@@ -255,36 +256,61 @@ impl Compiler<'_> {
             (Some(_), true) => return fail(format!("cursor \"{name}\" has no arguments")),
             (Some(arguments), false) => arguments,
         };
-        let mut values: Vec<Option<super::Expression>> = declared.iter().map(|_| None).collect();
-        for (at, argument) in arguments.iter().enumerate() {
-            let place = match &argument.name {
-                None => at,
-                Some(given) => {
-                    let found = declared.iter().position(|slot| *self.variables[*slot].name == *given.name);
-                    let Some(found) = found else {
-                        return fail(format!(
-                            "cursor \"{name}\" has no argument named \"{}\"",
-                            given.as_str()
-                        ));
-                    };
-                    found
-                }
-            };
-            let Some(value) = values.get_mut(place) else {
-                return fail(format!("too many arguments for cursor \"{name}\""));
-            };
-            if value.is_some() {
-                let parameter = &self.variables[declared[place]].name;
-                return fail(format!(
-                    "value for parameter \"{parameter}\" of cursor \"{name}\" specified more than once"
-                ));
+        let ordered = self.in_declared_order(name, declared, arguments)?;
+        let mut values = ordered.iter().map(|value| self.value(value)).collect::<PgResult<Vec<_>>>()?;
+        let mut list = String::new();
+        for (value, parameter) in values.iter_mut().zip(declared) {
+            list += if list.is_empty() { "" } else { ", " };
+            value.origin.form = Form::Argument(list.len());
+            list += &value.origin.text;
+            if arguments.iter().any(|argument| argument.name.is_some()) {
+                list += &format!(" AS {}", quote_identifier(&self.variables[*parameter].name));
             }
-            *value = Some(self.value(&argument.value)?);
         }
-        match values.into_iter().collect::<Option<Vec<_>>>() {
-            Some(values) => Ok(values),
-            None => fail(format!("not enough arguments for cursor \"{name}\"")),
+        let list: Arc<str> = list.into();
+        values.iter_mut().for_each(|value| value.origin.text = list.clone());
+        Ok(values)
+    }
+
+    /// The argument for each parameter of the cursor `name`.
+    fn in_declared_order<'t>(
+        &self,
+        name: &str,
+        declared: &[Slot],
+        arguments: &'t [ast::Argument],
+    ) -> PgResult<Vec<&'t Fragment>> {
+        let fail = |message: String, at| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(at)));
+        let mut values: Vec<Option<&Fragment>> = vec![None; declared.len()];
+        for (at, argument) in arguments.iter().enumerate() {
+            let (mut place, mut begins) = (at, argument.value.pos);
+            if let Some(given) = &argument.name {
+                let Some(found) = declared.iter().position(|slot| self.variables[*slot].name == given.name)
+                else {
+                    return fail(
+                        format!("cursor \"{name}\" has no argument named \"{}\"", given.name),
+                        given.pos,
+                    );
+                };
+                (place, begins) = (found, given.pos);
+            }
+            if values[place].replace(&argument.value).is_some() {
+                let parameter = &self.variables[declared[place]].name;
+                let message = format!(
+                    "value for parameter \"{parameter}\" of cursor \"{name}\" specified more than once"
+                );
+                return fail(message, begins);
+            }
+            match (at + 1 == arguments.len(), at + 1 == declared.len()) {
+                (true, false) => {
+                    return fail(format!("not enough arguments for cursor \"{name}\""), argument.end);
+                }
+                (false, true) => {
+                    return fail(format!("too many arguments for cursor \"{name}\""), argument.end);
+                }
+                _ => {}
+            }
         }
+        Ok(values.into_iter().flatten().collect())
     }
 
     fn open(&self, reference: &VariableRef, what: &ast::Opened) -> PgResult<Kind> {

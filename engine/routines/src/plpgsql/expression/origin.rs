@@ -1,6 +1,7 @@
 //! How errors name a piece of SQL.
 
 use redoubt_error::PgError;
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// What a piece of SQL is.
@@ -10,6 +11,8 @@ pub(crate) enum Form {
     Value,
     /// An assignment; its value begins at this byte.
     Assignment(usize),
+    /// An argument of a cursor. Errors quote the whole list, in which it begins at this byte.
+    Argument(usize),
     /// What stands behind PERFORM.
     Perform,
     /// A whole statement.
@@ -28,7 +31,9 @@ impl Origin {
     /// What the context of an error calls it.
     pub fn described(&self) -> String {
         let what = match self.form {
-            Form::Value => "SQL expression",
+            Form::Value | Form::Argument(_) => {
+                Behavior::PlpgsqlExpressionContext.choose("PL/pgSQL expression", "SQL expression")
+            }
             Form::Assignment(_) => "PL/pgSQL assignment",
             Form::Perform => return format!("SQL statement \"SELECT {}\"", self.text),
             Form::Statement => "SQL statement",
@@ -45,6 +50,7 @@ impl Origin {
             Form::Perform => {
                 error.moved_by("SELECT ".len()).in_internal_query(format!("SELECT {}", self.text))
             }
+            Form::Argument(at) => error.moved_by(at).in_internal_query(&*self.text),
             _ => error.in_internal_query(&*self.text),
         }
     }

@@ -99,7 +99,7 @@ impl Expression {
         for function in &simple.guarded {
             check_execute(&scope.catalog(), machine.caller.tx.facts.user_oid(), *function)?;
         }
-        let program = simple.program(&scope)?;
+        let program = simple.program(&scope).map_err(|error| self.blame(error))?;
         let variables = self.inputs.iter().map(|input| input.slot);
         machine.link(number, &program, simple.ty, variables.clone());
         if program.columns > self.inputs.len() {

@@ -1,0 +1,140 @@
+//! CREATE and DROP TRANSFORM. Only a language's handler would call the functions, and those of SQL and PL/pgSQL take
+//! values as they are, as in PostgreSQL.
+
+use crate::ddl::objects::drop::{behavior_of, is_missing};
+use crate::ddl::objects::find_object::find_object;
+use crate::ddl::objects::named_object::row_named;
+use crate::ddl::roles::owner::check_object_owner;
+use crate::ddl::routines::function_parameters::type_of;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::{PgLanguage, PgProc, PgTransform};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid, types};
+use redoubt_sql::tree::{DropBehavior, ObjectRef, ObjectType, TransformName, TypeName};
+use redoubt_statement::privileges::check_execute;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+pub(crate) fn create(
+    tx: Transaction<'_>,
+    name: &TransformName,
+    or_replace: bool,
+    [from_sql, to_sql]: &[Option<ObjectRef>; 2],
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let trftype = type_of(&name.type_name, &scope)?;
+    if let kind @ ('p' | 'd') = scope.catalog().type_info_must(trftype)?.typtype {
+        let kind = if kind == 'p' { "pseudo-type" } else { "domain" };
+        let message = format!("data type {} is a {kind}", name.type_name.name.dotted());
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    }
+    check_object_owner(&scope, ObjectAddress::type_(trftype), false)?;
+    scope.check_type_usage([trftype])?;
+    let language: PgLanguage = row_named(&scope, &name.language)?;
+    scope.check_language_usage(&language)?;
+    let trffromsql = from_sql.as_ref().map_or(Ok(0), |named| function(&scope, named, types::INTERNAL))?;
+    let trftosql = to_sql.as_ref().map_or(Ok(0), |named| function(&scope, named, trftype))?;
+    let row = |oid| PgTransform { oid, trftype, trflang: language.oid, trffromsql, trftosql };
+    let needs = [
+        (class::LANGUAGE, language.oid),
+        (class::TYPE, trftype),
+        (class::PROC, trffromsql),
+        (class::PROC, trftosql),
+    ];
+    let needs = needs.map(|(class, oid)| ObjectAddress::new(class, oid));
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    match look_up(&scope, trftype, &language)? {
+        (None, _) => {
+            let oid = ddl.allocate_oid()?;
+            ddl.create_object(&row(oid), oid, &ObjectTies { needs: &needs, ..ObjectTies::default() })
+        }
+        (Some(old), _) if or_replace => {
+            ddl.check_may_replace(old)?;
+            ddl.change::<PgTransform>(index::TRANSFORM_OID, old.object, |kept| *kept = row(old.object))?;
+            ddl.forget_dependencies(old, Some(DependencyKind::Normal), None)?;
+            ddl.record_dependencies(old, &needs, DependencyKind::Normal)
+        }
+        (Some(_), words) => Err(PgError::new(code::DUPLICATE_OBJECT, format!("{words} already exists"))),
+    }
+}
+
+pub(crate) fn remove(
+    tx: Transaction<'_>,
+    name: &TransformName,
+    if_exists: bool,
+    behavior: DropBehavior,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let transform = match find(&scope, name) {
+        Err(error) if if_exists && is_missing(error.code()) => {
+            tx.note(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
+            return Ok(());
+        }
+        other => other?,
+    };
+    check_object_owner(&scope, transform, false)?;
+    let dropped = Ddl::new(scope.store(), &scope.path).drop_objects(&[transform], behavior_of(behavior))?;
+    dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
+    Ok(())
+}
+
+pub(crate) fn find(scope: &StatementScope<'_>, name: &TransformName) -> PgResult<ObjectAddress> {
+    existing(scope, type_of(&name.type_name, scope)?, &row_named(scope, &name.language)?)
+}
+
+/// Notes the types of TRANSFORM FOR TYPE in a new function's row, and gives their transforms.
+pub(crate) fn apply(
+    scope: &StatementScope<'_>,
+    types: &[TypeName],
+    language: &PgLanguage,
+    row: &mut PgProc,
+) -> PgResult<Vec<ObjectAddress>> {
+    let mut transforms = Vec::new();
+    for name in types {
+        let named = type_of(name, scope)?;
+        let type_oid = scope.catalog().array_element(named)?.unwrap_or(named);
+        transforms.push(existing(scope, type_oid, language)?);
+        row.protrftypes.get_or_insert_default().push(type_oid);
+    }
+    Ok(transforms)
+}
+
+fn existing(scope: &StatementScope<'_>, type_oid: Oid, language: &PgLanguage) -> PgResult<ObjectAddress> {
+    let (found, words) = look_up(scope, type_oid, language)?;
+    found.ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, format!("{words} does not exist")))
+}
+
+/// The transform, if there is one, and what messages call it.
+fn look_up(
+    scope: &StatementScope<'_>,
+    type_oid: Oid,
+    language: &PgLanguage,
+) -> PgResult<(Option<ObjectAddress>, String)> {
+    let key = [type_oid, language.oid];
+    let found = scope.catalog().probe::<PgTransform>(index::TRANSFORM_TYPE, &key.map(Datum::Oid))?.pop();
+    let shown = scope.catalog().format_type(type_oid, None, &scope.path)?;
+    let words = format!("transform for type {shown} language \"{}\"", language.lanname);
+    Ok((found.map(|row| ObjectAddress::new(class::TRANSFORM, row.oid)), words))
+}
+
+/// A function of the current role that makes `result` of a value of type `internal`.
+fn function(scope: &StatementScope<'_>, named: &ObjectRef, result: Oid) -> PgResult<Oid> {
+    let address = find_object(scope, ObjectType::Function, named)?;
+    check_object_owner(scope, address, false)?;
+    check_execute(&scope.catalog(), scope.facts().user_oid(), address.object)?;
+    let row: PgProc = scope.catalog().row_by_oid(address.object)?;
+    let fault = match row.proargtypes[..] {
+        _ if row.prorettype != result => match result {
+            types::INTERNAL => "return data type of FROM SQL function must be internal",
+            _ => "return data type of TO SQL function must be the transform data type",
+        },
+        _ if row.is_volatile() => "transform function must not be volatile",
+        _ if row.prokind != 'f' => "transform function must be a normal function",
+        _ if row.proretset => "transform function must not return a set",
+        [types::INTERNAL] => return Ok(row.oid),
+        [_] => "first argument of transform function must be type internal",
+        _ => "transform function must take one argument",
+    };
+    Err(PgError::new(code::INVALID_OBJECT_DEFINITION, fault))
+}
