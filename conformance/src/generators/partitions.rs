@@ -1,6 +1,7 @@
 //! Joins, groupings and changes over tables with random bounds. Redoubt mostly works partition by partition; PostgreSQL never does.
 
 use super::ageing::steps::WIDER_INTEGERS;
+use super::switches::Switches;
 use super::{Ageing, Generator, Replicas, Servers};
 use crate::Tally;
 use crate::dice::Dice;
@@ -31,6 +32,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     let mut ageing = Ageing::new(servers, seed, &[&WIDER_INTEGERS])?;
     let (mut schema, mut key) = (String::new(), "");
     let mut replicas = Replicas::new(servers, seed)?;
+    let mut switches = Switches::new(servers, seed);
     for number in 0..cases {
         if number % QUERIES_PER_AGEING == 0 {
             replicas.round(&TABLES, tally)?;
@@ -49,7 +51,8 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
             ageing.age_one_of(&TABLES, tally)?;
         }
         let drawn = SETTINGS.iter().filter(|(_, percent)| dice.in_hundred(*percent));
-        let settings = String::from_iter(drawn.map(|(setting, _)| format!("SET LOCAL {setting}; ")));
+        let settings = String::from_iter(drawn.map(|(setting, _)| format!("SET LOCAL {setting}; ")))
+            + &switches.draw().replace("SET ", "SET LOCAL ");
         let query = format!("SET LOCAL ROLE {}; {}", ageing.role(), statement(dice, key));
         let answers = compare(&theirs.query(&query), &ours.query(&format!("{settings}{query}")), rows);
         tally.record(&format!("{schema}\n{settings}{query}"), answers);
@@ -141,8 +144,14 @@ fn statement(dice: &mut Dice, key: &str) -> String {
 
 fn item(dice: &mut Dice) -> String {
     let table = *dice.pick(&TABLES);
-    match dice.roll(4) {
-        0 => format!("(SELECT a, b, coalesce(c, 0) c FROM {table} WHERE {})", filter(dice, table)),
+    match dice.roll(16) {
+        0..4 => format!("(SELECT a, b, coalesce(c, 0) c FROM {table} WHERE {})", filter(dice, table)),
+        4 => format!("(SELECT * FROM (VALUES ({}, 1, 5)) v(a, b, c))", dice.roll(KEYS)),
+        5 | 6 => format!(
+            "(SELECT a, b, c FROM {table} WHERE {} UNION ALL SELECT a, b, 1 FROM p)",
+            filter(dice, table)
+        ),
+        7 => format!("(SELECT a, b, c FROM {table} WHERE {} OFFSET 0)", filter(dice, table)),
         _ => table.into(),
     }
 }
@@ -168,6 +177,13 @@ fn filter(dice: &mut Dice, name: &str) -> String {
         "@c > #",
         "@b = 1",
         "(SELECT #) > 3",
+        "@a = # AND @b < 1",
+        "@a = (SELECT #) AND @b >= (SELECT 1)",
+        "@a IN (#, 4) AND (@b IN (0, 1) OR @b IS NULL)",
+        "@a <= # AND @b <= 1",
+        "(@a, @b) IS NOT NULL",
+        "(@a > #) = false",
+        "# > 5",
     ];
     dice.pick(&forms).replace('@', &format!("{name}.")).replace('#', &dice.roll(KEYS).to_string())
 }

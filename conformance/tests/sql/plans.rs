@@ -106,3 +106,29 @@ fn a_query_samples_only_a_part_of_a_large_catalog() {
     assert!((500..1000).contains(&plans[0]["Planning"]["Shared Hit Blocks"].as_u64().unwrap()), "{output}");
     assert!((5000..7000).contains(&plans[0]["Plan"]["Plan Rows"].as_u64().unwrap()), "{output}");
 }
+
+/// PostgreSQL goes on running such a plan.
+#[test]
+fn a_kept_plan_checks_the_privilege_to_call_an_inlined_function() {
+    let server = Server::start(&scratch_dir("plans").join("data"));
+    let output = server.psql(
+        "CREATE ROLE callers; CREATE ROLE clerk IN ROLE callers;
+         CREATE FUNCTION ones() RETURNS SETOF int LANGUAGE sql STABLE AS 'SELECT 1';
+         REVOKE ALL ON FUNCTION ones FROM PUBLIC; GRANT EXECUTE ON FUNCTION ones TO callers;
+         CREATE FUNCTION may_call() RETURNS bool LANGUAGE plpgsql AS
+         'BEGIN PERFORM FROM ones(); RETURN true; EXCEPTION WHEN insufficient_privilege THEN RETURN false; END';
+         SET ROLE clerk; SELECT may_call(); RESET ROLE; REVOKE callers FROM clerk; SET ROLE clerk; SELECT may_call()",
+    );
+    assert_eq!(Vec::from_iter(output.lines()), ["t", "f"]);
+}
+
+/// PostgreSQL 15 takes the dropped column for a NULL, and divides while planning.
+#[test]
+fn folding_keeps_the_answers_of_releases() {
+    let server = Server::start(&scratch_dir("plans").join("data"));
+    let output = server.psql(
+        "CREATE TABLE t AS SELECT 1 a, 2 gone; ALTER TABLE t DROP gone;
+         SELECT ROW(a)::t IS NOT NULL FROM t, (VALUES (0)) v(n) WHERE CASE WHEN a > 1 THEN 1 / n END IS NULL",
+    );
+    assert_eq!(output.trim(), "t");
+}

@@ -204,7 +204,13 @@ pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
         }
         (Record(a), Record(b)) => {
             let mut fields = a.desc.attrs.iter().zip(a.fields.iter().zip(&b.fields));
+            // No type tells what an anonymous record's columns are.
+            let mut columns = a.desc.attrs.iter().zip(b.desc.attrs.iter());
             a.fields.len() == b.fields.len()
+                && (a.type_oid != redoubt_functions::types::RECORD
+                    || columns.all(|(x, y)| {
+                        (&x.name, x.type_oid, x.collation) == (&y.name, y.type_oid, y.collation)
+                    }))
                 && fields.all(|(column, (x, y))| same_datum(column.type_oid, x, y))
         }
         (Range(x), Range(y)) | (Multirange(x), Multirange(y)) => {

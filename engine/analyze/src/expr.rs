@@ -151,10 +151,9 @@ impl Analyzer<'_> {
     }
 
     fn operator(&mut self, op: &ast::Op) -> PgResult<Expr> {
-        let comparison = matches!(&*op.name.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=");
         if let (Some(ast::Expr::Row { fields: left, .. }), ast::Expr::Row { fields: right, .. }) =
             (&op.left, &op.right)
-            && comparison
+            && self.compares_fields(&op.name)?
         {
             return self.row_comparison(&op.name, left, right, op.pos);
         }

@@ -3,11 +3,16 @@
 
 use crate::analyzer::Analyzer;
 use crate::coerce::Coercion;
-use crate::query::{Call, Expr, RowCompareOp};
+use crate::query::{Call, CallForm, Expr, RowCompareOp};
+use redoubt_catalog::BTREE;
+use redoubt_catalog::rows::PgOperator;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::types;
+use redoubt_functions::{Oid, types};
 use redoubt_sql::tree as ast;
+use std::sync::Arc;
 
+/// The strategy number of `=` in a B-tree family.
+const EQUAL: i16 = 3;
 /// Of a row in IS DISTINCT FROM.
 const MAX_NESTED_FIELDS: usize = 64;
 
@@ -37,6 +42,17 @@ impl Analyzer<'_> {
     /// Fields for a comparison: literals keep their unknown type, so that the other side decides.
     fn row_fields(&mut self, fields: &[ast::Expr]) -> PgResult<Vec<(Expr, usize)>> {
         self.expression_row(fields, self.place(), false)
+    }
+
+    /// Whether an operator between two row constructors is applied to their fields. One for whole rows, as `*=`, is not.
+    pub(crate) fn compares_fields(&self, name: &ast::OpName) -> PgResult<bool> {
+        if matches!(&*name.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=") {
+            return Ok(true);
+        }
+        match self.find_operator(name, Some(types::RECORD), types::RECORD, None) {
+            Err(error) if error.code() == code::UNDEFINED_FUNCTION => Ok(true),
+            found => found.map(|_| false),
+        }
     }
 
     /// `(a, b) op (c, d)`.
@@ -82,7 +98,10 @@ impl Analyzer<'_> {
             "<=" => RowCompareOp::LessEqual,
             ">" => RowCompareOp::Greater,
             ">=" => RowCompareOp::GreaterEqual,
-            other => return Err(not_a_row_comparison(other).at(Some(position))),
+            other => {
+                let found = self.row_comparison_by_family(calls, position)?;
+                return found.ok_or_else(|| not_a_row_comparison(other).at(Some(position)));
+            }
         };
         let mut equalities = Vec::with_capacity(pairs.len());
         let equality = ast::OpName { schema: name.schema.clone(), symbol: "=".into() };
@@ -90,6 +109,43 @@ impl Analyzer<'_> {
             equalities.push(self.boolean_call(&equality, left, right, position, positions)?);
         }
         Ok(Expr::RowCompare { calls, equalities, op })
+    }
+
+    /// Operators of other names compare rows if B-tree families give all of them one meaning.
+    fn row_comparison_by_family(&mut self, calls: Vec<Call>, position: usize) -> PgResult<Option<Expr>> {
+        use RowCompareOp::{Greater, GreaterEqual, Less, LessEqual};
+        let (mut operators, mut negators) = (Vec::new(), Vec::new());
+        for call in &calls {
+            let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
+            operators.push(oid);
+            negators.push(self.catalog.operator_by_oid(oid)?.map_or(0, |row| row.oprnegate));
+        }
+        for (strategy, op) in [(1, Less), (2, LessEqual), (4, GreaterEqual), (5, Greater)] {
+            let Some(found) = self.family_equalities(&operators, strategy)? else { continue };
+            let mut equalities = Vec::with_capacity(calls.len());
+            for (equality, call) in found.iter().zip(&calls) {
+                equalities.push(self.operator_call(equality, call.args.clone(), &[position; 2], position)?);
+            }
+            return Ok(Some(Expr::RowCompare { calls, equalities, op }));
+        }
+        let tests = calls.into_iter().map(|call| Expr::Call(Box::new(call))).collect();
+        if self.family_equalities(&operators, EQUAL)?.is_some() {
+            return Ok(Some(Expr::And(tests)));
+        }
+        Ok(self.family_equalities(&negators, EQUAL)?.map(|_| Expr::Or(tests)))
+    }
+
+    /// For each operator, the equality of a B-tree family in which it has this strategy.
+    fn family_equalities(&self, operators: &[Oid], strategy: i16) -> PgResult<Option<Vec<Arc<PgOperator>>>> {
+        let equality = |operator: &Oid| {
+            let members = self.catalog.families_of_operator(*operator)?;
+            let found = members.iter().find(|row| row.amopmethod == BTREE && row.amopstrategy == strategy);
+            let Some(row) = found else { return Ok(None) };
+            let oid =
+                self.catalog.family_operator(row.amopfamily, row.amoplefttype, row.amoprighttype, EQUAL)?;
+            self.catalog.operator_by_oid(oid)
+        };
+        operators.iter().map(equality).collect()
     }
 
     /// An operator call that must yield a boolean.

@@ -94,7 +94,9 @@ pub use params::Params;
 pub use parent_row::converted_row;
 pub use references::{References, references_of, references_of_policy, references_of_query};
 pub use returning::if_present;
-pub use routine::{analyze_call, call_parameter_types, coerce_results, fits_parameter, output_types};
+pub use routine::{
+    analyze_call, call_parameter_types, coerce_results, fits_parameter, label_results, output_types,
+};
 pub use row_security::{RowSecurity, is_under_policies};
 pub use rule::{NO_CONDITION, Rule};
 pub use scope::SYSTEM_COLUMNS;

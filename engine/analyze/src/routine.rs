@@ -3,13 +3,13 @@
 
 use crate::analyzer::Place;
 use crate::coerce::Coercion;
-use crate::query::{Call, CommandType, Expr, Query};
+use crate::query::{Call, ColumnType, CommandType, Expr, Query, TargetEntry};
 use crate::setop::{placeholder, wrap};
 use crate::statement::AnalyzeContext;
 use crate::visit;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Oid, types};
+use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::tree as ast;
 
 /// Casts the output columns of a statement to declared types, where they are not such values as they stand.
@@ -52,6 +52,49 @@ pub fn coerce_results(
         }
     }
     Ok(None)
+}
+
+/// A function's query as a FROM item of these columns, if its values are such as they stand. Dropped columns get NULL.
+///
+/// # Errors
+/// Those of reading the catalogs.
+pub fn label_results(
+    query: Query,
+    columns: &[ColumnType],
+    context: AnalyzeContext<'_>,
+) -> PgResult<Option<Query>> {
+    let found =
+        Vec::from_iter(query.target_list.iter().filter(|target| !target.junk).map(|target| target.expr.ty()));
+    let is_exact = |(found, wanted): (&ColumnType, &ColumnType)| {
+        found == wanted || ColumnType { typmod: -1, ..*found } == *wanted
+    };
+    if found.len() == columns.len() && found.iter().zip(columns).all(is_exact) {
+        return Ok(Some(query));
+    }
+    let (analyzer, mut query) = (context.analyzer(), wrap(query));
+    let mut targets = std::mem::take(&mut query.target_list).into_iter();
+    for &wanted in columns {
+        if wanted.type_oid == 0 {
+            let expr = crate::coerce::constant(Datum::Null, types::INT4);
+            query.target_list.push(TargetEntry {
+                expr,
+                name: "".into(),
+                junk: false,
+                target_attno: 0,
+                origin: (0, 0),
+            });
+            continue;
+        }
+        let Some(target) = targets.next() else { return Ok(None) };
+        let own = target.expr.ty();
+        let has_type =
+            own.type_oid == wanted.type_oid || is_same_value(&analyzer, own.type_oid, wanted.type_oid)?;
+        if !has_type || wanted.typmod >= 0 && wanted.typmod != own.typmod {
+            return Ok(None);
+        }
+        query.target_list.push(TargetEntry { expr: target.expr.labelled(wanted), ..target });
+    }
+    Ok(targets.next().is_none().then_some(query))
 }
 
 /// Values of one type are values of the other as they stand. What becomes a domain's must be checked.

@@ -7,9 +7,13 @@ use crate::query::*;
 use crate::scope::var;
 use crate::setop::wrap;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Datum, quote_identifier, types};
+use redoubt_functions::{Datum, Oid, quote_identifier, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
+
+/// `pg_proc.oid`s.
+const ARRAY_CAT: Oid = 383;
+const INT8INC: Oid = 1219;
 
 /// A WITH query before SEARCH and CYCLE were worked into it, for printing.
 #[derive(Clone, Debug, PartialEq)]
@@ -132,7 +136,7 @@ impl Analyzer<'_> {
     }
 
     /// `ROW(depth, fields)`, as column `at`.
-    fn depth_column(&mut self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<Added> {
+    fn depth_column(&self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<Added> {
         let number = |value| constant(Datum::Int8(value), types::INT8);
         let with = |depth| row([depth].into_iter().chain(fields.clone()).collect());
         let first = with(number(0));
@@ -142,11 +146,7 @@ impl Analyzer<'_> {
             field: 1,
             ty: number(0).ty(),
         };
-        Ok(Added {
-            name,
-            first,
-            next: with(self.make_op(&built_in("+"), Some(depth), number(1), 0, (0, 0))?),
-        })
+        Ok(Added { name, first, next: with(self.next_value(INT8INC, vec![depth])?) })
     }
 
     /// The array of `ROW(fields)` of all rows on the way, as column `at`.
@@ -154,8 +154,14 @@ impl Analyzer<'_> {
         let ty = self.plain_type(types::RECORD_ARRAY)?;
         let first =
             Expr::Array { elements: vec![row(fields)], element_type: types::RECORD, multidim: false, ty };
-        let next = self.make_op(&built_in("||"), Some(column(at, ty)), first.clone(), 0, (0, 0))?;
+        let next = self.next_value(ARRAY_CAT, vec![column(at, ty), first.clone()])?;
         Ok(Added { name, first, next })
+    }
+
+    /// A call whose result has the type of its first argument.
+    fn next_value(&self, function: Oid, args: Vec<Expr>) -> PgResult<Expr> {
+        let (ty, arg_types) = (args[0].ty(), args.iter().map(|arg| arg.ty().type_oid).collect());
+        Ok(Expr::Call(Box::new(Call { ty, arg_types, ..self.call_of(&*self.proc_must(function)?, args) })))
     }
 
     /// TO and DEFAULT, of one type.

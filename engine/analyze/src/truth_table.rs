@@ -61,6 +61,11 @@ impl<'e> TruthTable<'e> {
             .find(|value| self.always(key, |own, key| (own == Some(true)) == (key == Some(*value))))
     }
 
+    /// Whether this condition can be true where `key` has this value.
+    pub fn admits(self, key: &Expr, value: Option<bool>) -> bool {
+        !self.always(TruthTable::of(key), |own, key| own != Some(true) || key != value)
+    }
+
     fn always(self, other: TruthTable<'_>, holds: impl Fn(Truth, Truth) -> bool) -> bool {
         self.results.into_iter().zip(other.results).all(|(own, other)| holds(own, other))
             && same(self.operand, other.operand)

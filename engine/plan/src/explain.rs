@@ -192,6 +192,8 @@ pub struct Measurements {
 pub struct Report<'a> {
     /// What running it took, with ANALYZE.
     pub measured: Option<&'a Measurements>,
+    /// For each node, whether pruning rules it out from the start. Empty if that is not known.
+    pub removed: &'a [bool],
     /// How long planning took.
     pub planning_ms: Option<f64>,
     /// What it has used.
@@ -219,9 +221,13 @@ pub fn explain(
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
     let Some(rewritten) = &plan.rewritten else { return explain_one(plan, options, report, context) };
-    let mut plans: Vec<_> = rewritten.others.iter().map(|other| (&**other, None)).collect();
+    let mut plans: Vec<_> = rewritten
+        .others
+        .iter()
+        .map(|other| (&**other, Report { measured: None, removed: &[], ..*report }))
+        .collect();
     if let Some(place) = rewritten.place {
-        plans.insert(place, (plan, report.measured));
+        plans.insert(place, (plan, *report));
     }
     if plans.len() != 1 && !matches!(options.format, ExplainFormat::Text) {
         return Err(redoubt_error::PgError::unsupported(
@@ -231,9 +237,7 @@ pub fn explain(
     if plans.is_empty() {
         return Ok(vec!["Query rewrites to nothing".into()]);
     }
-    let each = plans
-        .into_iter()
-        .map(|(plan, measured)| explain_one(plan, options, &Report { measured, ..*report }, context));
+    let each = plans.into_iter().map(|(plan, report)| explain_one(plan, options, &report, context));
     Ok(each.collect::<PgResult<Vec<_>>>()?.join(&String::new()))
 }
 
@@ -248,7 +252,7 @@ fn explain_one(
     report: &Report<'_>,
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
-    let layout = &layout::Layout::new(plan);
+    let layout = &layout::Layout::new(plan, report.removed);
     let names = &names::Names::new(layout);
     let explainer =
         properties::Explainer { plan, options, measured: report.measured, context, layout, names, at: 0 };

@@ -93,6 +93,16 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// For each node, whether it is one of these or below one.
+    pub fn subtrees(&self, mut open: Vec<NodeId>) -> Vec<bool> {
+        let mut is_inside = vec![false; self.nodes.len()];
+        while let Some(id) = open.pop() {
+            is_inside[id.index()] = true;
+            open.extend(children(&self.nodes[id.index()].kind));
+        }
+        is_inside
+    }
+
     /// The other plans of the statement.
     pub fn others(&self) -> &[Arc<Plan>] {
         self.rewritten.as_ref().map_or(&[], |rewritten| &rewritten.others)

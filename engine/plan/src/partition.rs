@@ -9,6 +9,7 @@ use redoubt_analyze::query::Expr;
 use redoubt_functions::collation::{Collator, ValueOrder};
 use redoubt_functions::{Datum, Oid};
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// PARTITION BY.
@@ -176,6 +177,36 @@ fn compare_key(types: &[ValueOrder], key: &[Datum], end: &[RangeEnd]) -> Orderin
     Ordering::Equal
 }
 
+/// The values that a query wants of each column of a key.
+pub(crate) trait KeyIntervals {
+    /// Whether a value is below, in or above the column's interval. `side` asks about what lies just below or above the value.
+    fn locate(&self, column: usize, value: &Datum, side: Ordering) -> Ordering;
+    /// Whether the interval is at most one value.
+    fn is_point(&self, column: usize) -> bool;
+    fn excludes_null(&self, column: usize) -> bool;
+}
+
+/// Where the last keys before one end of a range lie among those that are wanted, or else the first keys from it on.
+/// A column counts only if those before it have one value each.
+fn locate_end(wanted: &impl KeyIntervals, end: &[RangeEnd], is_before: bool) -> Ordering {
+    for (column, part) in end.iter().enumerate() {
+        let side = match (end.get(column + 1), is_before) {
+            (None | Some(RangeEnd::Min), true) => Ordering::Less,
+            (Some(RangeEnd::Max), false) => Ordering::Greater,
+            _ => Ordering::Equal,
+        };
+        let place = match part {
+            RangeEnd::Min => Ordering::Less,
+            RangeEnd::Value(value) => wanted.locate(column, value, side),
+            RangeEnd::Max => Ordering::Greater,
+        };
+        if place.is_ne() || !wanted.is_point(column) {
+            return place;
+        }
+    }
+    Ordering::Equal
+}
+
 /// The bounds of a partitioned table's partitions, made for looking up rows.
 #[derive(Clone, Debug)]
 pub struct PartitionTable {
@@ -265,24 +296,28 @@ impl PartitionTable {
         &self.order
     }
 
-    /// The partitions of a list or of ranges that may have rows whose first key column is in an interval, as places in
-    /// [`PartitionTable::in_order`]. `locate` says whether a value, or with its flag what lies just below it, is below,
-    /// in or above the interval; `is_point` that the interval is a single value.
-    pub fn candidates(&self, locate: &dyn Fn(&Datum, bool) -> Ordering, is_point: bool) -> Vec<usize> {
-        let end = |end: &[RangeEnd], just_below| match &end[0] {
-            RangeEnd::Min => Ordering::Less,
-            RangeEnd::Value(value) => locate(value, just_below),
-            RangeEnd::Max => Ordering::Greater,
+    /// The partitions of a list or of ranges that may have keys within these intervals, as places in
+    /// [`PartitionTable::in_order`].
+    pub(crate) fn candidates(&self, wanted: &impl KeyIntervals) -> BTreeSet<usize> {
+        let locate = |value: &Datum| wanted.locate(0, value, Ordering::Equal);
+        let values = &self.values[self.values.partition_point(|(value, _)| locate(value).is_lt())..];
+        let values = &values[..values.partition_point(|(value, _)| locate(value).is_le())];
+        let none_before = |end: &[RangeEnd]| locate_end(wanted, end, true).is_lt();
+        let none_from = |end: &[RangeEnd]| locate_end(wanted, end, false).is_gt();
+        let ranges = &self.ranges[self.ranges.partition_point(|(_, to, _)| none_before(to))..];
+        let ranges = &ranges[..ranges.partition_point(|(from, ..)| !none_from(from))];
+        // The default partition has the gaps between ranges, and each key with a NULL in it.
+        let is_covered = || match ranges.first().zip(ranges.last()) {
+            Some(((from, ..), (_, to, _))) => {
+                (0..self.types.len()).all(|column| wanted.excludes_null(column))
+                    && none_before(from)
+                    && none_from(to)
+                    && ranges.windows(2).all(|pair| compare_ends(&self.types, &pair[0].1, &pair[1].0).is_eq())
+            }
+            None => wanted.is_point(0) && !values.is_empty(),
         };
-        let values = &self.values[self.values.partition_point(|(value, _)| locate(value, false).is_lt())..];
-        let values = &values[..values.partition_point(|(value, _)| locate(value, false).is_le())];
-        let ranges = &self.ranges[self.ranges.partition_point(|(_, to, _)| end(to, to.len() == 1).is_lt())..];
-        let ranges = &ranges[..ranges.partition_point(|(from, ..)| end(from, false).is_le())];
-        let in_range =
-            self.types.len() == 1 && ranges.last().is_some_and(|(_, to, _)| end(to, false).is_gt());
-        let is_covered = is_point && (in_range || !values.is_empty());
         let found = values.iter().map(|(_, at)| *at).chain(ranges.iter().map(|(.., at)| *at));
-        found.chain(self.default.filter(|_| !is_covered)).map(|at| self.ranks[at]).collect()
+        found.chain(self.default.filter(|_| !is_covered())).map(|at| self.ranks[at]).collect()
     }
 
     /// A partition's place in [`PartitionTable::in_order`].

@@ -43,6 +43,19 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     if ctx.settings.rewrites.contains(Rewrite::RowListJoins) {
         prep::row_lists::make_subqueries(&mut query);
     }
+    if !prep::constant_relations::has_lone_values(&mut query) {
+        return plan_statement(query, ctx);
+    }
+    // With the values in their places, folding may fail at an expression that no row reaches. Released statements rely on that
+    // not being computed.
+    redoubt_error::unless_transient(plan_statement(query.clone(), ctx))?.or_else(|_| {
+        let mut settings = ctx.settings.clone();
+        settings.rewrites = settings.rewrites.without(Rewrite::ValuesPullup);
+        plan_statement(query, &PlannerContext { settings: &settings, ..*ctx })
+    })
+}
+
+fn plan_statement(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     let mut builder = Builder::new(ctx);
     builder.flatten_statement(&mut query)?;
     let command = query.command;

@@ -1,13 +1,13 @@
 //! The partitions that conditions on the key leave, found by search in the bounds: while planning for constants, and
 //! whenever a scan starts for all other values.
 //!
-//! Only the first column of a key is looked at. The answer may have too many partitions, never too few.
+//! The answer may have too many partitions, never too few.
 
 use crate::facts::PartitionFacts;
-use crate::partition::{HASH_SEED, PartitionStrategy, combine_hashes};
+use crate::partition::{HASH_SEED, KeyIntervals, PartitionStrategy, combine_hashes};
 use crate::planner::conditions::implied::order_of_datums;
 use crate::program::Value;
-use redoubt_error::{PgResult, unless_transient};
+use redoubt_error::{PgError, PgResult, unless_transient};
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, types};
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -18,12 +18,16 @@ use std::sync::Arc;
 const LESS: u8 = 1;
 pub(crate) const EQUAL: u8 = 3;
 const GREATER: u8 = 5;
+/// Lists and ORs over a key of several columns are searched in all their combinations, up to so many.
+const MAX_COMBINATIONS: usize = 256;
 
 /// How an Append or MergeAppend chooses among its children.
 #[derive(Debug)]
 pub struct Pruning {
     /// What the keys are compared with.
     pub operands: Vec<Value>,
+    /// For each operand, whether it needs an outer row or a subquery.
+    pub(crate) is_late: Vec<bool>,
     pub(crate) root: Choice,
 }
 
@@ -33,12 +37,31 @@ impl Pruning {
     /// # Errors
     /// Those of hash functions.
     pub fn choose(&self, values: &[Datum], env: &dyn Env) -> PgResult<Vec<usize>> {
+        self.choose_by(values, &[], env)
+    }
+
+    /// The same by the operands that are known before the first row. Each later choice is among these.
+    ///
+    /// # Errors
+    /// Those of hash functions and of `compute`.
+    pub fn choose_at_start<'a>(
+        &'a self,
+        mut compute: impl FnMut(&'a Value) -> PgResult<Datum>,
+        env: &dyn Env,
+    ) -> PgResult<Vec<usize>> {
+        let operands = self.operands.iter().zip(&self.is_late);
+        let values =
+            operands.map(|(operand, is_late)| if *is_late { Ok(Datum::Null) } else { compute(operand) });
+        self.choose_by(&values.collect::<PgResult<Vec<_>>>()?, &self.is_late, env)
+    }
+
+    fn choose_by(&self, values: &[Datum], is_unknown: &[bool], env: &dyn Env) -> PgResult<Vec<usize>> {
         let (mut chosen, mut open) = (Vec::new(), vec![&self.root]);
         while let Some(choice) = open.pop() {
             match choice {
                 Choice::Child(place) => chosen.extend(place),
                 Choice::Among { facts, tests, partitions } => {
-                    let places = Search { facts, values, env }.places(tests)?;
+                    let places = Search { facts, values, is_unknown, env }.places(tests)?;
                     open.extend(places.into_iter().map(|place| &partitions[place]));
                 }
             }
@@ -65,11 +88,29 @@ pub(crate) enum KeyTest {
     CompareAny(Comparison),
     /// All tests of some arm hold.
     Or(Vec<Vec<KeyTest>>),
+    /// A column is NULL, or has a boolean value.
+    Is {
+        column: usize,
+        value: Datum,
+    },
+}
+
+impl KeyTest {
+    /// Whether it says something of this column, in all of its arms.
+    pub(crate) fn restricts(&self, column: usize) -> bool {
+        match self {
+            KeyTest::Compare(test) | KeyTest::CompareAny(test) => test.column == column,
+            KeyTest::Or(arms) => arms.iter().all(|arm| arm.iter().any(|test| test.restricts(column))),
+            KeyTest::Is { column: own, .. } => *own == column,
+        }
+    }
 }
 
 /// `key op operand`.
 #[derive(Debug)]
 pub(crate) struct Comparison {
+    /// The place in the key.
+    pub column: usize,
     pub strategy: u8,
     /// The operand's place among the values.
     pub operand: usize,
@@ -86,78 +127,163 @@ type Candidates = Option<BTreeSet<usize>>;
 pub(crate) struct Search<'a> {
     pub facts: &'a PartitionFacts,
     pub values: &'a [Datum],
+    /// Which of the values must not be used; empty for none.
+    pub is_unknown: &'a [bool],
     pub env: &'a dyn Env,
 }
 
-impl Search<'_> {
-    /// Places in the order of the partitions that may have rows which pass all tests.
-    pub(crate) fn places(&self, tests: &[KeyTest]) -> PgResult<BTreeSet<usize>> {
-        Ok(self.for_all(tests)?.unwrap_or_else(|| (0..self.facts.table.in_order().len()).collect()))
+/// A test of one column against one value.
+#[derive(Clone, Copy)]
+struct Restriction<'a> {
+    column: usize,
+    value: &'a Datum,
+    /// Nothing for [`KeyTest::Is`].
+    test: Option<&'a Comparison>,
+}
+
+impl<'a> Restriction<'a> {
+    fn new(test: &'a Comparison, value: &'a Datum) -> Self {
+        Restriction { column: test.column, value, test: Some(test) }
     }
 
-    fn for_all(&self, tests: &[KeyTest]) -> PgResult<Candidates> {
-        let (mut sets, mut comparisons) = (Vec::new(), Vec::new());
+    fn strategy(&self) -> u8 {
+        self.test.map_or(EQUAL, |test| test.strategy)
+    }
+}
+
+/// Tests of which one holds.
+#[derive(Clone, Copy)]
+enum Alternatives<'a> {
+    Elements(&'a Comparison, &'a [Datum]),
+    Arms(&'a [Vec<KeyTest>]),
+}
+
+impl Alternatives<'_> {
+    fn count(&self) -> usize {
+        match self {
+            Alternatives::Elements(_, values) => values.len(),
+            Alternatives::Arms(arms) => arms.len(),
+        }
+    }
+}
+
+impl<'a> Search<'a> {
+    /// Places in the order of the partitions that may have rows which pass all tests.
+    pub(crate) fn places(&self, tests: &'a [KeyTest]) -> PgResult<BTreeSet<usize>> {
+        let budget = if self.facts.key.columns.len() > 1 { MAX_COMBINATIONS } else { 0 };
+        let found = self.for_all(tests, Vec::new(), Vec::new(), budget)?;
+        Ok(found.unwrap_or_else(|| (0..self.facts.table.in_order().len()).collect()))
+    }
+
+    /// For rows that pass `tests`, `known` and `open`. At most `budget` combinations of alternatives are tried.
+    fn for_all(
+        &self,
+        tests: &'a [KeyTest],
+        mut known: Vec<Restriction<'a>>,
+        mut open: Vec<Alternatives<'a>>,
+        budget: usize,
+    ) -> PgResult<Candidates> {
         for test in tests {
             match test {
-                KeyTest::Compare(test) => comparisons.push((test, &self.values[test.operand])),
-                KeyTest::Or(arms) => sets.extend(union(arms.iter().map(|arm| self.for_all(arm)))?),
-                KeyTest::CompareAny(test) => {
-                    if let Datum::Array(array) = &self.values[test.operand] {
-                        sets.extend(union(array.elems.iter().map(|value| self.search(&[(test, value)])))?);
-                    }
+                KeyTest::Compare(test) | KeyTest::CompareAny(test)
+                    if self.is_unknown.get(test.operand) == Some(&true) => {}
+                KeyTest::Compare(test) => known.push(Restriction::new(test, &self.values[test.operand])),
+                KeyTest::Is { column, value } => {
+                    known.push(Restriction { column: *column, value, test: None })
                 }
+                KeyTest::Or(arms) => open.push(Alternatives::Arms(arms)),
+                KeyTest::CompareAny(test) => match &self.values[test.operand] {
+                    Datum::Array(array) => open.push(Alternatives::Elements(test, &array.elems)),
+                    Datum::Null => return Ok(Some(BTreeSet::new())),
+                    _ => {}
+                },
             }
         }
-        sets.extend(self.search(&comparisons)?);
-        Ok(sets.into_iter().reduce(|a, b| &a & &b))
+        let Some((first, rest)) = open.split_first() else { return self.search(&known) };
+        if open.iter().map(|one| one.count().max(1)).fold(1, usize::saturating_mul) <= budget {
+            return self.for_any(*first, &known, rest, budget);
+        }
+        let sets = open.iter().map(|one| self.for_any(*one, &known, &[], budget));
+        Ok(sets.collect::<PgResult<Vec<_>>>()?.into_iter().flatten().reduce(|a, b| &a & &b))
     }
 
-    fn search(&self, comparisons: &[(&Comparison, &Datum)]) -> PgResult<Candidates> {
-        let Some(&(first, value)) = comparisons.first() else { return Ok(None) };
+    fn for_any(
+        &self,
+        alternatives: Alternatives<'a>,
+        known: &[Restriction<'a>],
+        open: &[Alternatives<'a>],
+        budget: usize,
+    ) -> PgResult<Candidates> {
+        let budget = budget / alternatives.count().max(1);
+        match alternatives {
+            Alternatives::Arms(arms) => {
+                union(arms.iter().map(|arm| self.for_all(arm, known.to_vec(), open.to_vec(), budget)))
+            }
+            Alternatives::Elements(test, values) => union(values.iter().map(|value| {
+                let known = known.iter().copied().chain([Restriction::new(test, value)]).collect();
+                self.for_all(&[], known, open.to_vec(), budget)
+            })),
+        }
+    }
+
+    fn search(&self, known: &[Restriction<'_>]) -> PgResult<Candidates> {
         let table = &self.facts.table;
-        if comparisons.iter().any(|(_, value)| value.is_null()) {
+        let only =
+            |found: Option<usize>| BTreeSet::from_iter(found.map(|partition| table.place_of(partition)));
+        let nulls = || known.iter().filter(|one| one.value.is_null());
+        let has_value = |column: usize| known.iter().any(|one| one.column == column && !one.value.is_null());
+        if nulls().any(|null| null.test.is_some() || has_value(null.column)) {
             return Ok(Some(BTreeSet::new()));
         }
         if table.strategy == PartitionStrategy::Hash {
-            let code = self.call(first, [value.clone(), Datum::Int8(HASH_SEED)], types::INT8)?.as_int8()?;
-            let found = table.find(&[], combine_hashes(0, code as u64));
-            return Ok(Some(found.map(|partition| table.place_of(partition)).into_iter().collect()));
+            return Ok(self.hash(known)?.map(|code| only(table.find(&[], code))));
         }
-        let (comparable, failure) = (Cell::new(true), Cell::new(None));
-        let locate = |bound: &Datum, just_below: bool| {
-            let mut place = Ordering::Equal;
-            for (test, value) in comparisons {
-                match self.locate(test, value, bound, just_below) {
-                    Ok(Some(Ordering::Less)) => return Ordering::Less,
-                    Ok(Some(found)) => place = place.max(found),
-                    Ok(None) => comparable.set(false),
-                    Err(error) => failure.set(Some(error)),
-                }
-            }
-            place
-        };
-        let found = table.candidates(&locate, comparisons.iter().any(|(test, _)| test.strategy == EQUAL));
-        failure.take().map_or_else(|| Ok(comparable.get().then(|| found.into_iter().collect())), Err)
+        if nulls().next().is_some() {
+            return Ok(Some(only(table.find(&[Datum::Null], 0))));
+        }
+        if !has_value(0) {
+            return Ok(None);
+        }
+        let intervals =
+            Intervals { search: self, known, incomparable: Cell::new(None), failure: Cell::new(None) };
+        let found = table.candidates(&intervals);
+        match (intervals.failure.take(), intervals.incomparable.get()) {
+            (Some(error), _) => Err(error),
+            (None, Some(at)) => self.search(&[&known[..at], &known[at + 1..]].concat()),
+            (None, None) => Ok(Some(found)),
+        }
     }
 
-    /// Whether a bound, or what lies just below it, is below, among or above the keys that pass the test.
-    fn locate(
-        &self,
-        test: &Comparison,
-        value: &Datum,
-        bound: &Datum,
-        just_below: bool,
-    ) -> PgResult<Option<Ordering>> {
-        let Some(order) = order_of_datums(self.facts.key.columns[0].order(), bound, value) else {
-            let mut args = [bound.clone(), value.clone()];
+    /// The key's hash code, if each column is given. NULLs add nothing to it.
+    fn hash(&self, known: &[Restriction<'_>]) -> PgResult<Option<u64>> {
+        let mut all = 0;
+        for column in 0..self.facts.key.columns.len() {
+            match known.iter().find(|one| one.column == column) {
+                Some(Restriction { value: Datum::Null, .. }) => {}
+                Some(&Restriction { value, test: Some(test), .. }) => {
+                    let code = self.call(test, [value.clone(), Datum::Int8(HASH_SEED)], types::INT8)?;
+                    all = combine_hashes(all, code.as_int8()? as u64);
+                }
+                _ => return Ok(None),
+            }
+        }
+        Ok(Some(all))
+    }
+
+    /// Whether a bound, or what lies just on one side of it, is below, among or above the keys that pass a test.
+    fn locate(&self, one: &Restriction<'_>, bound: &Datum, side: Ordering) -> PgResult<Option<Ordering>> {
+        let Some(order) = order_of_datums(self.facts.key.columns[one.column].order(), bound, one.value)
+        else {
+            let Some(test) = one.test.filter(|test| test.strategy != EQUAL) else { return Ok(None) };
+            let mut args = [bound.clone(), one.value.clone()];
             args.rotate_left(usize::from(test.commuted));
             let passes = unless_transient(self.call(test, args, types::BOOL))?.ok();
-            return Ok(passes.filter(|_| test.strategy != EQUAL).map(|passes| match passes {
+            return Ok(passes.map(|passes| match passes {
                 Datum::Bool(true) => Ordering::Equal,
                 _ => EQUAL.cmp(&test.strategy),
             }));
         };
-        Ok(Some(match (if just_below { order.then(Ordering::Less) } else { order }, test.strategy) {
+        Ok(Some(match (order.then(side), one.strategy()) {
             (Ordering::Less, EQUAL..) | (Ordering::Equal, GREATER) => Ordering::Less,
             (Ordering::Greater, ..=EQUAL) | (Ordering::Equal, LESS) => Ordering::Greater,
             _ => Ordering::Equal,
@@ -166,7 +292,42 @@ impl Search<'_> {
 
     fn call(&self, test: &Comparison, args: [Datum; 2], result_type: Oid) -> PgResult<Datum> {
         let context = CallContext::new(self.env).with_types(&test.arg_types, result_type);
-        (test.function)(&CallContext { collation: self.facts.key.columns[0].collation, ..context }, &args)
+        (test.function)(
+            &CallContext { collation: self.facts.key.columns[test.column].collation, ..context },
+            &args,
+        )
+    }
+}
+
+/// Restrictions by values other than NULL, during one search in the bounds.
+struct Intervals<'a> {
+    search: &'a Search<'a>,
+    known: &'a [Restriction<'a>],
+    /// One whose value has no place among the bounds. The search must be repeated without it.
+    incomparable: Cell<Option<usize>>,
+    failure: Cell<Option<PgError>>,
+}
+
+impl KeyIntervals for Intervals<'_> {
+    fn locate(&self, column: usize, value: &Datum, side: Ordering) -> Ordering {
+        let mut place = Ordering::Equal;
+        for (at, one) in self.known.iter().enumerate().filter(|(_, one)| one.column == column) {
+            match self.search.locate(one, value, side) {
+                Ok(Some(Ordering::Less)) => return Ordering::Less,
+                Ok(Some(found)) => place = place.max(found),
+                Ok(None) => self.incomparable.set(Some(at)),
+                Err(error) => self.failure.set(Some(error)),
+            }
+        }
+        place
+    }
+
+    fn is_point(&self, column: usize) -> bool {
+        self.known.iter().any(|one| one.column == column && one.strategy() == EQUAL)
+    }
+
+    fn excludes_null(&self, column: usize) -> bool {
+        self.known.iter().any(|one| one.column == column)
     }
 }
 

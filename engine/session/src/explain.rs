@@ -64,6 +64,13 @@ impl Session {
         // Filling a new relation audits its own plan.
         let is_audited = creates.is_none() || !options.analyze;
         let _audit = is_audited.then(|| self.tx().audit_plan(&planned.plan, None, bound)).transpose()?;
+        // A new relation is filled by another plan, and a generic plan has no values.
+        let mut removed = Vec::new();
+        if is_audited && !options.generic {
+            let scope = StatementScope::current(self.tx())?;
+            removed = scope
+                .with_executor(|context| redoubt_exec::removed_scans(&planned.plan, &params, context))?;
+        }
         let measured = match creates {
             _ if !options.analyze => None,
             Some(create) => {
@@ -71,12 +78,18 @@ impl Session {
             }
             None => Some(self.measure(&planned, &params, &mut options, client)?),
         };
+        // A statement can change what a stable function returns, as by `set_config`. A scan that ran is always shown.
+        let stats = measured.iter().flat_map(|measured| &measured.nodes);
+        if stats.zip(&removed).any(|(stats, is_removed)| *is_removed && stats.loops > 0) {
+            removed.clear();
+        }
         let settings = if options.settings { self.tx().changed_planner_settings() } else { Vec::new() };
         let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
         let context = ExplainContext { catalog: scope.catalog(), env: &env, path: &scope.path };
         let report = Report {
             measured: measured.as_ref(),
+            removed: &removed,
             planning_ms: Some(planning_ms),
             planning,
             memory,

@@ -187,6 +187,7 @@ fn plan_lines(env: &StatementEnv<'_>, plan: &Plan) -> PgResult<Vec<String>> {
     let context = ExplainContext { catalog: env.catalog, env, path: &env.scope.path };
     let report = Report {
         measured: None,
+        removed: &[],
         planning_ms: None,
         planning: NodeUsage::default(),
         memory: None,

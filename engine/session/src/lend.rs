@@ -3,7 +3,7 @@
 use crate::functions::{self, check_may_signal};
 use crate::session::Session;
 use crate::statement_statistics::Run;
-use redoubt_analyze::query::{Call, Query};
+use redoubt_analyze::query::{Call, ColumnType, Query};
 use redoubt_commands::ddl::OtherSessions;
 use redoubt_commands::postgres_fdw;
 use redoubt_commands::steps::Steps;
@@ -100,8 +100,13 @@ impl Connection for Session {
 }
 
 impl Functions for Session {
-    fn body_to_inline(&self, env: &StatementEnv<'_>, call: &Call) -> PgResult<Option<Query>> {
-        redoubt_routines::routine::body_to_inline(env, call)
+    fn body_to_inline(
+        &self,
+        env: &StatementEnv<'_>,
+        call: &Call,
+        columns: &[ColumnType],
+    ) -> PgResult<Option<Query>> {
+        redoubt_routines::routine::body_to_inline(env, call, columns)
     }
     fn function(&self, symbol: &str) -> Option<ScalarFn> {
         functions::find(symbol)

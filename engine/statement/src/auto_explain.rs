@@ -82,6 +82,7 @@ impl StatementScope<'_> {
         };
         let report = Report {
             measured: measured.as_ref(),
+            removed: &[],
             planning_ms: None,
             planning: NodeUsage::default(),
             memory: None,

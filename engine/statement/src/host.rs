@@ -3,7 +3,7 @@
 use crate::env::StatementEnv;
 use crate::scope::StatementScope;
 use crate::triggers::Occasion;
-use redoubt_analyze::query::{Call, Query};
+use redoubt_analyze::query::{Call, ColumnType, Query};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ForeignChange, ForeignRead};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
@@ -43,7 +43,13 @@ pub trait Connection {
 /// Functions of every crate.
 pub trait Functions {
     /// The analyzed body of a function, if it is one SELECT that needs no privileges or settings of its own.
-    fn body_to_inline(&self, env: &StatementEnv<'_>, call: &Call) -> PgResult<Option<Query>>;
+    /// `columns` are those of a call in FROM. The caller checks EXECUTE on a function that returns a set.
+    fn body_to_inline(
+        &self,
+        env: &StatementEnv<'_>,
+        call: &Call,
+        columns: &[ColumnType],
+    ) -> PgResult<Option<Query>>;
     /// A built-in function or a language's handler, by C symbol.
     fn function(&self, symbol: &str) -> Option<ScalarFn>;
     /// The same for one that returns a set.

@@ -66,11 +66,7 @@ fn unpruned(plan: &Plan) -> impl Iterator<Item = &PlanNode> {
         NodeKind::MergeAppend(merge) => merge.pruning.is_some(),
         _ => false,
     };
-    let mut open = Vec::from_iter(plan.nodes.iter().filter(prunes).flat_map(|node| children(&node.kind)));
-    let mut is_prunable = vec![false; plan.nodes.len()];
-    while let Some(id) = open.pop() {
-        is_prunable[id.index()] = true;
-        open.extend(children(&plan.nodes[id.index()].kind));
-    }
+    let is_prunable =
+        plan.subtrees(plan.nodes.iter().filter(prunes).flat_map(|node| children(&node.kind)).collect());
     plan.nodes.iter().zip(is_prunable).filter_map(|(node, is_prunable)| (!is_prunable).then_some(node))
 }

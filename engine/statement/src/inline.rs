@@ -4,12 +4,13 @@
 //! It comes before row security and privileges are looked at: what a body reads and calls is checked as the statement's.
 
 use crate::env::StatementEnv;
+use crate::privileges::guarded_among;
 use redoubt_analyze::properties::{self, Volatility};
 use redoubt_analyze::query::{Call, CallForm, ColumnType, CommandType, Expr, Query, RangeTblEntry, RteKind};
-use redoubt_analyze::visit;
+use redoubt_analyze::{AnalyzeContext, Params, label_results, visit};
 use redoubt_catalog::index_oids::DEPEND_REFERENCE;
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgConstraint, PgDepend, PgProc, PgStatisticExt};
-use redoubt_error::{ErrorClass, PgResult};
+use redoubt_error::{ErrorClass, PgResult, unless_transient};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_plan::facts::Rewrite;
 use redoubt_plan::yields_null;
@@ -18,10 +19,18 @@ use redoubt_version::is_built_in;
 /// Calls that nest deeper stay calls.
 const MAX_DEPTH: usize = 6;
 
-/// Returns the tables that the bodies read, inlined or not.
-pub(crate) fn inline_calls(env: &StatementEnv<'_>, query: &mut Query) -> PgResult<Vec<Oid>> {
+/// What a plan needs of the functions whose bodies were read.
+#[derive(Default)]
+pub(crate) struct Inlined {
+    /// The tables that the bodies read, inlined or not.
+    pub tables: Vec<Oid>,
+    /// The inlined functions that not everybody may call. The current user may, and each run must check that again.
+    pub guarded_functions: Vec<Oid>,
+}
+
+pub(crate) fn inline_calls(env: &StatementEnv<'_>, query: &mut Query) -> PgResult<Inlined> {
     let mut inliner = Inliner::new(env);
-    inliner.query(query).map(|()| inliner.tables)
+    inliner.query(query).map(|()| inliner.found)
 }
 
 /// Indexes, partition keys and generated columns may call a function whose body is immutable, whatever it is declared.
@@ -33,7 +42,7 @@ pub(crate) fn is_immutable_when_inlined(env: &StatementEnv<'_>, expr: &Expr) -> 
             && !is_built_in(call.proc_oid)
             && !call.properties.is_immutable()
         {
-            match inliner.body(call) {
+            match inliner.body(call, &[]) {
                 Ok(Some(body)) if is_immutable_body(&body) => {
                     call.properties.volatility = Volatility::Immutable
                 }
@@ -59,12 +68,12 @@ struct Inliner<'a, 'e> {
     open: Vec<Oid>,
     /// One of them calls itself, so all of them stay calls.
     is_endless: bool,
-    tables: Vec<Oid>,
+    found: Inlined,
 }
 
 impl<'a, 'e> Inliner<'a, 'e> {
     fn new(env: &'a StatementEnv<'e>) -> Self {
-        Inliner { env, open: Vec::new(), is_endless: false, tables: Vec::new() }
+        Inliner { env, open: Vec::new(), is_endless: false, found: Inlined::default() }
     }
 
     fn query(&mut self, query: &mut Query) -> PgResult<()> {
@@ -86,12 +95,12 @@ impl<'a, 'e> Inliner<'a, 'e> {
         done
     }
 
-    fn body(&mut self, call: &Call) -> PgResult<Option<Query>> {
+    fn body(&mut self, call: &Call, columns: &[ColumnType]) -> PgResult<Option<Query>> {
         self.is_endless |= self.open.contains(&call.proc_oid) || self.open.len() == MAX_DEPTH;
         if self.is_endless {
             return Ok(None);
         }
-        let body = match self.env.tx.host.body_to_inline(self.env, call) {
+        let body = match self.env.tx.host.body_to_inline(self.env, call, columns) {
             // Such a call may never be made. If it is, it fails then.
             Err(error)
                 if (call.strict || call.properties.is_immutable())
@@ -103,7 +112,8 @@ impl<'a, 'e> Inliner<'a, 'e> {
         };
         let Some(mut body) = body else { return Ok(None) };
         visit::each_query(&mut body, 0, &mut |query, _| {
-            self.tables
+            self.found
+                .tables
                 .extend(query.rtable.iter().map(|entry| entry.perms_relid).filter(|oid| !is_built_in(*oid)));
         });
         if !call.returns_set && !body.is_expression() {
@@ -118,9 +128,9 @@ impl<'a, 'e> Inliner<'a, 'e> {
     }
 
     /// The body that may take a call's place. It is read in any case, for its tables.
-    fn replacement(&mut self, call: &Call) -> PgResult<Option<Query>> {
+    fn replacement(&mut self, call: &Call, columns: &[ColumnType]) -> PgResult<Option<Query>> {
         Ok(self
-            .body(call)?
+            .body(call, columns)?
             .filter(|_| self.env.tx.planner_settings().rewrites.contains(Rewrite::FunctionInlining)))
     }
 
@@ -130,7 +140,7 @@ impl<'a, 'e> Inliner<'a, 'e> {
         if call.strict && call.args.iter().any(has_null) {
             return Ok(());
         }
-        let Some(mut body) = self.replacement(call)? else { return Ok(()) };
+        let Some(mut body) = self.replacement(call, &[])? else { return Ok(()) };
         let mut value = body.target_list.swap_remove(0).expr;
         if value.ty().type_oid != call.ty.type_oid
             || visit::any(&value, &mut |node, _| {
@@ -173,18 +183,21 @@ impl<'a, 'e> Inliner<'a, 'e> {
         }) {
             return Ok(());
         }
-        let Some(mut body) = self.replacement(call)? else { return Ok(()) };
+        // A call that is denied stays, and is refused like any other.
+        let guarded = guarded_among(&self.env.catalog, vec![call.proc_oid])?;
+        if unless_transient(self.env.scope.check_may_call(&guarded))?.is_err() {
+            return Ok(());
+        }
+        let Some(mut body) = self.replacement(call, &entry.columns)? else { return Ok(()) };
         let mut only_reads = true;
         visit::each_query(&mut body, 0, &mut |query, _| {
             only_reads &= query.command == CommandType::Select && query.row_marks.is_empty()
         });
-        let found = Vec::from_iter(
-            body.target_list.iter().filter(|target| !target.junk).map(|target| target.expr.ty()),
-        );
-        let fits = |(found, wanted): (&ColumnType, &ColumnType)| {
-            found == wanted || ColumnType { typmod: -1, ..*found } == *wanted
-        };
-        if only_reads && found.len() == entry.columns.len() && found.iter().zip(&entry.columns).all(fits) {
+        let env = self.env;
+        let context =
+            AnalyzeContext { catalog: env.catalog, env, path: env.path, params: Params::fixed(Vec::new()) };
+        if only_reads && let Some(mut body) = label_results(body, &entry.columns, context)? {
+            self.found.guarded_functions.extend(guarded);
             visit::rewrite_query(&mut body, 1, &mut |node, depth| {
                 visit::put_argument(node, depth, &call.args)
             });

@@ -41,8 +41,10 @@ const SHOWN: &[Parameter] = &[
 /// Each rewrite with its switch.
 const SWITCHES: &[(Rewrite, Parameter)] = &[
     (Rewrite::AntiJoins, Parameter::EnableAntiJoins),
+    (Rewrite::BooleanFolding, Parameter::EnableBooleanFolding),
     (Rewrite::CrossTypeIndex, Parameter::EnableCrossTypeIndex),
     (Rewrite::DistinctLimit, Parameter::EnableDistinctLimit),
+    (Rewrite::EmptyRelations, Parameter::EnableEmptyRelations),
     (Rewrite::FunctionInlining, Parameter::EnableFunctionInlining),
     (Rewrite::HashedExists, Parameter::EnableHashedExists),
     (Rewrite::JoinRemoval, Parameter::EnableJoinRemoval),
@@ -54,9 +56,11 @@ const SWITCHES: &[(Rewrite, Parameter)] = &[
     (Rewrite::ParameterizedSubqueries, Parameter::EnableParameterizedSubqueries),
     (Rewrite::Placeholders, Parameter::EnablePlaceholders),
     (Rewrite::RangeBounds, Parameter::EnableRangeBounds),
+    (Rewrite::RowFolding, Parameter::EnableRowFolding),
     (Rewrite::RowListJoins, Parameter::EnableRowListJoins),
     (Rewrite::SublinkJoins, Parameter::EnableSublinkJoins),
     (Rewrite::SubqueryPushdown, Parameter::EnableSubqueryPushdown),
+    (Rewrite::ValuesPullup, Parameter::EnableValuesPullup),
 ];
 
 impl<'s> Transaction<'s> {

@@ -3,7 +3,7 @@
 use crate::client::{Client, Format, OutputColumn};
 use crate::executor::Origin;
 use crate::guarded_calls::guarded_calls;
-use crate::inline::inline_calls;
+use crate::inline::{Inlined, inline_calls};
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
@@ -193,7 +193,7 @@ impl<'s> Transaction<'s> {
         let (query, params) = analyzed()?;
         match origin {
             Origin::Client => self.plan_query(scope, query, &params, fraction, || Ok(analyzed()?.0)),
-            Origin::Server => self.plan_as_it_is(scope, query, &params, Vec::new()),
+            Origin::Server => self.plan_as_it_is(scope, query, &params, Inlined::default()),
         }
     }
 
@@ -208,10 +208,12 @@ impl<'s> Transaction<'s> {
         again: impl FnOnce() -> PgResult<Query>,
     ) -> PgResult<Planned> {
         let began = Instant::now();
-        let tables = inline_calls(&scope.env(), &mut query)?;
+        let inlined = inline_calls(&scope.env(), &mut query)?;
         let RowSecurity { depends_on_user, applied, .. } = scope.env().apply_policies(&mut query)?;
-        let only_for = depends_on_user.then(|| self.facts.user_oid());
-        let guarded_functions = guarded_calls(scope, &mut query)?.into();
+        let only_for =
+            (depends_on_user || !inlined.guarded_functions.is_empty()).then(|| self.facts.user_oid());
+        let mut guarded_functions = guarded_calls(scope, &mut query)?;
+        guarded_functions.extend(&inlined.guarded_functions);
         let row_types = scope.row_types_of(&mut query)?;
         let plan = |query, settings: &PlannerSettings| {
             self.with_planner(scope, settings, |context| {
@@ -219,7 +221,7 @@ impl<'s> Transaction<'s> {
                     redoubt_plan::plan(query, &PlannerContext { tuple_fraction: fraction, ..*context })?;
                 Ok(Plan {
                     has_policies: applied,
-                    tables_of_functions: tables.clone(),
+                    tables_of_functions: inlined.tables.clone(),
                     row_types: row_types.clone(),
                     ..plan
                 })
@@ -243,9 +245,11 @@ impl<'s> Transaction<'s> {
         mut query: Query,
         params: &Params,
     ) -> PgResult<Planned> {
-        let tables = inline_calls(&scope.env(), &mut query)?;
-        let only_for = scope.env().apply_policies(&mut query)?.depends_on_user.then(|| self.facts.user_oid());
-        Ok(Planned { only_for, ..self.plan_as_it_is(scope, query, params, tables)? })
+        let inlined = inline_calls(&scope.env(), &mut query)?;
+        let RowSecurity { depends_on_user, .. } = scope.env().apply_policies(&mut query)?;
+        let only_for =
+            (depends_on_user || !inlined.guarded_functions.is_empty()).then(|| self.facts.user_oid());
+        Ok(Planned { only_for, ..self.plan_as_it_is(scope, query, params, inlined)? })
     }
 
     /// The same without row security: constraints hold for all rows, whoever may see them.
@@ -254,9 +258,10 @@ impl<'s> Transaction<'s> {
         scope: &StatementScope<'_>,
         mut query: Query,
         params: &Params,
-        tables_of_functions: Vec<Oid>,
+        inlined: Inlined,
     ) -> PgResult<Planned> {
-        let guarded_functions = guarded_calls(scope, &mut query)?.into();
+        let mut guarded_functions = guarded_calls(scope, &mut query)?;
+        guarded_functions.extend(&inlined.guarded_functions);
         let row_types = scope.row_types_of(&mut query)?;
         let (mut settings, began) = (self.planner_settings(), Instant::now());
         if scope.validates {
@@ -265,7 +270,7 @@ impl<'s> Transaction<'s> {
         let plan = self.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
         self.described(
             scope,
-            Plan { tables_of_functions, row_types, ..plan },
+            Plan { tables_of_functions: inlined.tables, row_types, ..plan },
             params,
             guarded_functions,
             began,
@@ -278,7 +283,7 @@ impl<'s> Transaction<'s> {
         scope: &StatementScope<'_>,
         mut plan: Plan,
         params: &Params,
-        guarded_functions: Arc<[Oid]>,
+        guarded_functions: Vec<Oid>,
         began: Instant,
     ) -> PgResult<Planned> {
         self.facts.shared.measures.planning();
@@ -289,7 +294,7 @@ impl<'s> Transaction<'s> {
             plan,
             param_types,
             columns: columns.into(),
-            guarded_functions,
+            guarded_functions: guarded_functions.into(),
             only_for: None,
             dated_us: None,
         })

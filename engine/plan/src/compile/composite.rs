@@ -8,6 +8,25 @@ use redoubt_error::PgResult;
 use redoubt_functions::extension::TextSubscript;
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
 
+impl crate::builder::Builder<'_> {
+    /// The columns of what a row constructor builds.
+    pub(crate) fn row_desc(
+        &self,
+        fields: &[Expr],
+        names: &[std::sync::Arc<str>],
+        ty: ColumnType,
+    ) -> PgResult<TupleDesc> {
+        if ty.type_oid != types::RECORD {
+            return self.ctx.env.composite_desc(ty.type_oid);
+        }
+        let mut attrs = anonymous_desc(fields.iter().map(Expr::ty)).attrs.to_vec();
+        for (attr, name) in attrs.iter_mut().zip(names) {
+            (attr.name, attr.dropped) = (name.clone(), name.is_empty());
+        }
+        Ok(TupleDesc::new(attrs))
+    }
+}
+
 impl Compiler<'_, '_> {
     pub(super) fn row(
         &mut self,
@@ -17,15 +36,7 @@ impl Compiler<'_, '_> {
         target: Option<Slot>,
     ) -> PgResult<Slot> {
         let (args, _) = self.args(fields)?;
-        let desc = if ty.type_oid == types::RECORD {
-            let mut attrs = anonymous_desc(fields.iter().map(Expr::ty)).attrs.to_vec();
-            for (attr, name) in attrs.iter_mut().zip(names) {
-                (attr.name, attr.dropped) = (name.clone(), name.is_empty());
-            }
-            TupleDesc::new(attrs)
-        } else {
-            self.builder.ctx.env.composite_desc(ty.type_oid)?
-        };
+        let desc = self.builder.row_desc(fields, names, ty)?;
         let (count, type_oid) = (fields.len() as u32, ty.type_oid);
         self.unary(target, |out| Step::MakeRow(Box::new(MakeRow { args, count, type_oid, desc, out })))
     }

@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 /// The lines of the statement, then those of each subplan and WITH query. A line comes before its inputs.
 pub(super) struct Layout<'a> {
     pub plan: &'a Plan,
+    /// As [`super::Report::removed`]. Those nodes get no line.
+    removed: &'a [bool],
     pub lines: Vec<Line>,
     /// By range, and by the line at which its columns arise.
     sources: HashMap<usize, BTreeMap<usize, Source>>,
@@ -69,7 +71,7 @@ pub(super) enum Source {
 }
 
 impl<'a> Layout<'a> {
-    pub(super) fn new(plan: &'a Plan) -> Self {
+    pub(super) fn new(plan: &'a Plan, removed: &'a [bool]) -> Self {
         let mut computed = HashMap::new();
         for (&column, &slot) in &plan.column_slots {
             if matches!(plan.ranges[column.0].kind, RangeKind::Computed(_)) {
@@ -77,7 +79,7 @@ impl<'a> Layout<'a> {
                 *first = column.min(*first);
             }
         }
-        let mut layout = Layout { plan, lines: Vec::new(), sources: HashMap::new(), computed };
+        let mut layout = Layout { plan, removed, lines: Vec::new(), sources: HashMap::new(), computed };
         layout.add_root(plan.root, false);
         let mut roots = vec![0];
         for (at, cte) in plan.ctes.iter().enumerate().filter_map(|(at, cte)| Some((at, cte.as_ref()?))) {

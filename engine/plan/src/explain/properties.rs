@@ -136,6 +136,13 @@ impl Explainer<'_> {
         if is_node {
             list.extend(self.inner_unique(&node.kind));
             list.extend(self.details(node, stats)?);
+            if matches!(node.kind, NodeKind::Append { .. } | NodeKind::MergeAppend(_)) {
+                let count = (crate::node::children(&node.kind).len() - line.inputs.len()) as u64;
+                list.push((
+                    "Subplans Removed",
+                    if count > 0 { Property::Count(count) } else { Property::Part(0) },
+                ));
+            }
             if matches!(node.kind, NodeKind::IndexScan(_) | NodeKind::BitmapIndexScan(_))
                 && Behavior::RevisedExplain.is_on()
             {

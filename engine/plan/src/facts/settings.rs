@@ -63,8 +63,10 @@ pub struct PlannerSettings {
 #[allow(missing_docs)]
 pub enum Rewrite {
     AntiJoins,
+    BooleanFolding,
     CrossTypeIndex,
     DistinctLimit,
+    EmptyRelations,
     FunctionInlining,
     HashedExists,
     JoinRemoval,
@@ -76,9 +78,11 @@ pub enum Rewrite {
     ParameterizedSubqueries,
     Placeholders,
     RangeBounds,
+    RowFolding,
     RowListJoins,
     SublinkJoins,
     SubqueryPushdown,
+    ValuesPullup,
 }
 
 /// The rewrites that are switched on.

@@ -87,6 +87,11 @@ pub(crate) fn constant_bool(expr: &Expr) -> Option<Option<bool>> {
     }
 }
 
+/// Whether a condition is the constant false or NULL.
+pub(crate) fn never_holds(condition: &Expr) -> bool {
+    matches!(constant_bool(condition), Some(None | Some(false)))
+}
+
 /// Whether the expression is certain to be NULL if the columns and parameters that `is_null` names are. False is not
 /// enough: NOT and other functions make true of it. For conditions there is the weaker `rejects_nulls`.
 pub fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {

@@ -9,6 +9,7 @@ pub(crate) mod cte;
 pub(crate) mod demand;
 pub(crate) mod driven_subquery;
 pub(crate) mod drivers;
+pub(crate) mod empty;
 pub(crate) mod extremes;
 pub(crate) mod finish;
 pub(crate) mod grouping;

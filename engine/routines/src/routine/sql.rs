@@ -1,6 +1,10 @@
 //! Functions in language SQL (PostgreSQL's src/backend/executor/functions.c): the statements of the body, run one
 //! after the other; the rows of the last are the value.
 
+mod inline;
+
+pub use inline::body_to_inline;
+
 use super::cache::CallShape;
 use super::result::{Shape, may_stop_early, mismatch, same_columns, shape_of_result};
 use super::search_path::{body_path, with_session_path};
@@ -13,8 +17,7 @@ use redoubt_analyze::{
     output_types,
 };
 use redoubt_catalog::rows::PgProc;
-use redoubt_error::code;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::ExecContext;
 use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, types};
 use redoubt_plan::Plan;
@@ -219,6 +222,7 @@ impl SqlFunction {
         &self,
         query: &mut Query,
         shape: &Shape,
+        defined: Option<&TupleDesc>,
         context: AnalyzeContext<'_>,
     ) -> PgResult<Columns> {
         let is_whole_row = match columns_of(query)[..] {
@@ -228,7 +232,7 @@ impl SqlFunction {
             }
             _ => false,
         };
-        let (Shape::AnyRow, Some(desc), false) = (shape, &self.expected, is_whole_row) else {
+        let (Shape::AnyRow, Some(desc), false) = (shape, defined, is_whole_row) else {
             check_result(query, shape, &self.declared, context)?;
             return Ok(columns_of(query));
         };
@@ -281,7 +285,15 @@ impl SqlFunction {
             if is_last {
                 // The statement's locks may have waited for a change of the result's row type.
                 let shape = self.shape.current(&scope.catalog())?;
-                output = (self.convert_result(&mut query, &shape, context(self.params.clone()))?, shape);
+                output = (
+                    self.convert_result(
+                        &mut query,
+                        &shape,
+                        self.expected.as_ref(),
+                        context(self.params.clone()),
+                    )?,
+                    shape,
+                );
             }
             // Another role may lack USAGE on the schemas that the body names.
             Ok(Planned { only_for: Some(tx.facts.user_oid()), ..tx.plan_by_rows(scope, query, &params)? })
@@ -534,56 +546,4 @@ fn print_stored(
     let text =
         redoubt_analyze::DeparseContext { catalog, env, path, pretty: false }.routine_body(&body, None)?;
     Ok(Some(text.trim_start_matches("BEGIN ATOMIC").trim_end_matches(";\nEND").trim().to_string()))
-}
-
-/// The analyzed body of a function, if it is one SELECT that needs no privileges or settings of its own.
-///
-/// # Errors
-/// Those of analyzing it.
-pub fn body_to_inline(
-    env: &StatementEnv<'_>,
-    call: &redoubt_analyze::query::Call,
-) -> PgResult<Option<Query>> {
-    let Some(row) = env.catalog.proc_by_oid(call.proc_oid)? else { return Ok(None) };
-    if row.prolang != SQL_LANGUAGE
-        || row.prokind != 'f'
-        || row.prosecdef
-        || row.proconfig.is_some()
-        || row.proacl.is_some()
-    {
-        return Ok(None);
-    }
-    let shape = CallShape {
-        function: row.oid,
-        arguments: call.arg_types.clone(),
-        result: call.ty.type_oid,
-        collation: call.input_collation,
-        table: 0,
-    };
-    let analyzed = SqlFunction::new(env, &row, &shape).and_then(|function| {
-        let [BodyStatement { action: Action::Query(dml), .. }] = &function.statements[..] else {
-            return Ok(None);
-        };
-        if !matches!(**dml, DmlStatement::Select(_) | DmlStatement::Stored(_)) {
-            return Ok(None);
-        }
-        let path = body_path(&row);
-        let context = || AnalyzeContext {
-            catalog: env.catalog,
-            env,
-            path: path.as_deref().unwrap_or(env.path),
-            params: function.params.clone(),
-        };
-        let (mut query, _) = analyze_statement(dml, context())?;
-        if query.command != CommandType::Select || query.rewritten.is_some() {
-            return Ok(None);
-        }
-        if call.returns_set || query.is_expression() {
-            check_result(&mut query, &function.shape, &function.declared, context())?;
-        }
-        Ok(Some(query))
-    });
-    analyzed.map_err(|error| {
-        in_body(error, &row).context(format!("SQL function \"{}\" during inlining", row.proname))
-    })
 }

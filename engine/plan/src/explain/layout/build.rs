@@ -220,7 +220,11 @@ impl<'a> Layout<'a> {
         self.lines[at].passes_on = passes_on;
         self.define_own(node, at);
         let requests = self.requests(node, request, passes_on);
-        let inputs = children(kind).into_iter().zip(requests);
+        let removed = self.removed;
+        let inputs = children(kind)
+            .into_iter()
+            .zip(requests)
+            .filter(|(child, _)| removed.get(child.index()) != Some(&true));
         let inputs = inputs.map(|(child, request)| self.add_stage(self.whole(child), request)).collect();
         self.close_line(at, inputs)
     }

@@ -42,8 +42,7 @@ impl LevelPlanner<'_, '_> {
         let setting = self.builder.ctx.settings.constraint_exclusion;
         let parent = self.builder.ranges[range].parent;
         let is_partition = parent.is_some_and(|parent| self.builder.is_partitioned(parent));
-        let never = |clause: &&Rc<Clause>| matches!(inspect::constant_bool(&clause.expr), Some(value) if value != Some(true));
-        if clauses.iter().any(|clause| never(&clause)) {
+        if clauses.iter().any(|clause| inspect::never_holds(&clause.expr)) {
             return Ok(true);
         }
         let looked_at = match setting {
@@ -106,6 +105,10 @@ impl LevelPlanner<'_, '_> {
                 wanted.iter().find_map(|condition| TruthTable::of(condition).as_value_of(arg))
             {
                 *arg = Expr::Const { value: Datum::Bool(value), ty };
+                continue;
+            }
+            if wanted.contains(&Expr::IsNull { arg: Box::new(arg.clone()), negated: false, row: false }) {
+                *arg = Expr::Const { value: Datum::Null, ty };
                 continue;
             }
             let mut given = None;

@@ -17,7 +17,7 @@ use crate::prune::{Choice, Comparison, EQUAL, KeyTest, Pruning, Search};
 use crate::range::RangeKind;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{Call, CallForm, Expr, SubLinkKind};
-use redoubt_analyze::visit;
+use redoubt_analyze::{TruthTable, visit};
 use redoubt_catalog::ddl::FIRST_UNPINNED_OID;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation::{for_order, is_pattern_family};
@@ -36,7 +36,7 @@ impl Builder<'_> {
     ) -> PgResult<Vec<TreeTable>> {
         let facts = self.ctx.catalog.partition_facts(relid)?;
         let mut finder = Finder::new(self, range, clauses, &is_constant);
-        let key = finder.key(&facts)?;
+        let key = finder.key(&facts, 0)?;
         let awaits_value = |clause: &Rc<Clause>| {
             has_parameter(&clause.expr) && visit::any(&clause.expr, &mut |node, _| Some(node) == key.as_ref())
         };
@@ -52,7 +52,9 @@ impl Builder<'_> {
         let tests = finder.tests(&facts)?;
         let values: Vec<Datum> = finder.operands.into_iter().filter_map(constant).cloned().collect();
         let mut leaves = Vec::new();
-        for place in (Search { facts: &facts, values: &values, env: self.ctx.env }).places(&tests)? {
+        for place in
+            (Search { facts: &facts, values: &values, is_unknown: &[], env: self.ctx.env }).places(&tests)?
+        {
             match &facts.partitions[facts.table.in_order()[place]] {
                 table if table.relkind == 'p' => {
                     leaves.extend(self.partitions_for(range, table.relid, clauses)?)
@@ -76,9 +78,10 @@ impl Builder<'_> {
                 && !visit::any(operand, &mut |node, _| matches!(node, Expr::SubLink(_)))
         };
         let tests = Finder::new(self, item, joins, &is_outer).tests(&facts)?;
-        let has_key =
-            tests.iter().any(|test| matches!(test, KeyTest::Compare(Comparison { strategy: EQUAL, .. })));
-        Ok(if has_key && facts.key.columns.len() == 1 {
+        let is_given = |column: usize| {
+            tests.iter().any(|test| matches!(test, KeyTest::Compare(test) if test.column == column && test.strategy == EQUAL))
+        };
+        Ok(if (0..facts.key.columns.len()).all(is_given) {
             scans.div_ceil(facts.partitions.len())
         } else {
             scans
@@ -118,10 +121,11 @@ impl Builder<'_> {
         let mut finder = Finder::new(self, item, &clauses, &is_known);
         let root = finder.choice(relid, &children)?;
         let Finder { operands, has_unknown: true, .. } = finder else { return Ok(None) };
+        let is_late = operands.iter().map(|operand| needs_rows(operand)).collect();
         let mark = self.trail_mark();
         let operands = operands.into_iter().map(|operand| self.compile(operand)).collect::<PgResult<_>>()?;
         self.name_subplans(&mut [], mark);
-        Ok(Some(Box::new(Pruning { operands, root })))
+        Ok(Some(Box::new(Pruning { operands, is_late, root })))
     }
 }
 
@@ -160,10 +164,10 @@ impl<'f, 'c> Finder<'f, 'c> {
         Ok(Choice::Among { tests: self.tests(&facts)?, facts, partitions })
     }
 
-    /// The key's first column over the item; nothing if pruning is off.
-    fn key(&self, facts: &PartitionFacts) -> PgResult<Option<Expr>> {
+    /// A column of the key over the item; nothing if pruning is off.
+    fn key(&self, facts: &PartitionFacts, column: usize) -> PgResult<Option<Expr>> {
         let RangeKind::Relation { desc, .. } = &self.builder.ranges[self.range].kind else { return Ok(None) };
-        let mut key = facts.key.columns[0].expr.clone();
+        let mut key = facts.key.columns[column].expr.clone();
         crate::planner::over_columns(&mut key, &facts.desc, desc);
         self.builder.fold_key(&mut key)?;
         Ok(self
@@ -175,11 +179,20 @@ impl<'f, 'c> Finder<'f, 'c> {
     }
 
     fn tests(&mut self, facts: &PartitionFacts) -> PgResult<Vec<KeyTest>> {
-        let (column, mut tests) = (&facts.key.columns[0], Vec::new());
-        let is_searchable = (facts.key.strategy != PartitionStrategy::Hash || facts.key.columns.len() == 1)
-            && column.tells_partition(self.builder.ctx.env)?;
-        if let Some(key) = self.key(facts)?.filter(|_| is_searchable) {
-            self.clauses.iter().try_for_each(|clause| self.add(facts, &key, &clause.expr, &mut tests))?;
+        let (mut keys, mut tests) = (Vec::new(), Vec::new());
+        for (at, column) in facts.key.columns.iter().enumerate() {
+            if column.tells_partition(self.builder.ctx.env)? {
+                keys.extend(self.key(facts, at)?.map(|key| (at, key)));
+            }
+        }
+        let (operands, had_unknown) = (self.operands.len(), self.has_unknown);
+        self.clauses.iter().try_for_each(|clause| self.add(facts, &keys, &clause.expr, &mut tests))?;
+        // No operand is computed for a search that cannot leave anything out.
+        let needed = if facts.key.strategy == PartitionStrategy::Hash { facts.key.columns.len() } else { 1 };
+        if !(0..needed).all(|column| tests.iter().any(|test| test.restricts(column))) {
+            tests.retain(|test| matches!(test, KeyTest::Is { .. }));
+            self.operands.truncate(operands);
+            self.has_unknown = had_unknown;
         }
         Ok(tests)
     }
@@ -187,17 +200,17 @@ impl<'f, 'c> Finder<'f, 'c> {
     fn add(
         &mut self,
         facts: &PartitionFacts,
-        key: &Expr,
+        keys: &[(usize, Expr)],
         condition: &'c Expr,
         tests: &mut Vec<KeyTest>,
     ) -> PgResult<()> {
         match condition {
-            Expr::And(parts) => parts.iter().try_for_each(|part| self.add(facts, key, part, tests))?,
+            Expr::And(parts) => parts.iter().try_for_each(|part| self.add(facts, keys, part, tests))?,
             Expr::Or(parts) => {
                 let (before, mut arms) = (self.operands.len(), Vec::new());
                 for part in parts {
                     let mut arm = Vec::new();
-                    self.add(facts, key, part, &mut arm)?;
+                    self.add(facts, keys, part, &mut arm)?;
                     if arm.is_empty() {
                         // It may guard the other arms' operands, so that those must not be computed.
                         self.operands.truncate(before);
@@ -207,18 +220,48 @@ impl<'f, 'c> Finder<'f, 'c> {
                 }
                 tests.push(KeyTest::Or(arms));
             }
-            Expr::ScalarArrayOp { call, any: true } if strip_relabel(&call.args[0]) == key => {
-                tests.extend(self.comparison(facts, key, call)?.map(KeyTest::CompareAny));
+            _ => {
+                for (column, key) in keys {
+                    tests.extend(self.column_test(facts, *column, key, condition)?);
+                }
             }
-            Expr::Call(call) => tests.extend(self.comparison(facts, key, call)?.map(KeyTest::Compare)),
-            _ => {}
         }
         Ok(())
+    }
+
+    fn column_test(
+        &mut self,
+        facts: &PartitionFacts,
+        column: usize,
+        key: &Expr,
+        condition: &'c Expr,
+    ) -> PgResult<Option<KeyTest>> {
+        if facts.key.columns[column].family == BOOL_BTREE_FAMILY {
+            let (all, table) = ([Some(false), Some(true), None], TruthTable::of(condition));
+            let is = |value: Option<bool>| {
+                vec![KeyTest::Is { column, value: value.map_or(Datum::Null, Datum::Bool) }]
+            };
+            let arms = Vec::from_iter(all.into_iter().filter(|value| table.admits(key, *value)).map(is));
+            if arms.len() < all.len() {
+                return Ok(Some(KeyTest::Or(arms)));
+            }
+        }
+        Ok(match condition {
+            Expr::IsNull { arg, negated: false, row: false } if strip_relabel(arg) == key => {
+                Some(KeyTest::Is { column, value: Datum::Null })
+            }
+            Expr::ScalarArrayOp { call, any: true } if strip_relabel(&call.args[0]) == key => {
+                self.comparison(facts, column, key, call)?.map(KeyTest::CompareAny)
+            }
+            Expr::Call(call) => self.comparison(facts, column, key, call)?.map(KeyTest::Compare),
+            _ => None,
+        })
     }
 
     fn comparison(
         &mut self,
         facts: &PartitionFacts,
+        at: usize,
         key: &Expr,
         call: &'c Call,
     ) -> PgResult<Option<Comparison>> {
@@ -232,7 +275,7 @@ impl<'f, 'c> Finder<'f, 'c> {
         let Some(side) = side.filter(|side| (self.is_known)(call, &call.args[1 - side])) else {
             return Ok(None);
         };
-        let (ctx, column) = (self.builder.ctx, &facts.key.columns[0]);
+        let (ctx, column) = (self.builder.ctx, &facts.key.columns[at]);
         let members = ctx.catalog.btree_members(oid)?;
         let Some(member) = members.first() else { return Ok(None) };
         let arg_types = [member.left_type, member.right_type];
@@ -267,12 +310,18 @@ impl<'f, 'c> Finder<'f, 'c> {
         let shared = self.operands.iter().take(SHARED_OPERANDS).position(|known| std::ptr::eq(*known, value));
         let operand = shared.unwrap_or(self.operands.len());
         self.operands.extend(shared.is_none().then_some(value));
-        Ok(Some(Comparison { strategy, operand, function, arg_types, commuted: side == 1 }))
+        Ok(Some(Comparison { column: at, strategy, operand, function, arg_types, commuted: side == 1 }))
     }
 }
 
 /// Operands that are searched for one to share: a long OR must not cost its square.
 const SHARED_OPERANDS: usize = 32;
+/// `pg_opfamily.oid` of `bool_ops`.
+const BOOL_BTREE_FAMILY: Oid = 424;
+
+fn needs_rows(operand: &Expr) -> bool {
+    visit::any(operand, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_)))
+}
 
 fn is_constant(call: &Call, operand: &Expr) -> bool {
     call.properties.is_immutable() && constant(operand).is_some()

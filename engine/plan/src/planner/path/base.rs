@@ -118,7 +118,8 @@ impl LevelPlanner<'_, '_> {
         if !self.extremes.is_empty() && may_have_effects(&mut query) {
             self.extremes.clear();
         }
-        let demand = if base.lateral.is_empty() { self.demand_on(range)? } else { Default::default() };
+        let demand =
+            if base.lateral.is_empty() { self.demand_on(range, &query)? } else { Default::default() };
         self.builder.plan_subquery(query, &self.builder.used_columns(range), &demand)
     }
 

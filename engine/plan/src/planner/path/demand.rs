@@ -1,10 +1,10 @@
-//! What a query that reads only some rows asks of a subquery or a branch of UNION ALL. The subquery then also keeps
+//! What a query that reads only some rows, or reads them in order, asks of a subquery or a branch of UNION ALL. The subquery then also keeps
 //! the paths that start quickly, or that have the order without a sort. It promises neither.
 
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::PathKey;
-use crate::planner::prep::pushdown::target_of;
+use crate::planner::prep::pushdown::{is_plain_union_all, target_of};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::query::{Expr, Query, SortGroup};
 use redoubt_error::PgResult;
@@ -33,13 +33,13 @@ impl Demand {
 
 impl LevelPlanner<'_, '_> {
     /// What this level asks of the subquery that a range stands for.
-    pub(crate) fn demand_on(&self, range: usize) -> PgResult<Demand> {
+    pub(crate) fn demand_on(&self, range: usize, subquery: &Query) -> PgResult<Demand> {
         let (fraction, order) = match &self.extremes[..] {
             [only] => (1.0, std::slice::from_ref(&only.key)),
             _ => (self.fraction, &self.wanted_order[..]),
         };
         let reads_all = self.query.has_aggs && order.is_empty();
-        if fraction == 0.0 || reads_all {
+        if fraction == 0.0 && !is_plain_union_all(subquery) || reads_all {
             return Ok(Demand::default());
         }
         Ok(Demand { fraction, order: self.over_columns(order, range)? })

@@ -49,6 +49,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         self.builder.fold_query(&mut self.query)?;
         crate::planner::prep::prepare::empty_having(&mut self.query);
         crate::planner::prep::pushdown::having_to_where(self.builder, &mut self.query)?;
+        self.gate_by_having();
         self.limit_fraction();
         let tree = self.prepare_tree()?;
         let paths = self.plan_from(tree)?;
@@ -72,6 +73,9 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             self.open_base(range)?;
         }
         let paths = if items.is_empty() { vec![self.empty_result()?] } else { self.plan_joins(items)? };
+        if self.needs_empty_relation() {
+            self.constants.push(crate::planner::prep::fold::bool_const(false));
+        }
         self.extreme_scans = self.plan_extreme_scans()?;
         self.note_open_limit(&paths);
         if self.constants.is_empty() || self.from.is_empty() {
@@ -82,8 +86,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         let conditions = std::mem::take(&mut self.constants);
         let cost = self.exprs_cost(&conditions)?;
         // What is false for all rows need not look at any.
-        let never = |condition: &Expr| matches!(inspect::constant_bool(condition), Some(value) if value != Some(true));
-        if conditions.iter().any(never) {
+        if conditions.iter().any(inspect::never_holds) {
             self.constants = vec![crate::planner::prep::fold::bool_const(false)];
             let mut empty = self.empty_result()?;
             let path = Rc::get_mut(&mut empty).expect("the path was just made");

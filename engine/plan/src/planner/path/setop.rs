@@ -29,8 +29,8 @@ impl LevelPlanner<'_, '_> {
         self.locals.insert(result);
         self.from.insert(result);
         self.limit_fraction();
-        let mut paths = if self.fraction > 0.0 && super::cte::is_union_all(&tree) {
-            self.first_rows_of_union(&tree, result)?
+        let mut paths = if super::cte::is_union_all(&tree) {
+            self.union_all_paths(&tree, result)?
         } else {
             vec![self.set_path(&tree, result)?]
         };
@@ -65,8 +65,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// UNION ALL of which not all rows are read: its branches in turn, or merged in the order that is wanted.
-    fn first_rows_of_union(&mut self, tree: &SetOperation, result: usize) -> PgResult<Vec<Rc<Path>>> {
+    /// UNION ALL: its branches in turn, or merged in the order that is wanted.
+    fn union_all_paths(&mut self, tree: &SetOperation, result: usize) -> PgResult<Vec<Rc<Path>>> {
         let keys =
             if self.query.sort.is_empty() { self.demanded_order.clone() } else { self.query.sort.clone() };
         let order = self.order_of(&keys, &self.query.target_list.clone())?.unwrap_or_default();
@@ -76,7 +76,11 @@ impl LevelPlanner<'_, '_> {
         for leaf in leaves {
             branches.push(self.leaf_paths(leftmost(leaf), result, &demand)?);
         }
-        for fraction in [0.0, self.fraction] {
+        self.drop_empty_branches(&mut branches);
+        if branches.len() == 1 {
+            return Ok(branches.remove(0));
+        }
+        for fraction in std::iter::once(0.0).chain((self.fraction > 0.0).then_some(self.fraction)) {
             let children = branches.iter().map(|paths| cheapest(paths, fraction)).collect::<PgResult<_>>()?;
             path::add_path(&mut paths, self.append(children, result), true);
         }
@@ -84,7 +88,6 @@ impl LevelPlanner<'_, '_> {
         let has_order = |path: &Rc<Path>| !order.is_empty() && path.order.first() == order.first();
         if self.builder.ctx.settings.enable_indexscan
             && self.builder.allows(Rewrite::OrderedAppend)
-            && branches.len() > 1
             && branches.iter().flatten().any(has_order)
         {
             let sorted =

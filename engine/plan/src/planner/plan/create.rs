@@ -297,7 +297,10 @@ impl Builder<'_> {
             exprs.push(((turn, cost), clause.expr.clone()));
         }
         exprs.sort_by(|(a, _), (b, _)| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
-        let exprs: Vec<Expr> = exprs.into_iter().map(|(_, expr)| expr).collect();
+        let mut exprs: Vec<Expr> = exprs.into_iter().map(|(_, expr)| expr).collect();
+        if self.allows(crate::facts::Rewrite::BooleanFolding) {
+            exprs.iter_mut().for_each(crate::planner::prep::fold::booleans::drop_comparisons);
+        }
         self.filter(&exprs)
     }
 }

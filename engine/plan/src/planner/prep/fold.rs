@@ -6,6 +6,9 @@
 //! constant-true condition or under a constant-false one are dropped unseen, and an error in a
 //! branch that remains is raised now.
 
+pub(crate) mod booleans;
+mod rows;
+
 use crate::builder::Builder;
 use crate::facts::IndexFacts;
 use crate::planner::inspect::replace_case_test;
@@ -43,11 +46,7 @@ impl Builder<'_> {
         for expr in [&mut query.having, &mut query.limit_offset, &mut query.limit_count] {
             self.fold_option(expr)?;
         }
-        // A row that is a key of grouping sets becomes NULL, and its columns do not.
-        if query.grouping_sets.is_none() {
-            let targets = query.target_list.iter_mut().map(|entry| &mut entry.expr);
-            targets.chain(&mut query.having).for_each(fields_to_columns);
-        }
+        self.split_output_rows(query)?;
         for window in &mut query.windows {
             for bound in [&mut window.frame.start, &mut window.frame.end] {
                 if let FrameBound::Preceding(offset) | FrameBound::Following(offset) = bound {
@@ -153,7 +152,8 @@ impl Builder<'_> {
             Expr::CoerceViaIo { arg, ty, .. } => self.fold_via_text(arg, *ty)?,
             Expr::Not(arg) => fold_not(arg),
             Expr::Placeholder { presence, value } => super::placeholder::folded(presence, value),
-            Expr::FieldSelect { arg, field, ty, .. } => fold_field(arg, *field as usize - 1, *ty),
+            Expr::FieldSelect { arg, field, ty, .. } => rows::fold_field(arg, *field as usize - 1, *ty),
+            Expr::Row { fields, names, ty } => self.fold_row(fields, names, *ty)?,
             Expr::ArrayCoerce { arg, element, ty } => self.fold_array_cast(arg, element, *ty)?,
             Expr::Distinct { equality, negated } => {
                 self.fold_not_distinct(equality)?.map(|same| bool_const(same == *negated))
@@ -181,13 +181,7 @@ impl Builder<'_> {
             Expr::Array { elements, element_type, multidim: false, ty } => {
                 fold_array(elements, *element_type, *ty)
             }
-            Expr::ScalarArrayOp { call, .. } => {
-                // An empty array decides, whatever the other side is.
-                let has_elements = matches!(&call.args[1], Expr::Const { value: Datum::Array(array), .. }
-                    if !array.elems.is_empty());
-                let is_null = is_null_const(&call.args[1]) || has_elements && is_null_const(&call.args[0]);
-                (call.strict && is_null).then(|| Expr::Const { value: Datum::Null, ty: BOOL_TYPE })
-            }
+            Expr::ScalarArrayOp { call, .. } => fold_null_list(call),
             _ => None,
         };
         if let Some(folded) = folded {
@@ -199,8 +193,8 @@ impl Builder<'_> {
     /// Folds a condition of WHERE or ON, where NULL is as good as false. NOT moves inward.
     pub(crate) fn fold_condition(&self, condition: &mut Expr) -> PgResult<()> {
         self.fold(condition)?;
-        fields_to_columns(condition);
-        if self.simplify_condition(condition)? {
+        let has_split = self.split_rows(condition)?;
+        if self.simplify_condition(condition)? || has_split {
             self.fold(condition)?;
         }
         Ok(())
@@ -520,6 +514,15 @@ fn is_null_const(expr: &Expr) -> bool {
     matches!(expr, Expr::Const { value: Datum::Null, .. })
 }
 
+/// `value op ANY|ALL (array)` of which one side is NULL.
+fn fold_null_list(call: &Call) -> Option<Expr> {
+    // An empty array decides, whatever the other side is.
+    let has_elements = matches!(&call.args[1], Expr::Const { value: Datum::Array(array), .. }
+        if !array.elems.is_empty());
+    let is_null = is_null_const(&call.args[1]) || has_elements && is_null_const(&call.args[0]);
+    (call.strict && is_null).then(|| Expr::Const { value: Datum::Null, ty: BOOL_TYPE })
+}
+
 fn fold_not(arg: &Expr) -> Option<Expr> {
     match arg {
         Expr::Const { value: Datum::Bool(value), .. } => Some(bool_const(!value)),
@@ -535,15 +538,17 @@ fn fold_not(arg: &Expr) -> Option<Expr> {
     }
 }
 
+/// The values, if all are constants.
+fn constants(exprs: &[Expr]) -> Option<Vec<Datum>> {
+    let value = |expr: &Expr| match expr {
+        Expr::Const { value, .. } => Some(value.clone()),
+        _ => None,
+    };
+    exprs.iter().map(value).collect()
+}
+
 fn fold_array(elements: &[Expr], element_type: redoubt_functions::Oid, ty: ColumnType) -> Option<Expr> {
-    let values: Option<Vec<Datum>> = elements
-        .iter()
-        .map(|element| match element {
-            Expr::Const { value, .. } => Some(value.clone()),
-            _ => None,
-        })
-        .collect();
-    let array = ArrayValue::from_elems(element_type, values?);
+    let array = ArrayValue::from_elems(element_type, constants(elements)?);
     Some(Expr::Const { value: Datum::Array(Arc::new(array)), ty })
 }
 
@@ -552,28 +557,4 @@ fn fold_array(elements: &[Expr], element_type: redoubt_functions::Oid, ty: Colum
 fn fails_early(type_oid: redoubt_functions::Oid) -> bool {
     type_oid == types::UUID
         || builtin_type(type_oid).is_some_and(|info| matches!(info.category, 'B' | 'N' | 'S'))
-}
-
-/// Takes fields out of rows that are made of columns, as a view's whole row is.
-fn fields_to_columns(expr: &mut Expr) {
-    visit::rewrite(expr, 0, &mut |node, depth| {
-        if let (Expr::FieldSelect { arg: row, field, ty, .. }, 0) = (&*node, depth)
-            && let Expr::Row { fields, .. } = &**row
-            && let Some(column @ Expr::Var(_)) = fields.get(*field as usize - 1)
-            && column.ty() == *ty
-            && !properties::is_volatile(row)
-            && !crate::planner::inspect::returns_set(row)
-            && !crate::planner::inspect::has_aggregate(row)
-            && !crate::planner::inspect::has_window(row)
-        {
-            *node = column.clone();
-        }
-        depth == 0
-    });
-}
-
-/// A field of a constant row.
-fn fold_field(row: &Expr, at: usize, ty: ColumnType) -> Option<Expr> {
-    let Expr::Const { value: Datum::Record(record), .. } = row else { return None };
-    record.field_of_type(at, (ty.type_oid, ty.typmod)).map(|value| Expr::Const { value: value.clone(), ty })
 }

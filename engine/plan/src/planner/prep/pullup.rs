@@ -28,7 +28,7 @@ impl LevelPlanner<'_, '_> {
     /// Pulls up what can be joined directly instead of being run as a subquery.
     pub(crate) fn pull_up(&mut self, tree: JoinTree) -> PgResult<JoinTree> {
         let tree = self.pull_up_sublinks(tree, &RelSet::new());
-        self.make_constants_subqueries();
+        self.builder.make_constants_subqueries(&mut self.query);
         // The rest of the tree is kept where substitutions find it.
         let mut holder = tree;
         self.pull_up_subqueries(&mut holder)?;
@@ -41,26 +41,6 @@ impl LevelPlanner<'_, '_> {
     /// The call of a function in FROM that returns no set.
     pub(crate) fn lone_value(&self, range: usize) -> Option<&Expr> {
         lone_value(&self.query.rtable[self.builder.local_index[range]])
-    }
-
-    /// A function in FROM that was folded to a constant is pulled up as `(SELECT constant)`.
-    fn make_constants_subqueries(&mut self) {
-        for entry in &mut self.query.rtable {
-            if let Some(value @ Expr::Const { ty, .. }) = lone_value(entry)
-                && entry.columns == [*ty]
-                && ty.type_oid != redoubt_functions::types::RECORD
-            {
-                let target = TargetEntry {
-                    expr: value.clone(),
-                    name: entry.column_names[0].clone(),
-                    junk: false,
-                    target_attno: 0,
-                    origin: (0, 0),
-                };
-                entry.kind =
-                    RteKind::Subquery(Box::new(Query { target_list: vec![target], ..empty_query() }));
-            }
-        }
     }
 
     /// Makes a subquery a range-table entry of this level.
@@ -108,6 +88,7 @@ impl LevelPlanner<'_, '_> {
             self.unwrap_placeholders(tree);
             // Columns may have become constants.
             self.fold_tree(tree)?;
+            self.builder.fold_pulled_up_targets(&mut self.query)?;
         }
     }
 
@@ -179,7 +160,12 @@ impl LevelPlanner<'_, '_> {
         };
         for mut qual in std::mem::take(quals) {
             self.builder.fold_condition(&mut qual)?;
+            // The conditions behind a false one may rely on it, as in `n <> 0 AND 1 / n > x`.
+            let is_last = inspect::never_holds(&qual);
             canonical_conjuncts(qual, quals);
+            if is_last {
+                break;
+            }
         }
         Ok(())
     }
@@ -261,7 +247,7 @@ impl LevelPlanner<'_, '_> {
         {
             return false;
         }
-        if !query.ctes.is_empty() || reads_changing_store(query) || entry.lateral && nullable {
+        if !query.ctes.is_empty() || reads_correlated_store(query) || entry.lateral && nullable {
             return false;
         }
         if entry.lateral && has_outer_condition(query) {
@@ -325,6 +311,7 @@ impl LevelPlanner<'_, '_> {
         self.query.row_marks.append(&mut query.row_marks);
         crate::planner::path::cte::drop_unused_targets(&mut query, &self.builder.used_columns(range));
         self.builder.fold_query(&mut query)?;
+        self.builder.make_constants_subqueries(&mut query);
         let values: Vec<Expr> =
             query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.expr.clone()).collect();
         let (from, witness) =
@@ -425,6 +412,11 @@ fn is_plain_but_for_locks(query: &Query) -> bool {
 /// Whether the query reads a working table, or a stored WITH query that depends on an outer row: such a store
 /// is kept for as long as this query's own scan goes on.
 pub(crate) fn reads_changing_store(query: &Query) -> bool {
+    query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { self_reference: true, .. }))
+        || reads_correlated_store(query)
+}
+
+fn reads_correlated_store(query: &Query) -> bool {
     fn reads(inner: &Query, query: &Query) -> bool {
         inner.rtable.iter().any(|entry| match &entry.kind {
             RteKind::Cte { outer, .. } => outer
@@ -434,8 +426,7 @@ pub(crate) fn reads_changing_store(query: &Query) -> bool {
             _ => false,
         })
     }
-    query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { self_reference: true, .. }))
-        || reads(query, query)
+    reads(query, query)
         || visit::any_in_query(
             query,
             &mut |node, _| matches!(node, Expr::SubLink(link) if reads(&link.query, query)),
@@ -511,7 +502,7 @@ pub(crate) fn each_qual(tree: &mut JoinTree, f: &mut dyn FnMut(&mut Expr)) {
     }
 }
 
-fn lone_value(entry: &RangeTblEntry) -> Option<&Expr> {
+pub(super) fn lone_value(entry: &RangeTblEntry) -> Option<&Expr> {
     let RteKind::Function { functions, .. } = &entry.kind else { return None };
     if let [only] = &functions[..]
         && !inspect::returns_set(&only.call)

@@ -1,0 +1,32 @@
+//! The scans of partitions that a run will leave out whatever its rows are: EXPLAIN's `Subplans Removed`.
+
+use crate::context::ExecContext;
+use crate::exec::{Exec, Execution};
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use redoubt_plan::node::{MergeAppend, children};
+use redoubt_plan::{NodeKind, Plan};
+use std::sync::Arc;
+
+/// For each node, whether the parameters and stable functions rule it out.
+///
+/// # Errors
+/// Those of computing what partition keys are compared with.
+pub fn removed_scans(plan: &Arc<Plan>, params: &[Datum], ctx: &ExecContext<'_>) -> PgResult<Vec<bool>> {
+    // DataFusion reads all partitions.
+    let offloads = plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::Offload { .. }));
+    let is_offloaded = plan.subtrees(offloads.flat_map(|node| children(&node.kind)).collect());
+    let mut x = Exec::resume(plan, ctx, Execution::new(plan.clone(), params).into_runtime());
+    let mut removed = Vec::new();
+    for (node, _) in plan.nodes.iter().zip(is_offloaded).filter(|(_, is_offloaded)| !is_offloaded) {
+        if let NodeKind::Append { children, pruning: Some(pruning), .. }
+        | NodeKind::MergeAppend(MergeAppend { children, pruning: Some(pruning), .. }) = &node.kind
+        {
+            let kept = pruning.choose_at_start(|operand| x.value(operand).cloned(), ctx.env)?;
+            removed.extend(
+                (0..children.len()).filter(|at| kept.binary_search(at).is_err()).map(|at| children[at]),
+            );
+        }
+    }
+    Ok(plan.subtrees(removed))
+}

@@ -1,0 +1,37 @@
+//! `b = true` is tested as `b`, and `b = false` as `NOT b`. The operand is still computed once, so it may be anything.
+//!
+//! This is done last, when a filter is made. Until then the equality tells that `b` is constant, to joins and to orders.
+
+use redoubt_analyze::TruthTable;
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::visit;
+use redoubt_functions::{Datum, types};
+
+pub(crate) fn drop_comparisons(condition: &mut Expr) {
+    match condition {
+        Expr::And(_) | Expr::Or(_) => visit::children_mut(condition, &mut drop_comparisons),
+        Expr::Call(_) => {
+            if let Some(bare) = without_comparison(condition) {
+                *condition = bare;
+            }
+        }
+        _ => {}
+    }
+}
+
+fn without_comparison(condition: &Expr) -> Option<Expr> {
+    let Expr::Call(call) = condition else { return None };
+    let ([operand, Expr::Const { value: Datum::Bool(_), .. }]
+    | [Expr::Const { value: Datum::Bool(_), .. }, operand]) = &call.args[..]
+    else {
+        return None;
+    };
+    let wanted = TruthTable::of(condition);
+    let is_equivalent =
+        |bare: &Expr| wanted.implies(TruthTable::of(bare)) && TruthTable::of(bare).implies(wanted);
+    let negation = super::fold_not(operand).unwrap_or_else(|| Expr::Not(Box::new(operand.clone())));
+    [operand.clone(), negation]
+        .into_iter()
+        .find(is_equivalent)
+        .filter(|_| operand.ty().type_oid == types::BOOL)
+}

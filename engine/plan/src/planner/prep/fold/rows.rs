@@ -1,0 +1,100 @@
+//! Row constructors: one of constants becomes a constant, and one that is only looked into is never built.
+//!
+//! A row that is taken apart must not be volatile, nor hold a set, an aggregate or a window function. It must not be a key of
+//! grouping sets either: such a key becomes NULL, and its columns do not.
+
+use crate::builder::Builder;
+use crate::facts::Rewrite;
+use crate::planner::inspect;
+use redoubt_analyze::properties;
+use redoubt_analyze::query::{ColumnType, Expr, Query};
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, RecordValue};
+use std::sync::Arc;
+
+impl Builder<'_> {
+    pub(super) fn fold_row(
+        &self,
+        fields: &[Expr],
+        names: &[Arc<str>],
+        ty: ColumnType,
+    ) -> PgResult<Option<Expr>> {
+        let Some(mut values) = super::constants(fields).filter(|_| self.allows(Rewrite::RowFolding)) else {
+            return Ok(None);
+        };
+        let desc = self.row_desc(fields, names, ty)?;
+        values.resize(desc.len(), Datum::Null);
+        let record = RecordValue { type_oid: ty.type_oid, desc, fields: values.into() };
+        Ok(Some(Expr::Const { value: Datum::Record(Arc::new(record)), ty }))
+    }
+
+    /// Takes apart the rows in the target list and in HAVING.
+    pub(crate) fn split_output_rows(&self, query: &mut Query) -> PgResult<()> {
+        if query.grouping_sets.is_none() {
+            for expr in query.target_list.iter_mut().map(|entry| &mut entry.expr).chain(&mut query.having) {
+                self.split_rows(expr)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces a row's field by its column, and a row's null test by those of its fields. Says whether anything changed.
+    pub(super) fn split_rows(&self, expr: &mut Expr) -> PgResult<bool> {
+        let mut changed = Ok(false);
+        visit::rewrite(expr, 0, &mut |node, depth| {
+            if depth > 0 || changed.is_err() {
+                return false;
+            }
+            match self.without_row(node) {
+                Ok(Some(simpler)) => (*node, changed) = (simpler, Ok(true)),
+                Ok(None) => {}
+                Err(error) => changed = Err(error),
+            }
+            true
+        });
+        changed
+    }
+
+    fn without_row(&self, node: &Expr) -> PgResult<Option<Expr>> {
+        let (Expr::FieldSelect { arg: row, .. } | Expr::IsNull { arg: row, row: true, .. }) = node else {
+            return Ok(None);
+        };
+        let Expr::Row { fields, names, ty: row_type } = &**row else { return Ok(None) };
+        if properties::is_volatile(row)
+            || inspect::returns_set(row)
+            || inspect::has_aggregate(row)
+            || inspect::has_window(row)
+        {
+            return Ok(None);
+        }
+        Ok(match *node {
+            Expr::FieldSelect { field, ty, .. } => fields
+                .get(field as usize - 1)
+                .filter(|value| matches!(value, Expr::Var(_)) && value.ty() == ty)
+                .cloned(),
+            Expr::IsNull { negated, .. } if self.allows(Rewrite::RowFolding) => {
+                let desc = self.row_desc(fields, names, *row_type)?;
+                let live = fields.iter().zip(desc.attrs.iter()).filter(|(_, attr)| !attr.dropped);
+                let mut tests = Vec::from_iter(live.map(|(field, _)| Expr::IsNull {
+                    arg: Box::new(field.clone()),
+                    negated,
+                    row: false,
+                }));
+                match tests.len() {
+                    // The type has gained columns since the row was written.
+                    _ if fields.len() != desc.len() => None,
+                    0 | 1 => tests.pop(),
+                    _ => Some(Expr::And(tests)),
+                }
+            }
+            _ => None,
+        })
+    }
+}
+
+/// A field of a constant row.
+pub(super) fn fold_field(row: &Expr, at: usize, ty: ColumnType) -> Option<Expr> {
+    let Expr::Const { value: Datum::Record(record), .. } = row else { return None };
+    record.field_of_type(at, (ty.type_oid, ty.typmod)).map(|value| Expr::Const { value: value.clone(), ty })
+}

@@ -1,0 +1,72 @@
+//! Bodies that may take the place of their calls. `engine/statement/src/inline.rs` decides whether they do.
+
+use super::{Action, BodyStatement, SQL_LANGUAGE, SqlFunction, check_result, in_body};
+use crate::routine::cache::CallShape;
+use crate::routine::result::Shape;
+use crate::routine::search_path::body_path;
+use redoubt_analyze::query::{Call, ColumnType, CommandType, Query};
+use redoubt_analyze::{AnalyzeContext, analyze_statement};
+use redoubt_error::{PgResult, unless_transient};
+use redoubt_functions::{Attribute, TupleDesc};
+use redoubt_sql::tree::DmlStatement;
+use redoubt_statement::env::StatementEnv;
+
+/// The analyzed body of a function, if it is one SELECT that needs no privileges or settings of its own.
+///
+/// # Errors
+/// Those of analyzing it.
+pub fn body_to_inline(
+    env: &StatementEnv<'_>,
+    call: &Call,
+    columns: &[ColumnType],
+) -> PgResult<Option<Query>> {
+    let Some(row) = env.catalog.proc_by_oid(call.proc_oid)? else { return Ok(None) };
+    if row.prolang != SQL_LANGUAGE
+        || row.prokind != 'f'
+        || row.prosecdef
+        || row.proconfig.is_some()
+        || row.proacl.is_some() && !call.returns_set
+    {
+        return Ok(None);
+    }
+    let shape = CallShape {
+        function: row.oid,
+        arguments: call.arg_types.clone(),
+        result: call.ty.type_oid,
+        collation: call.input_collation,
+        table: 0,
+    };
+    let analyzed = SqlFunction::new(env, &row, &shape).and_then(|function| {
+        let [BodyStatement { action: Action::Query(dml), .. }] = &function.statements[..] else {
+            return Ok(None);
+        };
+        if !matches!(**dml, DmlStatement::Select(_) | DmlStatement::Stored(_)) {
+            return Ok(None);
+        }
+        let path = body_path(&row);
+        let context = || AnalyzeContext {
+            catalog: env.catalog,
+            env,
+            path: path.as_deref().unwrap_or(env.path),
+            params: function.params.clone(),
+        };
+        let (mut query, _) = analyze_statement(dml, context())?;
+        if query.command != CommandType::Select || query.rewritten.is_some() {
+            return Ok(None);
+        }
+        if call.returns_set && matches!(function.shape, Shape::AnyRow) {
+            let defined = columns.iter().map(|ty| Attribute::new("", ty.type_oid).with_typmod(ty.typmod));
+            let desc = TupleDesc::new(Vec::from_iter(defined));
+            // Columns that do not fit fail when the call is made.
+            let converted = function.convert_result(&mut query, &function.shape, Some(&desc), context());
+            return Ok(unless_transient(converted)?.ok().map(|_| query));
+        }
+        if call.returns_set || query.is_expression() {
+            check_result(&mut query, &function.shape, &function.declared, context())?;
+        }
+        Ok(Some(query))
+    });
+    analyzed.map_err(|error| {
+        in_body(error, &row).context(format!("SQL function \"{}\" during inlining", row.proname))
+    })
+}
