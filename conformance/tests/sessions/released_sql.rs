@@ -26,3 +26,42 @@ fn definitions_that_releases_accepted_still_work() {
     // Releases accepted this too, but chose the partition before `b` was computed, and queries missed the row.
     assert_eq!(ask(client, "CREATE TABLE k (LIKE g INCLUDING GENERATED) PARTITION BY LIST ((k))"), "42P17");
 }
+
+#[test]
+fn strict_mode_reaches_kept_plans_and_spares_stored_definitions() {
+    let server = start("strict", &[]);
+    let client = &mut RawClient::session(server.port);
+    let definitions = r#"
+        CREATE TYPE mood AS ENUM ('calm');
+        CREATE TABLE t (c text COLLATE "C", p text COLLATE "POSIX", m mood DEFAULT 'calm',
+                        g text GENERATED ALWAYS AS (m::text) STORED, CHECK (c < p)) PARTITION BY LIST ((m::text));
+        CREATE INDEX ON t ((c || p), (m::text)); CREATE VIEW v AS SELECT c || p AS cp FROM t WHERE c < p ORDER BY 1;
+        PREPARE q AS SELECT count(c COLLATE "C" < p COLLATE "POSIX") FROM t;
+        CREATE FUNCTION mixes() RETURNS int LANGUAGE plpgsql AS $$BEGIN RETURN ('b' COLLATE "C" < 'a' COLLATE "POSIX")::int; END$$;
+        CREATE FUNCTION asks() RETURNS int LANGUAGE plpgsql AS 'DECLARE r t; BEGIN RETURN 0; GET DIAGNOSTICS r = ROW_COUNT; END'"#;
+    assert_eq!(ask(client, definitions), "");
+    for is_strict in [false, true, false, true] {
+        assert_eq!(ask(client, &format!("SET redoubt.strict = {is_strict}")), "");
+        for (sql, refusal) in [
+            ("EXECUTE q", "42P21"),
+            (r#"SELECT count(*) FROM t WHERE c COLLATE "C" < p COLLATE "POSIX""#, "42P21"),
+            ("SELECT mixes()", "42P21"),
+            ("SELECT asks()", "42601"),
+        ] {
+            // A plan of a text is kept from its second run on.
+            for _ in 0..3 {
+                assert_eq!(ask(client, sql), if is_strict { refusal } else { "0" }, "{sql}");
+            }
+        }
+    }
+    for sql in [
+        "CREATE TABLE t1 PARTITION OF t DEFAULT; INSERT INTO t VALUES ('a', 'b')",
+        "REINDEX TABLE CONCURRENTLY t1",
+        "VACUUM FULL ANALYZE t",
+        "CREATE TABLE u (LIKE t INCLUDING ALL); INSERT INTO u VALUES ('a', 'b')",
+        r#"ALTER TABLE u ALTER c TYPE varchar(5) COLLATE "C""#,
+    ] {
+        assert_eq!(ask(client, sql), "", "{sql}");
+    }
+    assert_eq!(ask(client, "TABLE v; INSERT INTO u VALUES ('b', 'a')"), "ab 23514");
+}

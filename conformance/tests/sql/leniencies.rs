@@ -1,6 +1,6 @@
 //! What earlier releases took and PostgreSQL does not, so that no script recorded there can show it.
 
-use redoubt_conformance::{Server, scratch_dir};
+use redoubt_conformance::{Server, project_path, scratch_dir};
 
 fn answer(sql: &str) -> String {
     Server::start(&scratch_dir("leniency").join("data")).psql(sql)
@@ -85,4 +85,14 @@ fn a_label_is_renamed_beside_indexes_that_read_it_and_deferred_checks() {
                CREATE UNIQUE INDEX ON t ((m::text)); CREATE UNIQUE INDEX ON t ((s::mood)); INSERT INTO t VALUES ('calm', 'calm');
                ALTER TYPE mood RENAME VALUE 'calm' TO 'still'; UPDATE t SET s = 'still' RETURNING m";
     assert_eq!(answer(sql), "still");
+}
+
+/// `scripts/strict.out` has PostgreSQL's refusals of the same statements.
+#[test]
+fn what_strict_mode_refuses_is_accepted_by_default() {
+    let server = Server::start(&scratch_dir("leniency").join("data"));
+    let script = project_path("conformance/scripts/strict.sql");
+    let output =
+        server.psql_command().args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(script).output().expect("psql runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

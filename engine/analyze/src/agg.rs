@@ -3,6 +3,7 @@
 
 use crate::analyzer::{Analyzer, Place};
 use crate::equal;
+use crate::group::strip_implicit;
 use crate::query::OrderKey;
 use crate::query::{Aggregate, Expr, Query, RangeTblEntry, RteKind, Var};
 use crate::target::first_position;
@@ -10,6 +11,7 @@ use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
+use redoubt_version::Leniency;
 use std::cell::RefCell;
 
 /// A GROUPING call that waits for its level's GROUP BY. `Expr::Grouping::keys` holds nothing but its
@@ -115,9 +117,12 @@ impl Analyzer<'_> {
             let position = sort.expr.location();
             let expr = self.expr(&sort.expr, place)?;
             let expr = self.resolve_unknown(expr, Some(position))?;
-            let argument =
-                args.iter().find(|arg| **arg == expr || *crate::group::strip_implicit(arg) == expr);
-            if call.distinct && argument.is_none() {
+            let argument = args.iter().find(|arg| **arg == expr || *strip_implicit(arg) == expr);
+            let is_refused = |arg: &Expr| {
+                self.env.refuses(Leniency::DistinctOrderedByCast)
+                    && strip_implicit(arg) != strip_implicit(&expr)
+            };
+            if call.distinct && argument.is_none_or(is_refused) {
                 return Err(PgError::new(
                     code::INVALID_COLUMN_REFERENCE,
                     "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
@@ -127,6 +132,27 @@ impl Analyzer<'_> {
             keys.push(self.order_key(argument.cloned().unwrap_or(expr), sort, position)?);
         }
         Ok(keys)
+    }
+
+    /// PostgreSQL has to hash a grouping set that it cannot sort, and then cannot order an aggregate's input.
+    fn check_unsortable_sets(&self, query: &Query) -> PgResult<()> {
+        let sets =
+            query.grouping_sets.as_ref().filter(|_| self.env.refuses(Leniency::UnsortableGroupingSets));
+        let Some(sets) = sets else { return Ok(()) };
+        let types = query.group_by.iter().map(|key| query.target_list[key.target].expr.ty().type_oid);
+        let keys = types.map(|oid| self.catalog.sort_operators(oid)).collect::<PgResult<Vec<_>>>()?;
+        let sorts = |node: &Expr, depth: usize| match node {
+            Expr::Aggregate(call) => call.levels_up == depth && (call.distinct || !call.order_by.is_empty()),
+            _ => false,
+        };
+        let mut exprs = query.target_list.iter().map(|entry| &entry.expr).chain(&query.having);
+        let needs_order = exprs.any(|expr| crate::group::contains(expr, &sorts));
+        let mut unsortable = sets.iter().filter(|set| set.iter().any(|at| keys[*at].less == 0));
+        if unsortable.any(|set| needs_order || set.iter().any(|at| !keys[*at].hashable)) {
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "could not implement GROUP BY")
+                .detail("Some of the datatypes only support hashing, while others only support sorting."));
+        }
+        Ok(())
     }
 
     /// The innermost level that any of these refers to, 0 if none (`check_agg_arguments`).
@@ -237,6 +263,7 @@ impl Analyzer<'_> {
         }
         query.has_aggs = true;
         self.settle_grouping_calls(query)?;
+        self.check_unsortable_sets(query)?;
         let keys: Vec<&Expr> = query.group_by.iter().map(|key| &query.target_list[key.target].expr).collect();
         // With grouping sets, only columns that are in all of them determine others.
         let common: Vec<Var> = keys

@@ -122,6 +122,8 @@ pub struct Analyzer<'a> {
     /// Whether the query will not be run, so that a view inside itself can do without its query.
     pub(crate) allows_circles: bool,
     pub(crate) depth: Depth,
+    /// The old and the new type of a field that a stored row constructor has been cast for.
+    pub(crate) retyped_field: Option<[Oid; 2]>,
 }
 
 /// Query levels within each other, through views and WITH queries too. All that follows analysis recurses over them.

@@ -233,6 +233,7 @@ impl Analyzer<'_> {
             views: self.views.clone(),
             allows_circles: self.allows_circles,
             depth: self.depth,
+            retyped_field: None,
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::target::first_position;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_functions::collation::{C, DEFAULT, INDETERMINATE};
+use redoubt_version::Leniency;
 
 const POSIX: Oid = 951;
 const UCS_BASIC: Oid = 12340;
@@ -47,7 +48,7 @@ impl Analyzer<'_> {
         }
         let mut written = inputs.clone().into_iter().filter_map(explicit);
         if let Some((first, _)) = written.next() {
-            return match written.find(|(other, _)| !agree(*other, first)) {
+            return match written.find(|(other, _)| !self.collations_agree(*other, first)) {
                 Some((other, position)) => {
                     Err(self.collation_conflict("explicit", first, other)?.at(position.offset()))
                 }
@@ -56,7 +57,7 @@ impl Analyzer<'_> {
         }
         Ok(all()
             .filter(|oid| *oid != DEFAULT)
-            .reduce(|a, b| if agree(a, b) { a } else { INDETERMINATE })
+            .reduce(|a, b| if self.collations_agree(a, b) { a } else { INDETERMINATE })
             .unwrap_or(DEFAULT))
     }
 
@@ -71,7 +72,9 @@ impl Analyzer<'_> {
         let mut own =
             inputs.iter().filter(|input| !matches!(input.ty().collation, 0 | DEFAULT | INDETERMINATE));
         let first = own.next().map_or(0, |input| input.ty().collation);
-        let Some(other) = own.find(|input| !agree(input.ty().collation, first)) else { return Ok(()) };
+        let Some(other) = own.find(|input| !self.collations_agree(input.ty().collation, first)) else {
+            return Ok(());
+        };
         Err(self
             .collation_conflict("implicit", first, other.ty().collation)?
             .hint("You can choose the collation by applying the COLLATE clause to one or both expressions.")
@@ -82,16 +85,17 @@ impl Analyzer<'_> {
         Ok(self.catalog.collation_by_oid(oid)?.map_or_else(String::new, |row| row.collname.to_string()))
     }
 
+    fn collations_agree(&self, a: Oid, b: Oid) -> bool {
+        a == b
+            || [a, b].iter().all(|oid| [C, POSIX, UCS_BASIC].contains(oid))
+                && !self.env.refuses(Leniency::MixedCodePointCollations)
+    }
+
     fn collation_conflict(&self, kind: &str, a: Oid, b: Oid) -> PgResult<PgError> {
         let (a, b) = (self.collation_name(a)?, self.collation_name(b)?);
         let message = format!("collation mismatch between {kind} collations \"{a}\" and \"{b}\"");
         Ok(PgError::new(code::COLLATION_MISMATCH, message))
     }
-}
-
-/// Unlike PostgreSQL, the first release let the three names of one order be mixed.
-fn agree(a: Oid, b: Oid) -> bool {
-    a == b || [a, b].iter().all(|oid| [C, POSIX, UCS_BASIC].contains(oid))
 }
 
 /// The COLLATE that gave an expression its collation.

@@ -3,7 +3,7 @@
 
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::Coercion;
-use crate::properties::may_be_stored;
+use crate::properties::{may_be_defined, may_be_stored};
 use crate::query::{CallForm, ColumnType, Expr, Position, RteKind, Var};
 use crate::statement::AnalyzeContext;
 use crate::visit;
@@ -177,7 +177,7 @@ pub fn analyze_generated(
     let expr = analyzer.with_table(Some(table), |analyzer| {
         let mut expr = analyzer.expr(raw, Place::GeneratedColumn)?;
         // As in PostgreSQL, the cast to the column's type need not be immutable.
-        is_accepted = is_accepted || may_be_stored(&expr) || analyzer.env.is_immutable_when_inlined(&expr)?;
+        is_accepted = is_accepted || may_be_defined(&expr, analyzer.env)?;
         // A stored one is cast to the type that the column had.
         if (expr.ty().type_oid, expr.ty().typmod) != (column.type_oid, column.typmod) {
             expr = strip_casts(expr);
@@ -239,6 +239,20 @@ pub fn analyze_check(raw: &ast::Expr, table: &TableShape, context: AnalyzeContex
     analyze_condition(raw, Place::CheckConstraint, "CHECK", table, context)
 }
 
+/// The old and the new type of a field that has changed since a stored check was made to build a row with it.
+///
+/// # Errors
+/// As [`analyze_check`].
+pub fn retyped_field_in(
+    check: &ast::Expr,
+    table: &TableShape,
+    context: AnalyzeContext<'_>,
+) -> PgResult<Option<[Oid; 2]>> {
+    let mut analyzer = context.analyzer();
+    analyzer.with_table(Some(table), |analyzer| analyzer.expr(check, Place::CheckConstraint))?;
+    Ok(analyzer.retyped_field)
+}
+
 /// Analyzes a condition about a table's rows; `clause` names it in messages.
 ///
 /// # Errors
@@ -268,7 +282,7 @@ pub fn analyze_index_expression(
 ) -> PgResult<Expr> {
     let env = context.env;
     let expr = analyze_expression(raw, Place::IndexExpression, Some(table), context)?;
-    if was_checked(raw) || may_be_stored(&expr) || env.is_immutable_when_inlined(&expr)? {
+    if was_checked(raw) || may_be_defined(&expr, env)? {
         return Ok(expr);
     }
     let message = "functions in index expression must be marked IMMUTABLE";
@@ -286,7 +300,7 @@ pub fn analyze_index_predicate(
 ) -> PgResult<Expr> {
     let env = context.env;
     let expr = analyze_condition(raw, Place::IndexPredicate, "WHERE", table, context)?;
-    if was_checked(raw) || may_be_stored(&expr) || env.is_immutable_when_inlined(&expr)? {
+    if was_checked(raw) || may_be_defined(&expr, env)? {
         return Ok(expr);
     }
     let message = "functions in index predicate must be marked IMMUTABLE";

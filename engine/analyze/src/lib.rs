@@ -83,7 +83,7 @@ pub use default_expr::{
     TableShape, analyze_check, analyze_column_default, analyze_condition, analyze_default,
     analyze_default_as, analyze_expression, analyze_generated, analyze_index_expression,
     analyze_index_predicate, analyze_partition_value, analyze_transform, analyze_type_default,
-    ends_in_mutable_cast,
+    ends_in_mutable_cast, retyped_field_in,
 };
 pub use deparse::{DeparseContext, deparse_expr, deparse_key, deparse_over_rows, deparse_query};
 pub use domain::domain_shape;

@@ -3,7 +3,9 @@
 use crate::analyzer::Analyzer;
 use crate::query::{LockStrength, LockWait, Perms, Query, RowMark, RteKind};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
+use redoubt_version::Leniency;
 
 impl Analyzer<'_> {
     /// Applies one clause to the tables that it names, or to all.
@@ -11,7 +13,7 @@ impl Analyzer<'_> {
         let words = locking.strength.as_str();
         check_lockable(query, words)?;
         if locking.of.is_empty() {
-            return lock_all(query, locking);
+            lock_all(query, locking)?;
         }
         for name in &locking.of {
             let position = Some(name.pos());
@@ -45,8 +47,23 @@ impl Analyzer<'_> {
                 RteKind::Excluded | RteKind::Returned(_) => return refuse("a table that is not in FROM"),
             }
         }
+        if self.env.refuses(Leniency::MaterializedViewRowLocks)
+            && let Some(view) = locked_materialized_view(query)
+        {
+            let message =
+                format!("cannot lock rows in materialized view \"{}\"", self.relation_must(view)?.name);
+            return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+        }
         Ok(())
     }
+}
+
+fn locked_materialized_view(query: &Query) -> Option<Oid> {
+    query.row_marks.iter().find_map(|mark| match &query.rtable[mark.rt].kind {
+        RteKind::Relation { relid, relkind: 'm', .. } => Some(*relid),
+        RteKind::Subquery(inner) => locked_materialized_view(inner),
+        _ => None,
+    })
 }
 
 /// Rows can be locked only where each output row comes from one row of each table

@@ -19,7 +19,9 @@ pub use redoubt_catalog::function_properties::{Effect, Failure, Properties, Vola
 use redoubt_functions::{Datum, Env, Oid, collation, types};
 use redoubt_version::is_built_in;
 use text_casts::Half;
-pub use text_casts::{has_varying_cast, is_immutable_cast, keeps_its_value, may_be_stored, printed_types};
+pub use text_casts::{
+    has_varying_cast, is_immutable_cast, keeps_its_value, may_be_defined, may_be_stored, printed_types,
+};
 
 /// So many numbers of a declared precision cannot overflow together.
 const MAX_FACTORS: usize = 32;

@@ -7,7 +7,7 @@ use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree as ast;
-use redoubt_version::is_built_in;
+use redoubt_version::{Leniency, is_built_in};
 use std::sync::Arc;
 
 /// The part of a query level that names are looked up in.
@@ -279,9 +279,7 @@ impl Analyzer<'_> {
                         "system column \"{name}\" reference in check constraint is invalid"
                     ));
                 }
-                Some(Place::MergeWhen)
-                    if up == 0 && redoubt_version::Behavior::NoSystemColumnsInMergeWhen.is_on() =>
-                {
+                Some(Place::MergeWhen) if up == 0 && self.env.refuses(Leniency::SystemColumnsInMergeWhen) => {
                     return refuse(format!("cannot use system column \"{name}\" in MERGE WHEN condition"));
                 }
                 Some(Place::GeneratedColumn) => {

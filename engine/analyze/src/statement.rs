@@ -34,6 +34,7 @@ impl<'a> AnalyzeContext<'a> {
             views: Vec::new(),
             allows_circles: false,
             depth: Default::default(),
+            retyped_field: None,
         }
     }
 }

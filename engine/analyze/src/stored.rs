@@ -18,6 +18,7 @@ use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 pub(crate) use codec::{Kind, write};
@@ -128,7 +129,10 @@ impl Analyzer<'_> {
         let Some(source) = stored.copied_from else { return Ok(None) };
         let source = self.relation_must(source)?;
         let is_namesake = self.level().rtable.first().is_some_and(|entry| entry.alias == source.name);
-        if !is_namesake || !crate::references_of(expr).columns.contains(&0) {
+        if !is_namesake
+            || self.env.refuses(Leniency::NamesakeWholeRow)
+            || !crate::references_of(expr).columns.contains(&0)
+        {
             return Ok(None);
         }
         let printer =

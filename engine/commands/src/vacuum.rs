@@ -33,7 +33,7 @@ use redoubt_statement::settings::{Parameter, value};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::progress::Command;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
-use redoubt_version::{Behavior, is_built_in};
+use redoubt_version::{Behavior, Leniency, is_built_in};
 use sample::analyze_table;
 use std::sync::Arc;
 use std::time::Instant;
@@ -72,7 +72,7 @@ struct Target {
 
 /// VACUUM, with ANALYZE or without, or ANALYZE where nothing has begun: each table in a transaction of its own.
 pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
-    let options = read_options(statement)?;
+    let options = read_options(steps.tx(), statement)?;
     let verb = if statement.is_vacuum { "vacuum" } else { "analyze" };
     steps.tx().check_outside(&verb.to_uppercase())?;
     check_columns(statement, options)?;
@@ -122,7 +122,7 @@ fn vacuum_target(tx: Transaction<'_>, target: &Target, options: Options) -> PgRe
 
 /// ANALYZE in a transaction that does more.
 pub fn analyze_tables(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<()> {
-    let options = read_options(statement)?;
+    let options = read_options(tx, statement)?;
     if statement.is_vacuum {
         return tx.check_outside("VACUUM");
     }
@@ -262,6 +262,13 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     let trees: PgResult<Vec<Arc<dyn AccessMethod>>> =
         indexes.iter().map(|index| index.open(scope.engine())).collect();
     let trees = trees?;
+    if relation.persistence == 't' && options.workers > Some(0) && trees.len() > 1 {
+        let reason = "cannot vacuum temporary tables in parallel";
+        tx.warn(
+            code::WARNING,
+            format!("disabling parallel option of vacuum on \"{}\" --- {reason}", relation.name),
+        );
+    }
     if options.verbose {
         let place = format!("{}.{}.{}", tx.facts.database_name, table.schema, table.name);
         inform(tx, format!("vacuuming \"{place}\""));
@@ -447,7 +454,7 @@ fn columns_of(relation: &Relation, named: &[Ident]) -> PgResult<Vec<i16>> {
     Ok(columns)
 }
 
-fn read_options(statement: &Vacuum) -> PgResult<Options> {
+fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
     let mut options = Options {
         analyze: !statement.is_vacuum,
         verbose: false,
@@ -503,7 +510,7 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
         true if options.buffer_limit_pages.is_some() && !options.analyze => {
             refuse("BUFFER_USAGE_LIMIT cannot be specified for VACUUM FULL")
         }
-        true if Behavior::VacuumFullNeedsToast.is_on() && !options.process_toast => {
+        true if !options.process_toast && tx.refuses(Leniency::VacuumFullWithoutToast) => {
             refuse("PROCESS_TOAST required with VACUUM FULL")
         }
         _ if options.only_database && !statement.relations.is_empty() => {

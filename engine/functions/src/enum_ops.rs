@@ -3,6 +3,7 @@
 use crate::args::builtins;
 use crate::{ArrayValue, CallContext, Datum, EnumValue, Oid, compare};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_version::Leniency;
 use std::cmp::Ordering;
 
 fn order(args: &[Datum]) -> PgResult<Ordering> {
@@ -54,10 +55,20 @@ fn enum_type(ctx: &CallContext<'_>) -> PgResult<Oid> {
 fn end(ctx: &CallContext<'_>, pick: fn(&[EnumValue]) -> Option<&EnumValue>) -> PgResult<Datum> {
     let enum_type = enum_type(ctx)?;
     if let Some(member) = pick(&ctx.env.enum_members(enum_type)?) {
-        return Ok(Datum::Enum(*member));
+        return as_result(ctx, enum_type, *member);
     }
     let name = ctx.env.type_name(enum_type, -1)?;
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("enum {name} contains no values")))
+}
+
+fn as_result(ctx: &CallContext<'_>, enum_type: Oid, member: EnumValue) -> PgResult<Datum> {
+    if ctx.env.refuses(Leniency::UncommittedEnumResults)
+        && let Some(label) = ctx.env.enum_label(member.oid)?
+    {
+        // Input refuses a label that is not committed.
+        ctx.env.enum_by_label(enum_type, &label)?;
+    }
+    Ok(Datum::Enum(member))
 }
 
 fn enum_first(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
@@ -83,8 +94,8 @@ fn enum_range_bounds(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         .into_iter()
         .filter(|member| lower.is_none_or(|lower| compare::cmp_enum(member, &lower).is_ge()))
         .filter(|member| upper.is_none_or(|upper| compare::cmp_enum(member, &upper).is_le()))
-        .map(Datum::Enum)
-        .collect();
+        .map(|member| as_result(ctx, enum_type, member))
+        .collect::<PgResult<_>>()?;
     Ok(Datum::Array(ArrayValue::from_elems(enum_type, elems).into()))
 }
 

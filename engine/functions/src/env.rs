@@ -5,6 +5,7 @@ use crate::text_search::{TsDictionary, TsMapping};
 use crate::timezone::Zone;
 use crate::{Datum, Oid, RangeType, Rows, TupleDesc, TypeRef};
 use redoubt_error::{PgError, PgResult};
+use redoubt_version::Leniency;
 use serde::{Deserialize, Serialize};
 use std::any::Any;
 use std::sync::Arc;
@@ -136,6 +137,11 @@ pub enum RegKind {
 pub trait Env {
     /// The current settings. Cheap: a reference count.
     fn settings(&self) -> Arc<Settings>;
+
+    /// Whether something is an error under the session's `redoubt.strict`.
+    fn refuses(&self, leniency: Leniency) -> bool {
+        leniency.is_refused(false)
+    }
 
     /// Start of the transaction, microseconds since 2000-01-01 UTC.
     fn transaction_timestamp_us(&self) -> i64;

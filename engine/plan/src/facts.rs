@@ -362,6 +362,8 @@ pub struct TableRules {
     pub indexes: Vec<Arc<IndexFacts>>,
     /// CHECK constraints by name (the order they are checked in), over range-table entry 0.
     pub checks: Vec<(Arc<str>, Expr)>,
+    /// What [`redoubt_analyze::retyped_field_in`] finds in them, if `redoubt.strict` refuses that.
+    pub retyped_field: Option<[Oid; 2]>,
     /// Of a partition: what makes a row one of its own, over range-table entry 0.
     pub partition: Vec<Expr>,
     /// Stored generated columns, over range-table entry 0.

@@ -149,6 +149,7 @@ fn compiled(
     };
     let current = || env.map(|env| env.catalog).filter(|catalog| catalog.version().is_some());
     let known = match caller.routines.find_plpgsql(&shape, row) {
+        Some(known) if known.leniency.is_some_and(|leniency| caller.tx.refuses(leniency)) => None,
         Some(known) if !known.looks_up || current().is_some_and(|catalog| is_good(&known, catalog)) => {
             return Ok(known);
         }

@@ -51,7 +51,13 @@ impl Session {
             .chain(needs_schema.then_some(Parameter::DefaultTextSearchConfig))
         {
             let text = self.settings.text(parameter).to_owned();
-            self.settings.set_fact(parameter, &tx.canonical_setting(Some(parameter), &text)?);
+            match tx.canonical_setting(Some(parameter), &text) {
+                // A stored value that `redoubt.strict` refuses must not keep the role from logging in.
+                Err(error) if error.code() == code::INVALID_PARAMETER_VALUE => {
+                    tx.warn(error.code(), error.message().to_owned())
+                }
+                canonical => self.settings.set_fact(parameter, &canonical?),
+            }
         }
         self.commit().map(drop)
     }

@@ -8,6 +8,7 @@ use redoubt_statement::settings::value::{self, Value};
 use redoubt_statement::settings::{Parameter, too_late_for_read_write};
 use redoubt_statement::transaction::isolation_named;
 use redoubt_txn::Isolation;
+use redoubt_version::Leniency;
 
 impl Session {
     /// What AND CHAIN passes on.
@@ -31,7 +32,10 @@ impl Session {
         }
         if let Some(deferrable) = modes.deferrable {
             let txn = self.tx().txn();
-            if txn.isolation() == Isolation::Serializable && txn.has_read() {
+            if txn.has_read()
+                && (txn.isolation() == Isolation::Serializable
+                    || self.tx().refuses(Leniency::LateTransactionModes))
+            {
                 let message = "SET TRANSACTION [NOT] DEFERRABLE must be called before any query";
                 return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
             }
@@ -81,7 +85,9 @@ impl Session {
         }
         let (txn, isolation) = (self.tx().txn(), isolation_named(level.as_str()));
         let is_nested = self.state.call_depth.get() > 0 || !self.state.running.borrow().is_empty();
-        let is_fixed = is_nested || [txn.isolation(), isolation].contains(&Isolation::Serializable);
+        let is_fixed = is_nested
+            || [txn.isolation(), isolation].contains(&Isolation::Serializable)
+            || self.tx().refuses(Leniency::LateTransactionModes);
         if txn.xid_if_assigned().is_some() || txn.nesting() > 1 || txn.has_read() && is_fixed {
             return Err(too_late_for_isolation());
         }

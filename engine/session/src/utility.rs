@@ -503,7 +503,10 @@ impl Session {
             Some(Parameter::DefaultTransactionReadOnly) => self.tx().ensure_transaction()?,
             Some(Parameter::Role) => return self.tx().set_role(text, local),
             Some(Parameter::SessionAuthorization) => return self.tx().set_session_authorization(text, local),
-            None => self.warn_of_new_unknown_setting(name),
+            None => {
+                self.tx().check_custom_name(name)?;
+                self.warn_of_new_unknown_setting(name)
+            }
             _ => {}
         }
         // Until a library is loaded its settings do nothing, and anybody may set them.

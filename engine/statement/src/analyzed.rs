@@ -25,6 +25,7 @@ struct Analyzed {
     path: Vec<Oid>,
     /// It decides which rules apply.
     is_replica: bool,
+    is_strict: bool,
     /// Who had USAGE on the schemas that it names.
     role: Oid,
     /// Under row security it serves no other role. Planning finds that out.
@@ -63,8 +64,9 @@ impl KeptAnalysis {
         params: &Params,
     ) -> PgResult<Arc<Analyzed>> {
         let is_replica = &*scope.tx.settings.text(Parameter::SessionReplicationRole) == "replica";
+        let is_strict = scope.tx.settings.bool(Parameter::Strict);
         if let Some(kept) = &*self.0.lock()
-            && (&kept.path, kept.is_replica) == (&scope.path, is_replica)
+            && (&kept.path, kept.is_replica, kept.is_strict) == (&scope.path, is_replica, is_strict)
             && (kept.role == scope.facts().user_oid() || !kept.is_for_one_role.load(Ordering::Relaxed))
             && kept.catalogs.as_ref().is_some_and(|catalogs| scope.catalog().reuses(catalogs))
         {
@@ -77,6 +79,7 @@ impl KeptAnalysis {
             catalogs: recording.finish(),
             path: scope.path.clone(),
             is_replica,
+            is_strict,
             role: scope.facts().user_oid(),
             is_for_one_role: AtomicBool::new(true),
             query,

@@ -19,6 +19,7 @@ use redoubt_functions::{
     TypeRef,
 };
 use redoubt_plan::{CatalogFacts, PlanCatalog};
+use redoubt_version::Leniency;
 use std::any::Any;
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -85,6 +86,10 @@ impl Env for StatementEnv<'_> {
             Some(formats) => formats.clone(),
             None => self.tx.settings.formats(),
         }
+    }
+
+    fn refuses(&self, leniency: Leniency) -> bool {
+        self.tx.refuses(leniency)
     }
 
     fn transaction_timestamp_us(&self) -> i64 {

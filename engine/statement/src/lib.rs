@@ -39,6 +39,7 @@ pub mod scope;
 pub mod settings;
 pub mod statistics;
 pub mod stored_text;
+mod strict;
 pub mod temporary;
 mod text_cache;
 pub mod transaction;

@@ -2,12 +2,13 @@
 
 use crate::current_role::NONE;
 use crate::scope::StatementScope;
-use crate::settings::{BeforeCall, Parameter};
+use crate::settings::{BeforeCall, Kind, Parameter, invalid_value};
 use crate::transaction::Transaction;
 use redoubt_catalog::ddl::truncate_name;
 use redoubt_catalog::regnames::split_name;
 use redoubt_error::{PgResult, code};
 use redoubt_functions::RegKind;
+use redoubt_version::Leniency;
 use std::borrow::Cow;
 
 impl Transaction<'_> {
@@ -24,25 +25,52 @@ impl Transaction<'_> {
                 }
                 Ok(cut.into())
             }
-            Some(Parameter::DefaultTextSearchConfig) if split_name(text).is_ok() => {
-                self.ensure_transaction()?;
-                let scope = StatementScope::latest(self)?;
-                let catalog = scope.catalog();
-                let oid = catalog.reg_lookup(RegKind::Config, text, &scope.path)?;
-                Ok(match catalog.ts_config_by_oid(oid.unwrap_or(0))? {
-                    Some(row) => catalog.quote_in_schema(Some(row.cfgnamespace), &row.cfgname)?.into(),
-                    None => text.into(),
-                })
+            Some(parameter @ Parameter::DefaultTextSearchConfig) => match self.text_search_config(text)? {
+                Some(name) => Ok(name.into()),
+                None if self.refuses(Leniency::MissingTextSearchConfig) => {
+                    Err(invalid_value(parameter.definition(), text))
+                }
+                None => Ok(text.into()),
+            },
+            Some(parameter @ Parameter::ClientMinMessages) if self.refuses(Leniency::FatalClientMessages) => {
+                let is_fatal = ["fatal", "panic"].iter().any(|level| text.eq_ignore_ascii_case(level));
+                match parameter.definition().kind {
+                    Kind::Enum(levels) if is_fatal => Err(invalid_value(parameter.definition(), text)
+                        .hint(format!("Available values: {}.", levels.join(", ")))),
+                    _ => Ok(text.into()),
+                }
             }
             _ => Ok(text.into()),
         }
+    }
+
+    /// The qualified name of a text search configuration, if it exists.
+    fn text_search_config(self, name: &str) -> PgResult<Option<String>> {
+        if split_name(name).is_err() {
+            return Ok(None);
+        }
+        self.ensure_transaction()?;
+        let scope = StatementScope::latest(self)?;
+        let catalog = scope.catalog();
+        let oid = catalog.reg_lookup(RegKind::Config, name, &scope.path)?;
+        let row = catalog.ts_config_by_oid(oid.unwrap_or(0))?;
+        row.map(|row| catalog.quote_in_schema(Some(row.cfgnamespace), &row.cfgname)).transpose()
     }
 
     /// Gives the notices about a value that a role, a database or a function is to keep.
     pub fn review_stored_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
         match parameter {
             Parameter::Role | Parameter::SessionAuthorization => self.note_unusable_role(parameter, text),
-            Parameter::ApplicationName => self.canonical_setting(Some(parameter), text).map(drop),
+            Parameter::ApplicationName | Parameter::ClientMinMessages => {
+                self.canonical_setting(Some(parameter), text).map(drop)
+            }
+            Parameter::DefaultTextSearchConfig if matches!(self.text_search_config(text), Ok(None)) => {
+                self.note(
+                    code::UNDEFINED_OBJECT,
+                    format!("text search configuration \"{text}\" does not exist"),
+                );
+                Ok(())
+            }
             _ => Ok(()),
         }
     }

@@ -7,7 +7,7 @@ use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 
 impl Transaction<'_> {
     /// Runs such an operation on a table.
@@ -39,12 +39,14 @@ impl Transaction<'_> {
         result
     }
 
-    /// Refuses an action that would outlast the operation. In the owner's own session it gains nobody anything, and is allowed.
+    /// Refuses an action that would outlast the operation. In the owner's own session it gains nobody anything.
     ///
     /// # Errors
     /// `42501`.
     pub fn check_not_restricted(self, action: &str) -> PgResult<()> {
-        if !self.state.acts_for_another.get() {
+        let binds_owner =
+            !self.state.maintained.borrow().is_empty() && self.refuses(Leniency::UnrestrictedOwner);
+        if !self.state.acts_for_another.get() && !binds_owner {
             return Ok(());
         }
         let message = format!("cannot {action} within security-restricted operation");

@@ -22,6 +22,7 @@ pub mod value;
 mod versions;
 
 pub use calls::BeforeCall;
+pub(crate) use checks::invalid_value;
 use checks::{check_context, unrecognized};
 pub use checks::{too_late_for_read_write, zone_by_name};
 pub use definition::{Context, Definition, Flag, Kind};

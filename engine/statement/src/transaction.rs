@@ -86,6 +86,8 @@ pub struct StatementState {
     pub(crate) maintained: RefCell<Vec<(Oid, u32)>>,
     /// `LOAD 'auto_explain'` has run.
     pub has_loaded_auto_explain: Cell<bool>,
+    /// Whether the session has loaded or compiled PL/pgSQL.
+    pub(crate) has_loaded_plpgsql: Cell<bool>,
     /// The generator behind `random()`.
     pub random: RefCell<Prng>,
     /// The temporary schema.
@@ -126,6 +128,7 @@ impl StatementState {
             writing: RefCell::default(),
             maintained: RefCell::default(),
             has_loaded_auto_explain: Cell::new(false),
+            has_loaded_plpgsql: Cell::new(false),
             random: RefCell::new(Prng::from_entropy()),
             temporary: Temporary::default(),
             triggers: TriggerState::default(),

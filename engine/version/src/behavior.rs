@@ -2,7 +2,7 @@
 //!
 //! Each behavior is filed under the major version of PostgreSQL that brought it, whether or not a cluster can have that
 //! version. One that spans versions is under the version that completed it. A check that PostgreSQL 15 makes too, but
-//! clusters of 15 do not, is under 16.
+//! clusters of 15 do not, is a [`crate::Leniency`]; in the parser, which knows no settings, it is under 16.
 
 use crate::PostgresVersion;
 
@@ -47,8 +47,6 @@ behaviors! {
         RevisedDeparsing,
         /// The error about rule actions writes `INSERT ... SELECT` with spaces.
         SpacedInsertSelect,
-        /// A WHEN condition of MERGE cannot read system columns.
-        NoSystemColumnsInMergeWhen,
         /// A column or table out of reach is explained in the detail, and the hint says how to reach it.
         UnreachableNameDetails,
         /// `to_regclass` and its kin read what the types read, and a missing schema counts as a missing object.
@@ -65,10 +63,6 @@ behaviors! {
         RequiredExtensionSchemas,
         /// A primary key cannot adopt an index with NULLS NOT DISTINCT.
         PrimaryKeysNeedDistinctNulls,
-        /// ALTER TABLE needs ownership of each child that it reaches.
-        AlterChecksChildOwners,
-        /// A unique key must have the collations of the partition key.
-        UniqueKeysMatchPartitionCollation,
         /// An ON SELECT rule cannot turn a table into a view.
         SelectRulesOnlyOnViews,
         /// Storage parameters of a partitioned table are refused with a hint at its partitions.
@@ -85,8 +79,6 @@ behaviors! {
         VacuumProcessMain,
         /// VACUUM and ANALYZE take BUFFER_USAGE_LIMIT.
         VacuumBufferLimit,
-        /// VACUUM FULL cannot turn PROCESS_TOAST off.
-        VacuumFullNeedsToast,
         /// Labels of `ltree` may have hyphens and 1000 characters.
         WiderLtreeLabels,
         /// `epoch` and `infinity` do not combine with other fields of a date.
@@ -103,8 +95,6 @@ behaviors! {
         JsonpathStringErrors,
         /// `numeric` refuses white space after the `e`.
         NoSpaceInExponent,
-        /// OPEN and CALL cannot assign to a CONSTANT variable of PL/pgSQL.
-        ConstantsRefuseOpenAndCall,
         /// EXPLAIN takes GENERIC_PLAN.
         ExplainGenericPlan,
         /// A read-only transaction cannot open a large object for writing.

@@ -6,6 +6,7 @@ use crate::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::types::*;
 use redoubt_functions::{Env, Oid};
+use redoubt_version::{Leniency, is_built_in};
 
 /// One half of such a cast.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,6 +26,22 @@ pub fn may_be_stored(expr: &Expr) -> bool {
     is_immutable_given(expr, &|type_oid, half| !is_refused(type_oid, half))
 }
 
+/// Whether a new index, partition key or generated column may have it.
+///
+/// # Errors
+/// Those of reading the catalogs.
+pub fn may_be_defined(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
+    if env.refuses(Leniency::MutableTextCasts) {
+        // The types of a user's function do not prove that its body casts them.
+        for (type_oid, half) in halves(expr, |call| is_built_in(call.proc_oid)) {
+            if !is_declared_immutable(type_oid, half, env)? {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(may_be_stored(expr) || env.is_immutable_when_inlined(expr)?)
+}
+
 /// Whether what an expression once gave for a stored row is what it gives now.
 ///
 /// # Errors
@@ -38,23 +55,23 @@ pub fn keeps_its_value(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
 /// # Errors
 /// Those of reading the catalogs.
 pub fn has_varying_cast(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
-    halves(expr)
+    halves(expr, |_| true)
         .into_iter()
         .try_fold(false, |found, (type_oid, half)| Ok(found || can_vary(type_oid, half, env)?))
 }
 
 /// The types whose values a stored expression may turn into text.
 pub fn printed_types(expr: &Expr) -> impl Iterator<Item = Oid> {
-    halves(expr).into_iter().filter(|(_, half)| *half == Half::Output).map(|(type_oid, _)| type_oid)
+    halves(expr, |_| true).into_iter().filter(|(_, half)| *half == Half::Output).map(|(type_oid, _)| type_oid)
 }
 
-fn halves(expr: &Expr) -> Vec<(Oid, Half)> {
+fn halves(expr: &Expr, may_cast: fn(&Call) -> bool) -> Vec<(Oid, Half)> {
     let mut halves = Vec::new();
     visit::visit(expr, 0, &mut |node, _| {
         if let Expr::CoerceViaIo { arg, ty, .. } = node {
             halves.extend([(arg.ty().type_oid, Half::Output), (ty.type_oid, Half::Input)]);
         }
-        let inlined = visit::own_calls(node).filter(|call| !call.properties.is_immutable());
+        let inlined = visit::own_calls(node).filter(|call| !call.properties.is_immutable() && may_cast(call));
         halves.extend(inlined.flat_map(casts_within));
         true
     });
@@ -77,6 +94,15 @@ pub(super) fn has_immutable_text(type_oid: Oid, half: Half) -> bool {
         UNKNOWN | CSTRING => true,
         _ => redoubt_functions::builtin_type(type_oid)
             .is_some_and(|info| info.typtype == 'b' && info.category != 'A'),
+    }
+}
+
+/// As [`has_immutable_text`], also for domains and for the types of extensions.
+fn is_declared_immutable(type_oid: Oid, half: Half, env: &dyn Env) -> PgResult<bool> {
+    match env.type_info(type_oid)? {
+        Some(info) if info.typtype == 'd' => is_declared_immutable(info.basetype, half, env),
+        Some(info) if !is_built_in(type_oid) => Ok(info.typtype == 'b' && info.category != 'A'),
+        _ => Ok(has_immutable_text(type_oid, half)),
     }
 }
 

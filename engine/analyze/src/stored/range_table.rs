@@ -229,7 +229,7 @@ impl Entry {
 }
 
 impl Analyzer<'_> {
-    pub(super) fn relation_must(&self, oid: Oid) -> PgResult<Arc<Relation>> {
+    pub(crate) fn relation_must(&self, oid: Oid) -> PgResult<Arc<Relation>> {
         relation_must(self.catalog, oid)
     }
 

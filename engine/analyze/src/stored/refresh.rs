@@ -105,7 +105,11 @@ impl Analyzer<'_> {
                 for column in self.catalog.composite_desc(ty.type_oid)?.attrs.iter() {
                     fields.push(match stored.next() {
                         _ if column.dropped => constant(Datum::Null, types::INT4),
-                        Some(field) => self.assigned_as(field, column_type(column))?,
+                        Some(field) if field.ty().type_oid == column.type_oid => field,
+                        Some(field) => {
+                            self.retyped_field = Some([field.ty().type_oid, column.type_oid]);
+                            self.assigned_as(field, column_type(column))?
+                        }
                         None => Expr::Const { value: Datum::Null, ty: column_type(column) },
                     });
                 }

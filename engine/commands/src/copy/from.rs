@@ -14,8 +14,9 @@ use super::options::{Columns, CopyFormat, CopyOptions, Header};
 use super::{Target, named};
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{AnalyzeContext, Params, Place, TableShape, analyze_condition, analyze_copied_row};
+use redoubt_buffer::RelKey;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Feed, RowSource};
+use redoubt_exec::{ExecContext, Feed, Relations, RowSource};
 use redoubt_functions::{Attribute, Datum, Env, Oid, io, types};
 use redoubt_plan::node::Plan;
 use redoubt_sql::tree::{self as ast, Copy};
@@ -24,9 +25,9 @@ use redoubt_statement::run::Bound;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::LockMode;
 use redoubt_txn::progress::{Param, Progress};
-use redoubt_version::Behavior;
+use redoubt_txn::{LockMode, Xid};
+use redoubt_version::Leniency;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -97,13 +98,40 @@ pub(super) fn copy_from(
     let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
     rows.defaults = defaults.transpose()?;
     let mut audit = tx.audit_plan(&plan, None, Bound::default())?;
-    let freezes = rows.options.freeze && !tx.host.has_cursors() && !tx.has_portal_on(target.relation.oid);
+    let freezes = rows.options.freeze && may_freeze(&scope, &target)?;
     let feed = Feed::new(plan, target.columns.clone())?.freezing(freezes);
     if feed.takes_formed_rows() {
         rows.former = Former::new(&target.relation.desc, &rows.columns, &rows.options, &env);
         rows.workers = tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize;
     }
     feed.run(&context, &mut rows).map_err(|error| rows.explain(error)).inspect(|count| audit.finish(*count))
+}
+
+/// Whether no query of the session would see frozen rows too early. The heap freezes them only in new storage.
+fn may_freeze(scope: &StatementScope<'_>, target: &Target) -> PgResult<bool> {
+    let (tx, table) = (scope.tx, &target.relation);
+    let is_read = tx.host.has_cursors() || tx.has_portal_on(table.oid);
+    if !tx.refuses(Leniency::IneffectiveCopyFreeze) {
+        return Ok(!is_read);
+    }
+    let (code, reason) = match table.kind {
+        'p' => (code::FEATURE_NOT_SUPPORTED, "on a partitioned table"),
+        'f' => (code::FEATURE_NOT_SUPPORTED, "on a foreign table"),
+        _ if is_read => (code::INVALID_TRANSACTION_STATE, "because of prior transaction activity"),
+        'r' if is_new_in_subtransaction(scope, table.oid)? => return Ok(true),
+        _ => (
+            code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "because the table was not created or truncated in the current subtransaction",
+        ),
+    };
+    Err(PgError::new(code, format!("cannot perform COPY FREEZE {reason}")))
+}
+
+/// The subtransactions that were released into the current one count as it. They have later numbers.
+fn is_new_in_subtransaction(scope: &StatementScope<'_>, table: Oid) -> PgResult<bool> {
+    let storage = RelKey::main(scope.open(table)?.heap.node());
+    let (txn, creator) = (scope.tx.txn(), Xid::new(scope.engine().space().creator(storage)));
+    Ok(txn.is_own(creator) && txn.xid_if_assigned().is_some_and(|current| creator >= current))
 }
 
 fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> PgResult<Arc<Plan>> {
@@ -121,7 +149,7 @@ fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> P
             };
             let context = analysis(Params::fixed(Vec::new()));
             let expr = analyze_condition(raw, Place::CopyWhere, "WHERE", &shape, context)?;
-            check_condition(&expr, target)?;
+            check_condition(scope.tx, &expr, target)?;
             Some(expr)
         }
     };
@@ -184,14 +212,14 @@ fn insert_of_parameters(target: &Target) -> ast::Insert {
 }
 
 /// A condition sees the row before generated columns are computed, and before it is stored.
-fn check_condition(condition: &Expr, target: &Target) -> PgResult<()> {
+fn check_condition(tx: Transaction<'_>, condition: &Expr, target: &Target) -> PgResult<()> {
     let mut result = Ok(());
     redoubt_analyze::visit::visit(condition, 0, &mut |node, _| {
         let Expr::Var(var) = node else { return true };
         if var.attno < 0 {
             result = Err(PgError::unsupported("a system column in COPY FROM WHERE"));
         } else {
-            let is_whole = var.attno == 0 && Behavior::VirtualColumns.is_on();
+            let is_whole = var.attno == 0 && tx.refuses(Leniency::EarlyGeneratedColumns);
             let mut read = target
                 .relation
                 .desc

@@ -16,6 +16,9 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::progress::{Command, Param};
 
+/// Commands of `pg_stat_progress_cluster`.
+const CLUSTER: u32 = 1;
+const VACUUM_FULL: u32 = 2;
 /// How many rows are moved between two looks at whether the statement was cancelled.
 const ROWS_PER_CHECK: u64 = 1024;
 
@@ -69,8 +72,7 @@ pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) ->
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let first = [
-        // CLUSTER, or VACUUM FULL.
-        (Param::CLUSTER_COMMAND, if order.is_some() { 1 } else { 2 }),
+        (Param::CLUSTER_COMMAND, if order.is_some() { CLUSTER } else { VACUUM_FULL }),
         (Param::CLUSTER_INDEX_RELID, order.unwrap_or(0)),
         (Param::CLUSTER_PHASE, SCANNING_HEAP),
         (Param::CLUSTER_HEAP_BLKS_TOTAL, scope.open(table)?.heap.nblocks()),
@@ -83,6 +85,12 @@ pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) ->
     rebuild_indexes(tx, table)?;
     crate::ddl::tables::toast::after_rewrite(tx, table)?;
     Ok(moved)
+}
+
+/// Whether the session is inside VACUUM FULL.
+pub(super) fn is_under_way(tx: Transaction<'_>) -> bool {
+    let progress = &tx.facts.backend.progress;
+    progress.of(Command::Cluster).is_some() && progress.get(Param::CLUSTER_COMMAND) == i64::from(VACUUM_FULL)
 }
 
 fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<Oid>) -> PgResult<Moved> {

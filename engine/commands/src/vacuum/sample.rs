@@ -16,7 +16,7 @@ use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET, Rows};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::progress::{Command, Param};
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 use std::sync::Arc;
 
 /// `pg_class.oid` of `pg_statistic`.
@@ -32,7 +32,9 @@ const COMPUTING: u32 = 3;
 const COMPUTING_EXTENDED: u32 = 4;
 
 pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<()> {
-    if tx.facts.backend.progress.of(Command::Analyze).is_some() {
+    if tx.facts.backend.progress.of(Command::Analyze).is_some()
+        || super::full::is_under_way(tx) && tx.refuses(Leniency::AnalyzeInVacuumFull)
+    {
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             "ANALYZE cannot be executed from VACUUM or ANALYZE",

@@ -3,10 +3,11 @@
 use super::CatalogFacts;
 use crate::facts::TableRules;
 use redoubt_analyze::{
-    VirtualColumns, analyze_check, analyze_generated, ends_in_mutable_cast, references_of,
+    VirtualColumns, analyze_check, analyze_generated, ends_in_mutable_cast, references_of, retyped_field_in,
 };
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult};
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 impl CatalogFacts<'_> {
@@ -18,6 +19,7 @@ impl CatalogFacts<'_> {
             desc: relation.desc.clone(),
             indexes: Vec::new(),
             checks: Vec::new(),
+            retyped_field: None,
             partition: self.partition_conditions(relation)?,
             generated: Vec::new(),
             mutable_generated: Vec::new(),
@@ -33,6 +35,9 @@ impl CatalogFacts<'_> {
             let text = check.conbin.as_deref().unwrap_or_default();
             let raw = redoubt_sql::parse_expression(text)?;
             rules.checks.push((check.conname.clone(), analyze_check(&raw, &shape, self.analysis())?));
+            if rules.retyped_field.is_none() && self.env.refuses(Leniency::RetypedRowInCheck) {
+                rules.retyped_field = retyped_field_in(&raw, &shape, self.analysis())?;
+            }
         }
         let virtuals = VirtualColumns::of(relation, self.analysis())?;
         rules.checks = rules.checks.into_iter().map(|(name, check)| (name, virtuals.expand(check))).collect();

@@ -18,6 +18,7 @@ use redoubt_sql::plpgsql::tree::{Body, BodyOption, Conflict, Fragment};
 use redoubt_sql::plpgsql::words;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
+use redoubt_version::Leniency;
 use scope::Scope;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -79,6 +80,7 @@ struct Compiler<'a> {
     line: &'a Cell<u32>,
     /// It contains types of tables' columns and rows, and is good as long as those are the same.
     looks_up: bool,
+    leniency: Cell<Option<Leniency>>,
 }
 
 /// Compiles a body.
@@ -86,6 +88,7 @@ struct Compiler<'a> {
 /// # Errors
 /// PostgreSQL's, with positions in the body.
 pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResult<Function> {
+    scope.tx.load_plpgsql();
     let line = Cell::new(1);
     let has_escapes = crate::routine::has_escapes(scope.tx, source.row.map(|row| &**row));
     let (written, text) = Written::read(source.text, has_escapes)?;
@@ -132,6 +135,7 @@ fn compile_body(
         next_id: 0,
         line,
         looks_up: false,
+        leniency: Cell::new(None),
     };
     if source.is_checked() || source.row.is_none() {
         compiler.warn_of_escapes(0, source.text.len());
@@ -174,6 +178,7 @@ fn compile_body(
         looks_up: compiler.looks_up || scope.catalog().type_info_must(source.result)?.typtype == 'c',
         row_types,
         made_under: recording.finish(),
+        leniency: compiler.leniency.get(),
     })
 }
 
@@ -225,6 +230,10 @@ impl Compiler<'_> {
 
     /// The variables of the parameters, and what the function gives.
     fn signature(&mut self) -> PgResult<(Vec<Slot>, Shape)> {
+        if self.source.arguments.contains(&types::ANYARRAY) {
+            let message = "PL/pgSQL functions cannot accept type anyarray";
+            self.rely_on(Leniency::AnyarrayArguments, PgError::new(code::FEATURE_NOT_SUPPORTED, message))?;
+        }
         let label = self.source.row.map(|row| row.proname.clone());
         let id = self.new_id();
         self.scopes.push(Scope { id, label, is_loop: false, names: Vec::new() });

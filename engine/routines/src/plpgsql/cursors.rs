@@ -10,7 +10,7 @@ use crate::caller::CursorQuery;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_sql::tree::FetchDirection;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 
 impl Machine<'_> {
     /// The name of the cursor that a variable stands for.
@@ -30,7 +30,7 @@ impl Machine<'_> {
         if !self.values[slot].is_null() {
             return self.cursor_name(slot);
         }
-        if Behavior::ConstantsRefuseOpenAndCall.is_on() {
+        if self.caller.tx.refuses(Leniency::AssignedConstants) {
             self.function.variables[slot].check_assignable()?;
         }
         self.name_cursor(slot)
@@ -73,7 +73,11 @@ impl Machine<'_> {
             && !self.open_cursors.contains(&slot);
         match host.open_cursor(&name, planned.clone(), values.clone(), scroll, &query.origin.text) {
             // Another call has a cursor of this name. Released versions allow that, as PostgreSQL 16 does.
-            Err(error) if has_first_name && error.code() == code::DUPLICATE_CURSOR => {
+            Err(error)
+                if has_first_name
+                    && error.code() == code::DUPLICATE_CURSOR
+                    && !self.caller.tx.refuses(Leniency::DuplicateBoundCursors) =>
+            {
                 host.open_cursor(&self.name_cursor(slot)?, planned, values, scroll, &query.origin.text)
             }
             opened => opened.map(|()| self.open_cursors.extend(has_first_name.then_some(slot))),

@@ -10,6 +10,7 @@ use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::{Oid, TupleDesc};
 use redoubt_sql::plpgsql::tree::{DiagnosticsItem, Level, RaiseOption};
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// The number of a variable.
@@ -49,6 +50,8 @@ pub(crate) struct Function {
     pub(super) row_types: redoubt_statement::row_types::RowTypes,
     /// The lookups of its types; nothing while others were changing the catalogs.
     pub(super) made_under: Option<Dependencies>,
+    /// One that it could not have been compiled without.
+    pub(super) leniency: Option<Leniency>,
 }
 
 /// A variable, before it has a value.

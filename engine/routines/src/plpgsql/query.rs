@@ -16,6 +16,7 @@ use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, Util
 use redoubt_statement::captured::Captured;
 use redoubt_statement::nested::NestedMeter;
 use redoubt_statement::run::{Bound, Planned};
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// The rows of a statement: of a query that runs, or all there already.
@@ -474,7 +475,7 @@ impl<'s> Machine<'s> {
                 );
                 return Err(PgError::new(code::SYNTAX_ERROR, message));
             };
-            if redoubt_version::Behavior::ConstantsRefuseOpenAndCall.is_on() {
+            if self.caller.tx.refuses(Leniency::AssignedConstants) {
                 self.function.variables[target.slot].check_assignable()?;
             }
             let value = Value { datum: value.clone(), ty: super::cast::column_type(attribute) };

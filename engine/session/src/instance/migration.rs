@@ -11,10 +11,11 @@ use redoubt_statement::temporary::SCHEMA_OWNER;
 use std::sync::Arc;
 
 /// These override what has been set for the server, a database or the role.
-const SETTINGS: [(&str, &str); 8] = [
+const SETTINGS: [(&str, &str); 9] = [
     ("default_transaction_read_only", "off"),
     ("default_transaction_isolation", "read committed"),
     ("array_nulls", "on"),
+    ("redoubt.strict", "off"),
     ("xmloption", "content"),
     ("IntervalStyle", "postgres"),
     ("statement_timeout", "0"),

@@ -138,7 +138,7 @@ fn list_of(definition: &Definition, text: &str, known: &[&str]) -> PgResult<Valu
     }
 }
 
-fn invalid_value(definition: &Definition, text: &str) -> PgError {
+pub(crate) fn invalid_value(definition: &Definition, text: &str) -> PgError {
     PgError::new(
         code::INVALID_PARAMETER_VALUE,
         format!("invalid value for parameter \"{}\": \"{text}\"", definition.name),

@@ -111,6 +111,11 @@ impl SessionSettings {
         self.0.borrow_mut().undo_since(changes)
     }
 
+    /// Forgets a custom parameter.
+    pub(crate) fn remove_custom(&self, name: &str) {
+        self.0.borrow_mut().custom.remove(name);
+    }
+
     /// [`Settings::set_fact`].
     pub fn set_fact(&self, parameter: Parameter, text: &str) {
         self.0.borrow_mut().set_fact(parameter, text);

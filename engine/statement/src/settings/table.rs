@@ -355,9 +355,9 @@ parameters! {
     DataApiCallTimeout "redoubt.data_api_call_timeout_s" Kind::Int(1, 86_400, Unit::S), "45", Sighup, [], "Redoubt", "How long a call of the Data API may take.";
     DataApiIdleTimeout "redoubt.data_api_idle_timeout_s" Kind::Int(1, 86_400, Unit::S), "180", Sighup, [], "Redoubt", "How long a transaction of the Data API may go without a call.";
     DataApiPort "redoubt.data_api_port" Kind::Int(0, 65_535, Unit::None), "0", Postmaster, [], "Redoubt", "Port of the Data API at listen_addresses; 0 is none.";
-    RedoubtDatafusionAboveCost "redoubt.datafusion_above_cost" Kind::Real(-1.0, f64::MAX, Unit::None), "5000", User, [], "Query Tuning / Planner Cost Constants", "Estimated cost from which a query may run in DataFusion; -1 is never.";
+    RedoubtDatafusionAboveCost "redoubt.datafusion_above_cost" Kind::Real(-1.0, f64::MAX, Unit::None), "5000", User, [Explain], "Query Tuning / Planner Cost Constants", "Estimated cost from which a query may run in DataFusion; -1 is never.";
     RedoubtDatafusionMem "redoubt.datafusion_mem" Kind::Int(1024, MAX_INT, Unit::KB), "262144", User, [], "Resource Usage / Memory", "The most memory that a query may take in DataFusion.";
-    RedoubtExecutor "redoubt.executor" Kind::Enum(&["auto", "row", "datafusion"]), "auto", User, [], "Query Tuning / Other Planner Options", "Who runs queries: the row executor, DataFusion, or whichever the planner expects to be faster.";
+    RedoubtExecutor "redoubt.executor" Kind::Enum(&["auto", "row", "datafusion"]), "auto", User, [Explain], "Query Tuning / Other Planner Options", "Who runs queries: the row executor, DataFusion, or whichever the planner expects to be faster.";
     FailoverWait "redoubt.failover_wait_s" Kind::Int(1, 3600, Unit::S), "30", Postmaster, [], "Redoubt", "How long a client is held while no instance can serve it.";
     DiskFullNotice "redoubt.disk_full_notice_s" Kind::Int(1, MAX_INT, Unit::None), "10", Postmaster, [], "Redoubt", "Seconds that writes wait for space on the storage nodes before they fail.";
     FileCacheSize "redoubt.file_cache_size" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Redoubt", "Size of the local file that keeps pages which shared_buffers drops; -1 is a tenth of the free space, 0 is off.";
@@ -368,12 +368,13 @@ parameters! {
     LogSize "redoubt.log_size" Kind::Int(131_072, MAX_INT, Unit::KB), "2097152", Postmaster, [], "Redoubt", "The most that the log of a group of storage nodes on one device may grow to.";
     MaxCapacity "redoubt.max_capacity" Kind::Real(0.0, 1024.0, Unit::None), "0", Postmaster, [], "Redoubt", "Units of 2 GB that an instance may grow to; 0 keeps its size fixed.";
     MaxReaders "redoubt.max_readers" Kind::Int(0, 15, Unit::None), "0", Postmaster, [], "Redoubt", "Readers that load may bring a cluster to; 0 keeps their number fixed.";
-    MaxReadersPerQuery "redoubt.max_readers_per_query" Kind::Int(0, 15, Unit::None), "0", User, [], "Query Tuning / Other Planner Options", "Readers that a query in DataFusion may be divided among.";
+    MaxReadersPerQuery "redoubt.max_readers_per_query" Kind::Int(0, 15, Unit::None), "0", User, [Explain], "Query Tuning / Other Planner Options", "Readers that a query in DataFusion may be divided among.";
     MemoryLimit "redoubt.memory_limit" Kind::Int(0, MAX_INT, Unit::KB), "0", Postmaster, [], "Resource Usage / Memory", "Memory of an instance beyond which statements that grow fail; 0 is no limit.";
     MetricsAddress "redoubt.metrics_address" Kind::Text, "", Postmaster, [], "Reporting and Logging", "Address and port of the HTTP server for /metrics, /healthz and /readyz; none if empty.";
     MinCapacity "redoubt.min_capacity" Kind::Real(0.001, 1024.0, Unit::None), "0.5", Postmaster, [], "Redoubt", "Units of 2 GB that an instance starts with and shrinks to.";
     PauseAfter "redoubt.pause_after_s" Kind::Int(0, 86_400, Unit::S), "0", Postmaster, [], "Redoubt", "Time without connections after which the instances end until the next one; 0 is never.";
-    StoragePushdown "redoubt.storage_pushdown" Kind::Enum(&["auto", "on", "off"]), "auto", User, [], "Query Tuning / Other Planner Options", "Whether storage nodes filter the pages of a sequential scan that are not cached.";
+    StoragePushdown "redoubt.storage_pushdown" Kind::Enum(&["auto", "on", "off"]), "auto", User, [Explain], "Query Tuning / Other Planner Options", "Whether storage nodes filter the pages of a sequential scan that are not cached.";
+    Strict "redoubt.strict" Kind::Bool, "off", User, [], "Version and Platform Compatibility / Other Platforms and Clients", "Whether SQL is refused that Redoubt accepts and PostgreSQL does not.";
     SubscriptionSettings "redoubt.subscription_settings" Kind::Text, "", Superuser, [SuperuserOnly], "Redoubt", "Settings of subscriptions' workers, as JSON: an object of names and values for each subscription.";
     TailSegments "redoubt.tail_segments" Kind::Bool, "on", Postmaster, [], "Redoubt", "Whether a new volume on node processes keeps its page images on three of the six.";
     Prewarm "redoubt.prewarm" Kind::Bool, "on", Postmaster, [], "Redoubt", "Whether a server that starts fetches the pages that it had cached before.";

@@ -73,7 +73,8 @@ pub(crate) fn add_table_column(
     drop(scope);
     add_serials(tx, table, &constraints.serials, &[])?;
     add_identities(tx, table, &constraints.identities)?;
-    add_defaults(tx, table, &constraints.defaults)?;
+    add_defaults(tx, table, &constraints.defaults).map_err(redoubt_analyze::without_position)?;
+    crate::ddl::tables::row_type::check_stored_rows_take_default(tx, table, attnum)?;
     if has_rows && computed {
         fill_column(tx, table, attnum)?;
     } else if new.not_null && new.missing.is_none() {
@@ -221,6 +222,9 @@ pub(crate) fn set_column_not_null(tx: Transaction<'_>, table: Oid, name: &Ident)
 /// DROP NOT NULL. A constraint takes its children's along; a mere flag is this table's alone.
 pub(crate) fn drop_not_null(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
     let relation = current(tx, table)?;
+    if only {
+        crate::ddl::constraints::inherited_constraints::check_may_drop_from_only(tx, &relation)?;
+    }
     let column = &relation.attributes[column_number(&relation, name)? as usize - 1];
     if !column.attnotnull {
         return Ok(());

@@ -194,6 +194,7 @@ fn prepare(
         }
     };
     check_rows_stored_nowhere_else(&scope, &relation)?;
+    crate::ddl::tables::row_type::check_rows_not_indexed(&scope, &relation)?;
     Ok(Change { attnum, new, cast })
 }
 

@@ -18,7 +18,7 @@ use redoubt_sql::tree::{Expr, Ident};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 use std::collections::BTreeSet;
 
 /// SET EXPRESSION. Stored values are computed again, and have to satisfy the constraints.
@@ -111,7 +111,7 @@ pub(crate) fn check_may_drop_expression(
     name: &Ident,
     only: bool,
 ) -> PgResult<()> {
-    if !Behavior::VirtualColumns.is_on() {
+    if !tx.refuses(Leniency::PartialDropExpression) {
         return Ok(());
     }
     if only && !locked_children(tx, table)?.is_empty() {
@@ -244,7 +244,7 @@ pub(crate) fn check_before_condition(condition: &Analyzed, table: &Relation) -> 
         }
         false
     });
-    let Some(detail) = detail.filter(|_| Behavior::VirtualColumns.is_on()) else { return Ok(()) };
+    let Some(detail) = detail else { return Ok(()) };
     let message = "BEFORE trigger's WHEN condition cannot reference NEW generated columns";
     Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message).detail(detail))
 }

@@ -138,9 +138,8 @@ pub(crate) fn column_collation(
 struct Said {
     serial: bool,
     not_null: Option<bool>,
-    default: Option<usize>,
-    /// Where the column is said to be an identity.
-    identity: Option<usize>,
+    default: bool,
+    identity: bool,
 }
 
 impl Said {
@@ -165,10 +164,10 @@ impl Said {
             ColumnConstraintKind::NotNull => self.say(true, column, constraint, table)?,
             ColumnConstraintKind::Null => self.say(false, column, constraint, table)?,
             ColumnConstraintKind::Default(expr) => {
-                if self.default.is_some() || self.serial {
+                if self.default || self.serial {
                     return again("default values specified");
                 }
-                self.default = Some(constraint.pos);
+                self.default = true;
                 constraints.defaults.push((at, expr.clone()));
             }
             ColumnConstraintKind::Generated { expr, stored } => {
@@ -186,7 +185,7 @@ impl Said {
                     return Err(conflicting_null(column, table).at(Some(constraint.pos)));
                 }
                 new.identity = super::identity::letter(*always);
-                self.identity = Some(constraint.pos);
+                self.identity = true;
                 constraints.identities.push(IdentitySpec { at, options: options.clone() });
             }
             ColumnConstraintKind::Check { expr, no_inherit } => constraints.checks.push(CheckSpec {
@@ -219,7 +218,7 @@ impl Said {
 
     /// A column has its value from one source.
     fn check_exclusive(&self, new: &NewColumn, column: &ColumnDef, table: &str) -> PgResult<()> {
-        let has_default = self.default.is_some() || self.serial;
+        let has_default = self.default || self.serial;
         let both = match (has_default, new.identity != '\0', new.generated != '\0') {
             (true, true, _) => "default and identity",
             (true, _, true) => "default and generation expression",
@@ -228,8 +227,12 @@ impl Said {
         };
         let message =
             format!("both {both} specified for column \"{}\" of table \"{table}\"", column.name.name);
-        // A serial column's default stands nowhere in the text.
-        let position = if self.serial { None } else { self.identity.or(self.default) };
+        let mut sources = column.constraints.iter().filter(|constraint| {
+            use ColumnConstraintKind as K;
+            matches!(constraint.kind, K::Default(_) | K::Identity { .. } | K::Generated { .. })
+        });
+        // A serial column's default comes last, and stands nowhere in the text.
+        let position = sources.nth(1).map(|second| second.pos);
         Err(PgError::new(code::SYNTAX_ERROR, message).at(position))
     }
 
@@ -240,7 +243,7 @@ impl Said {
         at: &ColumnConstraint,
         table: &str,
     ) -> PgResult<()> {
-        let must_have_values = self.serial || self.identity.is_some();
+        let must_have_values = self.serial || self.identity;
         if self.not_null.is_some_and(|said| said != not_null) || (must_have_values && !not_null) {
             let position = (!self.serial).then_some(at.pos);
             return Err(conflicting_null(column, table).at(position));

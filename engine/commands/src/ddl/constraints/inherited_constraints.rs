@@ -16,7 +16,7 @@ use redoubt_sql::tree::{ConstraintAttributes, DropBehavior, Ident, TableConstrai
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::copied;
 use redoubt_statement::transaction::Transaction;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 
 /// ADD CONSTRAINT. Tables that inherit get a CHECK constraint too.
 pub(crate) fn add_constraint_to_tree(
@@ -103,6 +103,9 @@ pub(crate) fn drop_constraint_of_tree(
     if constraint.contype == 'f' {
         tx.check_no_pending_events(&*current(tx, constraint.confrelid)?, "ALTER TABLE")?;
     }
+    if only && constraint.contype == 'c' {
+        check_may_drop_from_only(tx, table)?;
+    }
     let mut found = Vec::new();
     constraints_to_drop(tx, constraint, only, &mut found)?;
     let scope = StatementScope::current(tx)?;
@@ -112,6 +115,18 @@ pub(crate) fn drop_constraint_of_tree(
     })?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
     Ok(())
+}
+
+/// Before a check or NOT NULL is dropped from ONLY a table.
+pub(crate) fn check_may_drop_from_only(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+    if table.kind != 'p'
+        || !tx.refuses(Leniency::DropFromOnlyPartitioned)
+        || StatementScope::current(tx)?.catalog().children_of(table.oid)?.is_empty()
+    {
+        return Ok(());
+    }
+    let message = "cannot remove constraint from only the partitioned table when partitions exist";
+    Err(PgError::new(code::INVALID_TABLE_DEFINITION, message).hint("Do not specify the ONLY keyword."))
 }
 
 fn constraints_to_drop(

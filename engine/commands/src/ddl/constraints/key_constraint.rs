@@ -15,7 +15,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, Ident, IndexConstraint};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 use std::sync::Arc;
 
 /// PRIMARY KEY or UNIQUE as a statement says it.
@@ -154,6 +154,10 @@ fn require_values(
 fn adopt_index(scope: &StatementScope<'_>, table: &Relation, spec: &KeySpec) -> PgResult<()> {
     let wanted = spec.index.existing_index.as_ref().expect("the caller has looked");
     let index = usable_index(scope, table, wanted, spec)?;
+    if table.kind == 'p' && scope.tx.refuses(Leniency::PartitionedUsingIndex) {
+        let message = "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
     let ddl = Ddl::new(scope.store(), &scope.path);
     let columns: Vec<Ident> = index.columns[..index.key_columns]
         .iter()

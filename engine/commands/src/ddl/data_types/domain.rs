@@ -20,6 +20,7 @@ use redoubt_sql::tree::{
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{canonical, read_over, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// CHECK of a domain.
@@ -170,7 +171,12 @@ fn add_domain_check(
     };
     // VALUE is of the type that the domain is over. Unlike in PostgreSQL, a domain over an enum has the enum's operators.
     let expr = match analyzed(row.row.typbasetype) {
-        Err(error) if error.code() == code::UNDEFINED_FUNCTION => analyzed(shape.desc.attrs[0].type_oid),
+        Err(error)
+            if error.code() == code::UNDEFINED_FUNCTION
+                && !scope.tx.refuses(Leniency::NestedEnumDomainOperators) =>
+        {
+            analyzed(shape.desc.attrs[0].type_oid)
+        }
         other => other,
     }?;
     scope.check_expression_types(check.expr, &expr)?;

@@ -145,7 +145,10 @@ pub(crate) fn changed_settings_list(
     tx.settings.check_may_set(name, tx.may_set_restricted(name)?)?;
     let known = Parameter::by_name(name);
     if let Some(value) = &value {
-        known.map_or(Ok(()), |parameter| tx.review_stored_setting(parameter, value))?;
+        known.map_or_else(
+            || tx.check_custom_name(name),
+            |parameter| tx.review_stored_setting(parameter, value),
+        )?;
         tx.settings.borrow().clone().set_base(name, value, Source::Database)?;
         crate::unknown_settings::warning(name).into_iter().for_each(|warning| tx.notice(warning));
     }

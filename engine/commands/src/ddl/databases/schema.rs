@@ -6,9 +6,10 @@ use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_sql::tree::{CreateSchema, ObjectName, RoleSpec, StatementKind, UtilityStatement};
+use redoubt_sql::tree::{CreateSchema, ObjectName, Persistence, RoleSpec, StatementKind, UtilityStatement};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// Makes a schema and what is said to be in it, each element by `run`.
@@ -61,6 +62,10 @@ fn create_elements(
             return Err(PgError::internal("an element of a schema is a utility statement"));
         };
         check_schema_of(utility, name)?;
+        if is_temporary(utility) && tx.refuses(Leniency::TemporarySchemaElements) {
+            let message = "cannot create temporary relation in non-temporary schema";
+            return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+        }
         elements.push(&**utility);
     }
     // What others refer to comes first.
@@ -105,4 +110,13 @@ fn check_schema_of(utility: &UtilityStatement, name: &str) -> PgResult<()> {
     let message =
         format!("CREATE specifies a schema ({}) different from the one being created ({name})", schema.name);
     Err(PgError::new(code::INVALID_SCHEMA_DEFINITION, message))
+}
+
+fn is_temporary(element: &UtilityStatement) -> bool {
+    match element {
+        UtilityStatement::CreateSequence(create) => create.persistence == Persistence::Temporary,
+        UtilityStatement::CreateTable(create) => create.persistence == Persistence::Temporary,
+        UtilityStatement::CreateView(create) => create.persistence == Persistence::Temporary,
+        _ => false,
+    }
 }

@@ -17,7 +17,7 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::{LockOutcome, LockTag, LockWait};
-use redoubt_version::is_built_in;
+use redoubt_version::{Leniency, is_built_in};
 
 const PG_DEFAULT: Oid = 1663;
 const PG_GLOBAL: Oid = 1664;
@@ -134,9 +134,7 @@ pub(crate) fn place(tx: Transaction<'_>, relation: Oid, said: Option<&Ident>) ->
 pub(crate) fn place_table(tx: Transaction<'_>, table: Oid, said: Option<&Ident>) -> PgResult<()> {
     if let Some(name) = said.filter(|_| tx.refuses(Leniency::PartitionedDefaultTablespace)) {
         let scope = StatementScope::current(tx)?;
-        if scope.relation(table)?.kind == 'p'
-            && row_named::<PgTablespace>(&scope, name)?.oid == of_database(&scope)?
-        {
+        if scope.relation(table)?.kind == 'p' && row_named::<PgTablespace>(&scope, name)?.oid == PG_DEFAULT {
             let message = "cannot specify default tablespace for partitioned relations";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }

@@ -14,7 +14,7 @@ use redoubt_sql::tree::{Ident, ObjectName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 
 pub(crate) fn create(
     tx: Transaction<'_>,
@@ -97,7 +97,7 @@ pub fn check_default_table_method(tx: Transaction<'_>, name: &str) -> PgResult<(
     )
 }
 
-/// The method of any kind of table. The first release lets a partitioned one say `heap`.
+/// The method of any kind of table.
 pub(crate) fn for_kind(
     scope: &StatementScope<'_>,
     kind: char,
@@ -109,7 +109,8 @@ pub(crate) fn for_kind(
         None if inherited != 0 && kind != 'f' => Ok(inherited),
         _ if matches!(kind, 'r' | 'm') => for_table(scope, said),
         Some(_) if kind == 'p' && Behavior::ExtendedPartitioning.is_on() => for_table(scope, said),
-        None | Some("heap") => Ok(0),
+        None => Ok(0),
+        Some("heap") if !scope.tx.refuses(Leniency::PartitionedAccessMethod) => Ok(0),
         Some(_) => Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
             "specifying a table access method is not supported on a partitioned table",

@@ -17,6 +17,7 @@ use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{self as ast, CreateIndex, IndexElement, ObjectName, SortDirection};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// `pg_namespace.oid` of `pg_catalog`.
@@ -178,6 +179,14 @@ impl IndexColumns {
         warn_of_varying_cast(scope, &element.expr, &expr)?;
         self.references.add(references_of(&expr));
         let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
+        if scope.tx.refuses(Leniency::PseudoTypeIndexKeys)
+            && !matches!(element.expr, ast::Expr::Stored(_))
+            && scope.catalog().type_info_must(ty.type_oid)?.typtype == 'p'
+        {
+            let shown = scope.catalog().format_type(ty.type_oid, None, &scope.path)?;
+            let message = format!("column \"{name}\" has pseudo-type {shown}");
+            return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+        }
         let expression = Some(store_expression(scope, &expr)?);
         Ok(KeySource { name, attnum: 0, expression, ty })
     }

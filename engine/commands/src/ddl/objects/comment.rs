@@ -16,7 +16,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 use std::sync::Arc;
 
 /// Sets the comment on an object, or takes it away.
@@ -202,7 +202,11 @@ pub(crate) fn commented_by_name(
     name: &ObjectName,
 ) -> PgResult<ObjectAddress> {
     let schema = scope.schema_of(name)?;
-    let found = scope.catalog().object_named(class, schema, &scope.path, name.last().as_str())?;
+    let path = match scope.tx.refuses(Leniency::UnqualifiedTemporaryObjects) {
+        true => scope.catalog().routine_path(&scope.path),
+        false => scope.path.clone(),
+    };
+    let found = scope.catalog().object_named(class, schema, &path, name.last().as_str())?;
     let (oid, word) = found;
     let shown = relation_words(name);
     let message = match class {

@@ -9,7 +9,7 @@ use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
-use redoubt_version::{Behavior, is_built_in};
+use redoubt_version::{Behavior, Leniency, is_built_in};
 use std::sync::Arc;
 
 /// The relation of this name, locked; nothing if there is none and that is `allowed`. The name is looked up again
@@ -60,9 +60,9 @@ pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> Pg
     check_not_system(relation)
 }
 
-/// The same for a table that ALTER TABLE reaches through its parent, in clusters that ask for that.
+/// The same for a table that ALTER TABLE reaches through its parent.
 pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
-    if !Behavior::AlterChecksChildOwners.is_on() {
+    if !tx.refuses(Leniency::AlterOthersChildren) {
         return Ok(());
     }
     check_object_owner(&StatementScope::current(tx)?, ObjectAddress::relation(table), false)

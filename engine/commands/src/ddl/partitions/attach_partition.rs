@@ -11,7 +11,7 @@ use super::referenced_partition::disinherit_references;
 use crate::ddl::columns::identity::{shares_identities, update_identities};
 use crate::ddl::objects::lookup::{check_owner, lock_existing};
 use crate::ddl::tables::alter_table::current;
-use crate::ddl::tables::inheritance::{adopt_checks, adopt_columns, locked_tree};
+use crate::ddl::tables::inheritance::{adopt_checks, adopt_columns, check_no_row_transitions, locked_tree};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};
@@ -42,6 +42,7 @@ pub(crate) fn attach_partition(
     let resolved = resolve_bound(&scope, &others.key, bound)?;
     check_new_bound(&scope, &table.name, &others, &resolved, bound)?;
     let parent = scope.relation(parent.oid)?;
+    check_no_row_transitions(tx, &table, "a partition", "on partitions")?;
     adopt_columns(&scope, &table, &parent)?;
     adopt_checks(&scope, &table, &parent)?;
     note_partition(&scope, table.oid, &parent, &others, &resolved)?;

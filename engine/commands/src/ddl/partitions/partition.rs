@@ -24,6 +24,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::store_expression;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// What a new partition is made by.
@@ -97,6 +98,10 @@ pub(crate) fn columns_of_partition(
         columns[at].not_null |= new.not_null;
         if !own.identities.is_empty() {
             let message = "identity columns are not supported on partitions";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        if new.generated != '\0' && scope.tx.refuses(Leniency::ChildGenerationExpression) {
+            let message = "generated columns are not supported on partitions";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
         if redoubt_version::Behavior::VirtualColumns.is_on() {

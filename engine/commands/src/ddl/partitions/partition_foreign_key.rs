@@ -17,7 +17,7 @@ use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 
 /// Gives a partition its part in the foreign keys from and to its parent. With `check` its rows must have their keys.
 pub(crate) fn inherit_foreign_keys(
@@ -34,6 +34,16 @@ pub(crate) fn inherit_foreign_keys(
             key.conname
         );
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    if tx.refuses(Leniency::AttachReferencedPartitions) {
+        let tree = StatementScope::current(tx)?.catalog().tree_of(partition)?;
+        if let Some(key) = parent.foreign_keys().find(|key| tree.iter().any(|(oid, _)| *oid == key.confrelid))
+        {
+            return Err(crate::ddl::tables::truncate::in_use(
+                "ALTER TABLE",
+                &current(tx, key.confrelid)?.name,
+            ));
+        }
     }
     inherit_references(tx, partition, &parent)?;
     parent.foreign_keys().try_for_each(|key| inherit_foreign_key(tx, partition, &parent, key, check))

@@ -20,7 +20,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::comparable;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::Behavior;
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// Gives a partition an index for each of its parent's, unless it has a fitting one.
@@ -264,7 +264,7 @@ pub(crate) fn check_key_covers_partitions(
         }
         let found = index.columns[..index.key_columns].iter().position(|own| {
             own.attnum == column.attno
-                && (own.collation == column.collation || !Behavior::UniqueKeysMatchPartitionCollation.is_on())
+                && (own.collation == column.collation || !scope.tx.refuses(Leniency::UniqueKeyCollation))
         });
         let found = match found {
             Some(at)

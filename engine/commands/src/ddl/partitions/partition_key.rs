@@ -1,7 +1,7 @@
 //! PARTITION BY: what a table is cut by (PostgreSQL's `ComputePartitionAttrs`).
 
 use crate::ddl::indexes::index_columns::{class_of, key_collation, plain_column};
-use redoubt_analyze::properties::may_be_stored;
+use redoubt_analyze::properties::may_be_defined;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{Place, References, analyze_expression, references_of, without_position};
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
@@ -169,7 +169,7 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
             let message = format!("column \"{name}\" named in partition key does not exist");
             return Err(PgError::new(code::UNDEFINED_COLUMN, message).at(position));
         };
-        check_not_generated(table, at)?;
+        check_not_generated(table, element, at)?;
         let attnum = at as i16 + 1;
         let ty = column_type(&table.desc, attnum);
         return Ok(KeyPart { attnum, expression: None, ty, objects: Vec::new(), columns: vec![attnum] });
@@ -188,7 +188,7 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
     if let Expr::Var(var) = &expr
         && var.attno > 0
     {
-        check_not_generated(table, var.attno as usize - 1)?;
+        check_not_generated(table, element, var.attno as usize - 1)?;
         let (objects, columns) = (Vec::new(), vec![var.attno]);
         return Ok(KeyPart { attnum: var.attno, expression: None, ty, objects, columns });
     }
@@ -199,12 +199,12 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
             return Err(refuse("partition key expressions cannot contain system column references".into()));
         }
         if *attno > 0 {
-            check_not_generated(table, *attno as usize - 1)?;
+            check_not_generated(table, element, *attno as usize - 1)?;
         } else {
-            (0..table.desc.len()).try_for_each(|at| check_not_generated(table, at))?;
+            (0..table.desc.len()).try_for_each(|at| check_not_generated(table, element, at))?;
         }
     }
-    if !may_be_stored(&expr) && !redoubt_functions::Env::is_immutable_when_inlined(&scope.env(), &expr)? {
+    if !may_be_defined(&expr, &scope.env())? {
         return Err(refuse("functions in partition key expression must be marked IMMUTABLE".into()));
     }
     let text = store_expression(scope, &expr)?;
@@ -212,13 +212,14 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
     Ok(KeyPart { attnum: 0, expression: Some(text), ty, objects, columns })
 }
 
-fn check_not_generated(table: &Relation, at: usize) -> PgResult<()> {
+fn check_not_generated(table: &Relation, element: &IndexElement, at: usize) -> PgResult<()> {
     if table.desc.attrs[at].generated == 0 {
         return Ok(());
     }
     let message = "cannot use generated column in partition key";
     Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message)
-        .detail(format!("Column \"{}\" is a generated column.", table.desc.attrs[at].name)))
+        .detail(format!("Column \"{}\" is a generated column.", table.desc.attrs[at].name))
+        .at(Some(element.pos)))
 }
 
 /// What is missing is said of indexes elsewhere; its hint here is another.

@@ -38,7 +38,11 @@ pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
         tx.state.has_loaded_auto_explain.set(true);
         return Ok(());
     }
-    check_built_in(library, &["regress", "plpgsql"])
+    if check_built_in(library, &["plpgsql"]).is_ok() {
+        tx.load_plpgsql();
+        return Ok(());
+    }
+    check_built_in(library, &["regress"])
 }
 
 /// What SECURITY LABEL answers: a provider would come from a library.

@@ -161,7 +161,7 @@ fn place_rows(tx: Transaction<'_>, table: Oid, create: &CreateTable, kind: char)
     if kind == 'f' {
         Ok(())
     } else {
-        crate::ddl::databases::tablespace::place(tx, table, create.tablespace.as_ref())
+        crate::ddl::databases::tablespace::place_table(tx, table, create.tablespace.as_ref())
     }
 }
 

@@ -13,7 +13,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::comparable;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 use std::sync::Arc;
 
 /// The table and all that inherit from it, locked, each with the number of its parents among them; with `only`
@@ -99,6 +99,7 @@ pub(crate) fn add_parent(tx: Transaction<'_>, child: &Relation, name: &ObjectNam
     if child.parents.contains(&parent.oid) {
         return Err(named_twice(&parent));
     }
+    check_no_row_transitions(tx, &child, "an inheritance child", "in inheritance hierarchies")?;
     adopt_columns(&scope, &child, &parent)?;
     adopt_checks(&scope, &child, &parent)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -131,6 +132,15 @@ pub(crate) fn adopt_columns(scope: &StatementScope<'_>, child: &Relation, parent
             return mismatch(format!("column \"{name}\" in child table{table} must be marked NOT NULL"));
         }
         crate::ddl::columns::generated::check_adopted_column(row, own)?;
+        if row.attgenerated != '\0'
+            && scope.tx.refuses(Leniency::ChildGenerationExpression)
+            && let (Some(ours), Some(theirs)) = (child.default_of(own.attnum), parent.default_of(row.attnum))
+            && comparable(scope, &ours.expression, child)? != comparable(scope, &theirs.expression, parent)?
+        {
+            return mismatch(format!(
+                "column \"{name}\" in child table has a conflicting generation expression"
+            ));
+        }
         ddl.change_column(child.oid, own.attnum, |own| own.attinhcount += 1)?;
     }
     Ok(())
@@ -214,4 +224,20 @@ fn check_may_change_parents(child: &Relation) -> PgResult<()> {
         () => return Ok(()),
     };
     Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot change inheritance of {what}")))
+}
+
+/// A statement on the parent collects no transition tables for the child's row triggers.
+pub(crate) fn check_no_row_transitions(
+    tx: Transaction<'_>,
+    child: &Relation,
+    role: &str,
+    place: &str,
+) -> PgResult<()> {
+    let mut of_rows = child.triggers.iter().filter(|trigger| trigger.is_row());
+    let found = of_rows.find(|trigger| trigger.tgoldtable.is_some() || trigger.tgnewtable.is_some());
+    let Some(trigger) = found.filter(|_| tx.refuses(Leniency::ChildTransitionTables)) else { return Ok(()) };
+    let message =
+        format!("trigger \"{}\" prevents table \"{}\" from becoming {role}", trigger.tgname, child.name);
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+        .detail(format!("ROW triggers with transition tables are not supported {place}.")))
 }

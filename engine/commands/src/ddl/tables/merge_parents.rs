@@ -301,7 +301,13 @@ fn conflicting_defaults(column: &NewColumn) -> PgError {
         }
     };
     let message = format!("column \"{}\" inherits conflicting {what}", column.name);
-    PgError::new(code::INVALID_COLUMN_DEFINITION, message).hint(hint)
+    let error = PgError::new(code::INVALID_COLUMN_DEFINITION, message);
+    // On 15 a child cannot have an expression of its own.
+    if column.generated == '\0' || redoubt_version::Behavior::VirtualColumns.is_on() {
+        error.hint(hint)
+    } else {
+        error
+    }
 }
 
 /// `42P07`.

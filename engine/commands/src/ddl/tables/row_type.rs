@@ -11,6 +11,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{read_over, shape_of};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_version::Leniency;
 use std::collections::BTreeSet;
 
 /// Refuses to change the rows of a table that are stored in columns of other tables, too.
@@ -19,16 +20,48 @@ use std::collections::BTreeSet;
 /// `0A000` when there is such a column, also of an array of rows, or of a domain over them.
 pub(crate) fn check_rows_stored_nowhere_else(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     let Some((other, attnum)) = stored_columns(scope, table)?.into_iter().next() else { return Ok(()) };
+    Err(row_type_in_use(table, &other, attnum as usize - 1))
+}
+
+/// The same for the indexes of other tables, before a column changes its type.
+pub(crate) fn check_rows_not_indexed(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
+    if !scope.tx.refuses(Leniency::RetypeIndexedRowType) {
+        return Ok(());
+    }
+    let types = users_of(scope, table)?.types;
+    for index in indexes_of_rows(scope, table)?.iter().filter(|index| index.table != table.oid) {
+        if let Some(at) = index.columns.iter().position(|column| types.contains(&column.type_oid)) {
+            return Err(row_type_in_use(table, &*scope.relation(index.oid)?, at));
+        }
+    }
+    Ok(())
+}
+
+/// Rows of a table that are stored in other tables do not get the default of a new column.
+pub(crate) fn check_stored_rows_take_default(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
+    if !tx.refuses(Leniency::DefaultInStoredRowType) {
+        return Ok(());
+    }
+    let scope = StatementScope::current(tx)?;
+    let table = scope.relation(table)?;
+    let is_stored = table.has_storage() && !table.desc.attrs[attnum as usize - 1].is_virtual();
+    if is_stored && table.default_of(attnum).is_some() {
+        check_rows_stored_nowhere_else(&scope, &table)?;
+    }
+    Ok(())
+}
+
+fn row_type_in_use(table: &Relation, other: &Relation, at: usize) -> PgError {
     let (what, used) = (
         redoubt_statement::object_names::kind_word(table.kind),
         if table.kind == 'c' { "it" } else { "its row type" },
     );
-    let column = &other.attributes[attnum as usize - 1].attname;
+    let column = &other.attributes[at].attname;
     let message = format!(
         "cannot alter {what} \"{}\" because column \"{}.{column}\" uses {used}",
         table.name, other.name
     );
-    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+    PgError::new(code::FEATURE_NOT_SUPPORTED, message)
 }
 
 /// Rows of a table that are stored in other tables get NULL for a new column, so its domain must allow that.

@@ -18,6 +18,7 @@ use redoubt_statement::stored_text::{printing, store_expression};
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::{ROWS, analyze_when};
 use redoubt_txn::LockMode;
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 fn invalid(message: impl Into<String>) -> PgError {
@@ -419,15 +420,17 @@ fn condition(
             _ => None,
         };
         // Releases judged by the last row that is named. That stands where a NULL for the missing row lets the trigger fire.
-        is_final = error
-            .as_ref()
-            .is_some_and(|error| error.code() == code::FEATURE_NOT_SUPPORTED || needs_row(&expr, *number));
+        is_final = error.as_ref().is_some_and(|error| {
+            error.code() == code::FEATURE_NOT_SUPPORTED
+                || needs_row(&expr, *number)
+                || scope.tx.refuses(Leniency::MissingRowInTriggerCondition)
+        });
         true
     });
     if let Some(error) = error {
         return Err(error);
     }
-    if create.timing == TriggerTiming::Before {
+    if create.timing == TriggerTiming::Before && scope.tx.refuses(Leniency::EarlyGeneratedColumns) {
         let written = create.rows.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
         crate::ddl::columns::generated::check_before_condition(&expr, table)
             .map_err(|error| error.at(written))?;

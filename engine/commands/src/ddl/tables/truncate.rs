@@ -16,6 +16,7 @@ use redoubt_sql::tree::{DropBehavior, RelationName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, Write};
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// Empties tables.
@@ -240,6 +241,9 @@ pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement:
         tx.state.running.borrow().iter().any(|plan| redoubt_statement::run::reads(plan, table.oid));
     if is_running || tx.has_portal_on(table.oid) || tx.is_writing_to(table.oid) {
         return Err(in_use(statement, &table.name));
+    }
+    if tx.refuses(Leniency::DdlUnderInnerQuery) {
+        check_not_scanned(tx, table, statement)?;
     }
     tx.check_no_pending_events(table, statement)
 }

@@ -9,6 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io};
 use redoubt_plan::modify::{ModifyTable, Router, RouterPlace, Routing};
 use redoubt_plan::partition::{HASH_SEED, combine_hashes};
+use redoubt_version::Leniency;
 
 impl ModifyTableState {
     /// Inserts the child's rows up to the next one that RETURNING delivers; false at the end.
@@ -30,6 +31,7 @@ impl ModifyTableState {
                 continue;
             }
             if self.place_row(x, node, routing)? && finish_row(x, node)? {
+                check_system_columns(x, node, routing, None)?;
                 return Ok(true);
             }
         }
@@ -75,6 +77,32 @@ pub(super) fn place_row<'a>(
     leaves[at] = Some(target);
     copy(x, &leaf.returned);
     Ok(inserted)
+}
+
+/// PostgreSQL has the header of a routed row only if it was last formed for a partition: that is the one it goes to if
+/// that orders its columns otherwise than the table, or the one it moves `from` if that orders them alike.
+pub(super) fn check_system_columns<'a>(
+    x: &mut Exec<'a>,
+    node: &ModifyTable,
+    routing: &'a Routing,
+    from: Option<&ModifyTable>,
+) -> PgResult<()> {
+    /// From `cmax` to `xmin`.
+    const IN_HEADER: std::ops::RangeInclusive<i16> = -5..=-2;
+    if !node.returning_system.iter().any(|(attno, _)| IN_HEADER.contains(attno))
+        || !x.ctx.env.refuses(Leniency::RoutedSystemColumns)
+    {
+        return Ok(());
+    }
+    let is_alike = |partition: &ModifyTable| {
+        let [own, whole] =
+            [partition, node].map(|table| table.rules.desc.attrs.iter().map(|column| &column.name));
+        own.eq(whole)
+    };
+    if from.is_some_and(is_alike) || !is_alike(&routing.leaves[find_leaf(x, &routing.router)?].node) {
+        return Ok(());
+    }
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "cannot retrieve a system column in this context"))
 }
 
 /// The partition of the new row, through all levels.

@@ -57,6 +57,9 @@ impl ModifyTableState {
             let routing = routing.ok_or_else(|| PgError::internal("a row moved without a way"))?;
             let arrived = self.place_row(x, node, routing)?;
             x.is_moving = false;
+            if arrived {
+                super::routing::check_system_columns(x, node, routing, Some(&table.node))?;
+            }
             crate::referential::row_moved(x, node, &table.node, arrived)?;
             return Ok(arrived);
         }

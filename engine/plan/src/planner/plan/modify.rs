@@ -15,7 +15,7 @@ use crate::slot::{RowSlots, Slot, SlotSet};
 use crate::subplan::CtePlan;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc};
 use std::sync::Arc;
 
@@ -242,6 +242,11 @@ impl Builder<'_> {
             let slot = target.new_row.plus(*attno as usize - 1);
             let program = self.compile_into(&expr, slot)?;
             node.generated.append(program);
+        }
+        if let Some(types) = rules.retyped_field {
+            let [old, new] = types.map(|oid| self.ctx.env.type_name(oid, -1));
+            let message = format!("ROW() column has type {} instead of type {}", old?, new?);
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
         for (name, expr) in &rules.checks {
             let expr = self.over_own_row(expr, target)?;

@@ -5,6 +5,7 @@ use crate::plpgsql::program::*;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::plpgsql::tree::VariableRef;
 use redoubt_sql::tree::Ident;
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// A block or loop that is being compiled, and the variables it declares.
@@ -76,6 +77,23 @@ impl Compiler<'_> {
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(references[at].pos())));
         }
         Ok(targets)
+    }
+
+    /// A target of GET DIAGNOSTICS.
+    pub(super) fn scalar_target(&self, reference: &VariableRef) -> PgResult<Target> {
+        let target = self.target(reference)?;
+        if self.is_row(&target) {
+            let message = format!("\"{}\" is not a scalar variable", reference.dotted());
+            let refusal = PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos()));
+            self.rely_on(Leniency::DiagnosticsIntoRow, refusal)?;
+        }
+        Ok(target)
+    }
+
+    /// Fails under `redoubt.strict`, or notes that the function is not to be reused under it.
+    pub(super) fn rely_on(&self, leniency: Leniency, refusal: PgError) -> PgResult<()> {
+        self.leniency.set(Some(leniency));
+        if self.scope.tx.refuses(leniency) { Err(refusal) } else { Ok(()) }
     }
 
     pub(super) fn is_row(&self, target: &Target) -> bool {

@@ -87,7 +87,7 @@ impl Compiler<'_> {
             },
             K::GetDiagnostics { stacked, items } => {
                 let items: PgResult<_> =
-                    items.iter().map(|(target, item)| Ok((self.target(target)?, *item))).collect();
+                    items.iter().map(|(target, item)| Ok((self.scalar_target(target)?, *item))).collect();
                 Kind::GetDiagnostics { stacked: *stacked, items: items? }
             }
             K::Open { cursor, what } => self.open(cursor, what)?,

@@ -12,7 +12,7 @@ use redoubt_functions::{Oid, types};
 use redoubt_plan::partition::FORMAT_4_HASH;
 use redoubt_sql::tree::{FamilyMember, ObjectName, ObjectRef, ObjectType, OpName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_version::is_built_in;
+use redoubt_version::{Leniency, is_built_in};
 use std::sync::Arc;
 
 /// A family that is being changed.
@@ -152,7 +152,7 @@ impl Family<'_, '_> {
     fn store(&self, slot: Slot, object: Oid, member: &FamilyMember) -> PgResult<()> {
         let ddl = Ddl::new(self.scope.store(), &self.scope.path);
         if let Some(occupant) = self.occupant(slot)? {
-            if !self.has_only_new_class()? {
+            if !self.has_only_new_class()? || self.scope.tx.refuses(Leniency::LeftoverFamilyMembers) {
                 return Err(PgError::new(code::DUPLICATE_OBJECT, self.about(slot, "already exists")?));
             }
             // A dropped class has left it behind. Unlike in PostgreSQL, the class can be made again.

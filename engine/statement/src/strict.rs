@@ -1,0 +1,55 @@
+//! `redoubt.strict`, and what it asks of the names of custom settings.
+//!
+//! Plans are kept for one state of the settings, so none that was made with it off runs with it on.
+
+use crate::settings::Parameter;
+use crate::transaction::Transaction;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_version::Leniency;
+
+const PLPGSQL_PREFIX: &str = "plpgsql.";
+
+impl Transaction<'_> {
+    /// Whether something is an error now. A stored definition that is made again stays accepted.
+    pub fn refuses(self, leniency: Leniency) -> bool {
+        leniency.is_refused(self.settings.bool(Parameter::Strict) && !self.state.is_recreating.get())
+    }
+
+    /// Checks the name of a setting that the server does not define.
+    pub fn check_custom_name(self, name: &str) -> PgResult<()> {
+        if !self.refuses(Leniency::CustomSettingNames) || !name.contains('.') {
+            return Ok(());
+        }
+        let detail = if !name.split('.').all(is_identifier) {
+            "Custom parameter names must be two or more simple identifiers separated by dots."
+        } else if name.starts_with(PLPGSQL_PREFIX) && self.state.has_loaded_plpgsql.get() {
+            "\"plpgsql\" is a reserved prefix."
+        } else {
+            return Ok(());
+        };
+        Err(PgError::new(code::INVALID_NAME, invalid_name(name)).detail(detail))
+    }
+
+    /// Notes a use of PL/pgSQL. The first one reserves the prefix of its settings.
+    pub fn load_plpgsql(self) {
+        if self.state.has_loaded_plpgsql.replace(true) || !self.refuses(Leniency::CustomSettingNames) {
+            return;
+        }
+        let names: Vec<String> = self.settings.borrow().custom_names().map(String::from).collect();
+        for name in names.iter().filter(|name| name.starts_with(PLPGSQL_PREFIX)) {
+            self.settings.remove_custom(name);
+            let message = format!("{}, removing it", invalid_name(name));
+            let warning = PgError::report(Severity::Warning, code::INVALID_NAME, message);
+            self.notice(warning.detail("\"plpgsql\" is now a reserved prefix."));
+        }
+    }
+}
+
+fn invalid_name(name: &str) -> String {
+    format!("invalid configuration parameter name \"{name}\"")
+}
+
+fn is_identifier(word: &str) -> bool {
+    let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
+    word.starts_with(is_letter) && word.chars().all(|c| is_letter(c) || c.is_ascii_digit() || c == '$')
+}

@@ -1,0 +1,157 @@
+//! What PostgreSQL refuses and released versions of Redoubt accept. `redoubt.strict` refuses it too.
+//!
+//! The comments of the variants are the manual's list (`docs/strict.md`).
+
+use crate::PostgresVersion;
+
+/// The clusters in which a leniency is one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LenientVersions {
+    /// Those of any version.
+    All,
+    /// Those of 15. No release has accepted it on 18.
+    RefusedOn18,
+    /// Those of 15. PostgreSQL 18 accepts it.
+    ValidOn18,
+}
+
+macro_rules! leniencies {
+    ($($versions:ident { $($(#[doc = $doc:literal])+ $name:ident,)* })*) => {
+        /// Something that is accepted only while `redoubt.strict` is off.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Leniency {
+            $($($(#[doc = $doc])+ $name,)*)*
+        }
+
+        impl Leniency {
+            /// In the order of the manual.
+            pub const ALL: &[Self] = &[$($(Self::$name,)*)*];
+
+            /// Where it applies.
+            pub const fn versions(self) -> LenientVersions {
+                match self {
+                    $($(Self::$name)|* => LenientVersions::$versions,)*
+                }
+            }
+
+            /// What is accepted, in Markdown.
+            pub fn description(self) -> &'static str {
+                match self {
+                    $($(Self::$name => concat!($($doc),+),)*)*
+                }
+                .trim_start()
+            }
+        }
+    };
+}
+
+leniencies! {
+    All {
+        /// Mixing the collations `"C"`, `"POSIX"` and `ucs_basic` in one expression.
+        MixedCodePointCollations,
+        /// ORDER BY a cast of an aggregate's DISTINCT argument, if the aggregate applies that cast anyway.
+        DistinctOrderedByCast,
+        /// A grouping set with a key that cannot be sorted, beside one that cannot be hashed or an aggregate with ORDER BY or DISTINCT.
+        UnsortableGroupingSets,
+        /// FOR SHARE and the other row locks on a materialized view.
+        MaterializedViewRowLocks,
+        /// RETURNING `xmin`, `xmax`, `cmin` or `cmax` of a row that is routed to a partition with its table's order of columns.
+        RoutedSystemColumns,
+        /// An uncommitted label as a result of `enum_first`, `enum_last` or `enum_range`.
+        UncommittedEnumResults,
+        /// COPY FREEZE beside an open cursor, into a partitioned table, or into one that the current subtransaction has not created
+        /// or truncated. The rows stay unfrozen.
+        IneffectiveCopyFreeze,
+        /// Changing between READ COMMITTED and REPEATABLE READ after a query, or setting DEFERRABLE then at these levels.
+        LateTransactionModes,
+        /// `fatal` and `panic` for `client_min_messages`.
+        FatalClientMessages,
+        /// A custom setting whose name does not consist of identifiers, or begins with `plpgsql.` once that language is loaded.
+        CustomSettingNames,
+        /// A `default_text_search_config` that does not exist, in SET or for a function.
+        MissingTextSearchConfig,
+        /// A [cast to or from text](sql.md#casts-to-text-that-can-vary) that is not immutable, in an index, a partition key or a
+        /// generated column.
+        MutableTextCasts,
+        /// An index on a value of a pseudo-type, such as `ROW(a, b)`.
+        PseudoTypeIndexKeys,
+        /// ADD CONSTRAINT ... USING INDEX on a partitioned table.
+        PartitionedUsingIndex,
+        /// `TABLESPACE pg_default` for a new partitioned table.
+        PartitionedDefaultTablespace,
+        /// Attaching a table to one whose foreign key refers to a partition of it.
+        AttachReferencedPartitions,
+        /// INHERIT or ATTACH of a table whose row trigger has transition tables. Only statements on that table itself provide them.
+        ChildTransitionTables,
+        /// Inheriting a check over the whole row from a table of the same name.
+        NamesakeWholeRow,
+        /// Adding a column with a default to a table whose row type other tables store. Their values get NULL, so a domain that forbids
+        /// NULL is always refused.
+        DefaultInStoredRowType,
+        /// Changing the type of a field while an index holds values of its row type.
+        RetypeIndexedRowType,
+        /// Writing to a table whose check builds a composite value, after the type of one of its fields has changed. The field is cast.
+        RetypedRowInCheck,
+        /// A trigger's WHEN that names a row which one of its events lacks, such as `OLD.a IS DISTINCT FROM NEW.a` on INSERT OR UPDATE.
+        /// That row is NULL, and must not be the last one named. A condition that could then never hold, such as `OLD.a <> NEW.a`, is
+        /// always refused.
+        MissingRowInTriggerCondition,
+        /// A temporary table, view or sequence inside CREATE SCHEMA.
+        TemporarySchemaElements,
+        /// DDL that names a temporary statistics object, collation, conversion or text search object without `pg_temp`.
+        UnqualifiedTemporaryObjects,
+        /// Creating an operator class whose members a dropped one has left in the family. They are replaced.
+        LeftoverFamilyMembers,
+        /// An enum's operators on VALUE, in the check of a domain over a domain over that enum.
+        NestedEnumDomainOperators,
+        /// DDL on a table that a function's query or loop is reading, unless it rewrites, empties or drops the table.
+        DdlUnderInnerQuery,
+        /// Temporary tables, PREPARE, held cursors and LISTEN in the functions of an index or materialized view, if the table's owner
+        /// runs the command. Other roles always get `42501`.
+        UnrestrictedOwner,
+        /// ANALYZE in the function of an index during VACUUM FULL.
+        AnalyzeInVacuumFull,
+        /// Passing a value of the type `anyarray`, such as a column of `pg_stats`, to a PL/pgSQL function.
+        AnyarrayArguments,
+        /// GET DIAGNOSTICS into a row variable.
+        DiagnosticsIntoRow,
+    }
+    RefusedOn18 {
+        /// A system column in a WHEN condition of MERGE.
+        SystemColumnsInMergeWhen,
+        /// A generated column of NEW in a BEFORE trigger's WHEN, which computes it. There and in COPY's WHERE, also a whole row with such
+        /// a column, in which it is NULL.
+        EarlyGeneratedColumns,
+        /// DROP EXPRESSION of an inherited column, or from ONLY a parent. Each table uses its own definition.
+        PartialDropExpression,
+        /// ALTER TABLE that reaches another owner's child.
+        AlterOthersChildren,
+        /// A unique key with another collation than the partition key has.
+        UniqueKeyCollation,
+        /// VACUUM FULL with PROCESS_TOAST off.
+        VacuumFullWithoutToast,
+        /// OPEN or CALL that assigns to a CONSTANT variable.
+        AssignedConstants,
+    }
+    ValidOn18 {
+        /// Another generation expression than the parent's in PARTITION OF, ATTACH or INHERIT. Each table uses its own definition.
+        ChildGenerationExpression,
+        /// Dropping a check or NOT NULL from ONLY a partitioned table. The partitions keep it.
+        DropFromOnlyPartitioned,
+        /// `USING heap` for a partitioned table.
+        PartitionedAccessMethod,
+        /// Opening a bound cursor while another call has one of that name open. It gets a generated name.
+        DuplicateBoundCursors,
+    }
+}
+
+impl Leniency {
+    /// Whether this process's cluster refuses it, given `redoubt.strict`.
+    pub fn is_refused(self, is_strict: bool) -> bool {
+        match (self.versions(), PostgresVersion::current()) {
+            (LenientVersions::All, _) | (_, PostgresVersion::V15) => is_strict,
+            (LenientVersions::RefusedOn18, _) => true,
+            (LenientVersions::ValidOn18, _) => false,
+        }
+    }
+}
