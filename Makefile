@@ -28,7 +28,7 @@ help:
 	@echo "make check          the quick one: format, clippy, unit tests, tidy"
 	@echo "make try            psql on a new server that is quick to build  (FILE=some.sql, PORT=)"
 	@echo "make campaigns      the long runs of which the tests have a slice, one after the other: several hours"
-	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (VERSION=18, as for the generators, clients and applications; FILE=int4 shows one file or spec, ACCEPT=1; CONTRIB=1 for the extensions; EXECUTOR=datafusion compares executors, WORK=1 the blocks read)"
+	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (VERSION=18, as for the generators, clients and applications; FILE=int4 shows one file or spec, ACCEPT=1; CONTRIB=1 for the extensions, CORE=1 without them; EXECUTOR=datafusion compares executors, WORK=1 the blocks read)"
 	@echo "make ratchet        all that passed of those suites, on both versions; make test-all has a slice of 18"
 	@echo "make sqlsmith       random queries against PostgreSQL and Redoubt: 5,000 of each of three seeds  (SMITH=\"--queries=100 7\")"
 	@echo "make differential   random work whose answers have to be PostgreSQL's  (ONLY=types,changes, SEEDS=a..b, QUERIES=n, MINUTES= of each)"
@@ -136,7 +136,7 @@ test-all:
 conformance: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-conformance --bin conformance -- \
-	    $(if $(ACCEPT),--accept) $(if $(CONTRIB),--contrib) $(if $(POSTGIS),--postgis) $(if $(WORK),--work) $(if $(EXECUTOR),--executor=$(EXECUTOR)) $(FILE)
+	    $(if $(ACCEPT),--accept) $(if $(CORE),--core) $(if $(CONTRIB),--contrib) $(if $(POSTGIS),--postgis) $(if $(WORK),--work) $(if $(EXECUTOR),--executor=$(EXECUTOR)) $(FILE)
 
 ratchet: build
 	@tools/install-client

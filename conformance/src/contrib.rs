@@ -110,7 +110,7 @@ impl Contrib {
         if self.name == "pg_stat_statements" {
             target.settings = &["shared_preload_libraries=pg_stat_statements"];
         }
-        let mut run = Run::start(suite, target, home.join("output"), "contrib_regression")?;
+        let mut run = Run::start(suite, target.strict(), home.join("output"), "contrib_regression")?;
         if UNRECORDED.contains(&self.name) {
             run = run.direct();
         }

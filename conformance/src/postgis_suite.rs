@@ -33,7 +33,7 @@ impl PostgisSuite {
     /// Fetches the suite unless it is there, and starts a server.
     pub fn start() -> Result<PostgisSuite, String> {
         let (root, home) = (fetched("postgis-suite")?, scratch_dir("postgis-suite"));
-        let server = Server::start_with(&home.join("data"), unused_port(), &[]);
+        let server = Server::start_with(&home.join("data"), unused_port(), &["-c", "redoubt.strict=on"]);
         server.psql("CREATE EXTENSION postgis");
         Ok(PostgisSuite { root, home, server })
     }

@@ -1,5 +1,5 @@
-//! Runs the suite's files and specs, one by one in the order of the schedule, each by the suite's own
-//! pg_regress through the recording proxy.
+//! Runs the suite's files and specs, alone or in groups, each by the suite's own
+//! pg_regress through a recording proxy.
 
 use crate::proxy::Proxy;
 use crate::recording::{Ended, Exchange};
@@ -43,17 +43,39 @@ pub struct Run {
     suite: Suite,
     /// The server.
     pub target: Target,
-    proxy: Proxy,
+    /// Where the proxies connect.
+    upstream_port: u16,
+    /// At least one.
+    lanes: Vec<Lane>,
     is_direct: bool,
     database: String,
     /// What the run's first database was to be called, and how many came after it.
     first_database: String,
     databases: usize,
-    /// pg_regress's output directory.
-    output: PathBuf,
     differences: String,
     /// Set-up statements that the server refused.
     pub refused: Vec<String>,
+}
+
+/// What each of the files that run at once has to itself.
+struct Lane {
+    proxy: Proxy,
+    /// pg_regress's output directory.
+    output: PathBuf,
+}
+
+impl Lane {
+    fn open(upstream_port: u16, output: PathBuf) -> Result<Lane, String> {
+        open_directory(&output)?;
+        open_directory(&output.join("results"))?;
+        let proxy = Proxy::start(upstream_port, HANG_LIMIT).map_err(|error| format!("the proxy: {error}"))?;
+        Ok(Lane { proxy, output })
+    }
+
+    /// pg_regress begins this file anew each time.
+    fn diffs(&self) -> PathBuf {
+        self.output.join("regression.diffs")
+    }
 }
 
 impl Run {
@@ -76,22 +98,19 @@ impl Run {
         first_database: &str,
         between: impl FnOnce(u16) -> Result<u16, String>,
     ) -> Result<Run, String> {
-        open_directory(&output)?;
-        open_directory(&output.join("results"))?;
         target.start_fresh()?;
         let (database, refused) = target.set_up(first_database);
-        let proxy =
-            Proxy::start(between(target.port)?, HANG_LIMIT).map_err(|error| format!("the proxy: {error}"))?;
+        let upstream_port = between(target.port)?;
         let first_database = first_database.to_string();
         Ok(Run {
             suite: suite.clone(),
             target,
-            proxy,
+            upstream_port,
+            lanes: vec![Lane::open(upstream_port, output)?],
             is_direct: false,
             database,
             first_database,
             databases: 0,
-            output,
             differences: String::new(),
             refused,
         })
@@ -99,12 +118,21 @@ impl Run {
 
     /// Runs one file of the regression suite.
     pub fn file(&mut self, name: &str) -> Result<FileRun, String> {
+        self.one(self.pg_regress(), name)
+    }
+
+    /// Runs files of the regression suite at once, as pg_regress runs a line of its schedule.
+    pub fn group(&mut self, names: &[String]) -> Result<Vec<FileRun>, String> {
+        self.at_once(names.iter().map(|name| (self.pg_regress(), name.as_str())).collect())
+    }
+
+    fn pg_regress(&self) -> Command {
         // PostgreSQL's server, which may be another user, overwrites files that psql has made.
         let mut command = Command::new("sh");
         self.suite.clean_environment(&mut command);
         command.args(["-c", r#"umask 0; exec "$0" "$@""#]).arg(self.suite.bin().join("pg_regress"));
         command.arg(format!("--inputdir={}", shown(&self.suite.regress())));
-        self.one(command, name)
+        command
     }
 
     /// Runs one file of an extension's suite, which reads its data from where it lies.
@@ -149,46 +177,68 @@ impl Run {
         Ok(())
     }
 
-    fn one(&mut self, mut command: Command, name: &str) -> Result<FileRun, String> {
+    fn one(&mut self, command: Command, name: &str) -> Result<FileRun, String> {
+        self.at_once(vec![(command, name)]).map(|mut runs| runs.remove(0))
+    }
+
+    fn at_once(&mut self, files: Vec<(Command, &str)>) -> Result<Vec<FileRun>, String> {
         if !self.target.is_alive() {
             self.revive()?;
         }
-        command.args(["--use-existing", "--host=127.0.0.1", "--user=postgres"]);
-        let port = if self.is_direct { self.target.port } else { self.proxy.port };
-        command.arg(format!("--port={port}")).arg(format!("--dbname={}", self.database));
-        command.arg(format!("--bindir={}", shown(&self.suite.bin())));
-        command.arg(format!("--dlpath={}", shown(&self.suite.libraries())));
-        command.arg(format!("--outputdir={}", shown(&self.output))).arg(name);
-        let started = Instant::now();
-        let passed = self.finish(command)?;
-        let took = started.elapsed();
-        // pg_regress begins this file anew each time.
-        let diffs = self.output.join("regression.diffs");
-        self.differences += &String::from_utf8_lossy(&fs::read(&diffs).unwrap_or_default());
+        for number in self.lanes.len()..files.len() {
+            let output = self.lanes[0].output.join(number.to_string());
+            self.lanes.push(Lane::open(self.upstream_port, output)?);
+        }
+        let run = &*self;
+        let mut runs = std::thread::scope(|scope| {
+            let threads = files
+                .into_iter()
+                .zip(&run.lanes)
+                .map(|((command, name), lane)| scope.spawn(move || run.record(lane, command, name)));
+            let ended =
+                Vec::from_iter(threads).into_iter().map(|thread| thread.join().expect("a recording ends"));
+            ended.collect::<Result<Vec<FileRun>, String>>()
+        })?;
+        for (run, lane) in runs.iter_mut().zip(&self.lanes) {
+            self.differences += &String::from_utf8_lossy(&fs::read(lane.diffs()).unwrap_or_default());
+            run.crashed |= !self.target.is_alive();
+            if run.crashed {
+                run.log = self.target.log_tail(12);
+            }
+        }
+        let diffs = self.lanes[0].diffs();
         fs::write(&diffs, &self.differences).map_err(|error| format!("{}: {error}", diffs.display()))?;
-        let mut exchanges = self.proxy.take();
-        let names = self.path_names();
-        for exchange in &mut exchanges {
-            exchange.rename_paths(&names);
-        }
-        let mut run = FileRun {
-            name: name.to_string(),
-            passed: passed == Some(true),
-            took,
-            crashed: false,
-            hung: passed.is_none() || exchanges.iter().any(|exchange| exchange.ended == Ended::Hung),
-            log: String::new(),
-            exchanges,
-        };
-        run.crashed = !self.target.is_alive() || run.exchanges.iter().any(|e| e.ended == Ended::Lost);
-        if run.crashed {
-            run.log = self.target.log_tail(12);
-        }
-        if run.hung {
+        if runs.iter().any(|run| run.hung) {
             // What hangs may hold locks that the next file needs.
             self.target.kill();
         }
-        Ok(run)
+        Ok(runs)
+    }
+
+    fn record(&self, lane: &Lane, mut command: Command, name: &str) -> Result<FileRun, String> {
+        command.args(["--use-existing", "--host=127.0.0.1", "--user=postgres"]);
+        let port = if self.is_direct { self.target.port } else { lane.proxy.port };
+        command.arg(format!("--port={port}")).arg(format!("--dbname={}", self.database));
+        command.arg(format!("--bindir={}", shown(&self.suite.bin())));
+        command.arg(format!("--dlpath={}", shown(&self.suite.libraries())));
+        command.arg(format!("--outputdir={}", shown(&lane.output))).arg(name);
+        let started = Instant::now();
+        let passed = self.finish(command)?;
+        let took = started.elapsed();
+        let mut exchanges = lane.proxy.take();
+        let names = self.path_names(lane);
+        for exchange in &mut exchanges {
+            exchange.rename_paths(&names);
+        }
+        Ok(FileRun {
+            name: name.to_string(),
+            passed: passed == Some(true),
+            took,
+            crashed: exchanges.iter().any(|exchange| exchange.ended == Ended::Lost),
+            hung: passed.is_none() || exchanges.iter().any(|exchange| exchange.ended == Ended::Hung),
+            log: String::new(),
+            exchanges,
+        })
     }
 
     /// Runs a script of psql's, to its end or until the connection is lost.
@@ -198,11 +248,11 @@ impl Run {
         }
         let mut command = self.suite.program("psql");
         command.args(["-X", "-q", "-h", "127.0.0.1", "-U", "postgres", "-d", &self.database, "-p"]);
-        command.arg(self.proxy.port.to_string()).arg("-f").arg(path);
+        command.arg(self.lanes[0].proxy.port.to_string()).arg("-f").arg(path);
         if self.finish(command)?.is_none() {
             self.target.kill();
         }
-        Ok(self.proxy.take())
+        Ok(self.lanes[0].proxy.take())
     }
 
     /// Runs statements in the run's database, unrecorded.
@@ -219,7 +269,7 @@ impl Run {
     fn finish(&self, mut command: Command) -> Result<Option<bool>, String> {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         if command.get_current_dir().is_none() {
-            command.current_dir(&self.output);
+            command.current_dir(&self.lanes[0].output);
         }
         let mut child = command.process_group(0).spawn().map_err(|error| format!("pg_regress: {error}"))?;
         let group = format!("-{}", child.id());
@@ -251,9 +301,9 @@ impl Run {
     }
 
     /// What directories of this run are called in recordings.
-    fn path_names(&self) -> Vec<(String, &'static str)> {
+    fn path_names(&self, lane: &Lane) -> Vec<(String, &'static str)> {
         vec![
-            (shown(&self.output), "@outputdir@"),
+            (shown(&lane.output), "@outputdir@"),
             (shown(&self.suite.regress()), "@inputdir@"),
             (shown(&self.suite.isolation()), "@inputdir@"),
             (shown(&self.suite.libraries()), "@libdir@"),

@@ -42,6 +42,8 @@ pub struct Score {
     pub commit: String,
     /// Files in the order of the schedule.
     pub files: Vec<FileScore>,
+    /// How many pass in a second run, with `redoubt.strict` off.
+    pub files_passed_without_strict: usize,
     /// Specs with their verdicts.
     pub specs: Vec<(String, bool)>,
     /// Specs in which the server died or hung.
@@ -182,6 +184,7 @@ impl Score {
             "suite": self.version,
             "commit": self.commit,
             "files_passed": self.files_passed(),
+            "files_passed_without_strict": self.files_passed_without_strict,
             "files_total": self.files.len(),
             "statements_matched": matched,
             "statements_total": total,
@@ -224,12 +227,14 @@ impl Score {
         let (matched, total) = self.statements();
         let _written = write!(
             out,
-            "\nPostgreSQL's suite {} against {}\nfiles       {:>6} / {:>6}\nstatements  {matched:>6} / {total:>6}  ({:.1} %)\n\
+            "\nPostgreSQL's suite {} against {}\nfiles       {:>6} / {:>6}  ({} without redoubt.strict)\n\
+             statements  {matched:>6} / {total:>6}  ({:.1} %)\n\
              specs       {:>6} / {:>6}\ncrashes {}, hangs {}, internal errors {}, wrong transaction states {}\n",
             self.version,
             self.commit,
             self.files_passed(),
             self.files.len(),
+            self.files_passed_without_strict,
             percent(matched, total),
             self.specs_passed(),
             self.specs.len(),

@@ -120,12 +120,17 @@ impl Suite {
 
     /// The files of the regression schedule in their order.
     pub fn files(&self) -> Result<Vec<String>, String> {
+        Ok(self.groups()?.concat())
+    }
+
+    /// The same, in the groups that run at once.
+    pub fn groups(&self) -> Result<Vec<Vec<String>>, String> {
         scheduled(&self.regress().join("parallel_schedule"))
     }
 
     /// The specs of the isolation schedule in their order.
     pub fn specs(&self) -> Result<Vec<String>, String> {
-        scheduled(&self.isolation().join("isolation_schedule"))
+        Ok(scheduled(&self.isolation().join("isolation_schedule"))?.concat())
     }
 }
 
@@ -140,11 +145,11 @@ pub(crate) fn fetched(what: &str) -> Result<PathBuf, String> {
     Ok(PathBuf::from(String::from_utf8_lossy(&output.stdout).trim()))
 }
 
-/// The names on a schedule's `test:` lines.
-fn scheduled(path: &Path) -> Result<Vec<String>, String> {
+/// The names on each of a schedule's `test:` lines.
+fn scheduled(path: &Path) -> Result<Vec<Vec<String>>, String> {
     let text = read(path)?;
     let lines = text.lines().filter_map(|line| line.strip_prefix("test:"));
-    Ok(lines.flat_map(str::split_whitespace).map(str::to_string).collect())
+    Ok(lines.map(|line| line.split_whitespace().map(str::to_string).collect()).collect())
 }
 
 pub(crate) fn read(path: &Path) -> Result<String, String> {

@@ -43,6 +43,7 @@ pub struct Target {
     pub fsync: bool,
     /// Further settings.
     pub settings: &'static [&'static str],
+    is_strict: bool,
     child: Option<Child>,
     /// Whether that process supervises others.
     has_members: bool,
@@ -58,6 +59,7 @@ impl Target {
             port,
             fsync: false,
             settings: &[],
+            is_strict: false,
             child: None,
             has_members: false,
         }
@@ -72,9 +74,16 @@ impl Target {
             port,
             fsync: false,
             settings: &[],
+            is_strict: false,
             child: None,
             has_members: false,
         }
+    }
+
+    /// With `redoubt.strict` on, as the lists in `passing/` need it.
+    pub fn strict(mut self) -> Target {
+        self.is_strict = true;
+        self
     }
 
     /// Makes a fresh data directory and starts on it.
@@ -132,6 +141,9 @@ impl Target {
                 command.arg(MEMORY_LIMIT).arg(binary).args(["start", "-c", "max_prepared_transactions=2"]);
                 command.args(["-c", &format!("redoubt.tsearch_data={}", shown(&self.suite.dictionaries()))]);
                 command.args(["-c", "redoubt.verify_plans=on"]).args(self.suite.version_argument());
+                if self.is_strict {
+                    command.args(["-c", "redoubt.strict=on"]);
+                }
                 command.args(self.settings.iter().flat_map(|setting| ["-c", setting]));
                 command
             }

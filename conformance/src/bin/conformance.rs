@@ -4,6 +4,7 @@
 //! With names of files, only these are run (after the schedule's first, which makes the tables that
 //! the others read) and every difference is shown. `--accept` writes the lists in `passing/`.
 //! `--executor=datafusion` asks every query of these files in both executors and compares the answers.
+//! `--core` runs the regression and isolation suites alone.
 //! `--contrib` runs the suites of PL/pgSQL and the other extensions alone, or of the named ones.
 //! `--postgis` runs PostGIS's suite alone, or the named files of it.
 //! `--work` runs the suite on both servers, and lists the statements that read ten times PostgreSQL's blocks.
@@ -21,6 +22,7 @@ use std::process::{Command, ExitCode};
 const BOTH: &str = "--executor=datafusion";
 /// Runs the extensions' suites.
 const CONTRIB: &str = "--contrib";
+const CORE: &str = "--core";
 const POSTGIS: &str = "--postgis";
 const WORK: &str = "--work";
 /// How many reasons for not running in DataFusion are shown.
@@ -31,8 +33,9 @@ fn main() -> ExitCode {
         std::env::args().skip(1).partition(|argument| argument.starts_with("--"));
     let has = |name: &str| options.iter().any(|option| option == name);
     let (accept, both) = (has("--accept"), has(BOTH));
-    if let Some(unknown) =
-        options.iter().find(|option| !["--accept", BOTH, CONTRIB, POSTGIS, WORK].contains(&option.as_str()))
+    if let Some(unknown) = options
+        .iter()
+        .find(|option| !["--accept", BOTH, CONTRIB, CORE, POSTGIS, WORK].contains(&option.as_str()))
     {
         eprintln!("conformance: {unknown} is not an option");
         return ExitCode::from(2);
@@ -42,7 +45,10 @@ fn main() -> ExitCode {
         _ if has(POSTGIS) => postgis(&names, accept),
         _ if has(WORK) => work(),
         (true, _) => in_both_executors(&names),
-        (false, true) => everything(accept),
+        (false, true) if has(CORE) => core_suites(accept),
+        (false, true) => {
+            core_suites(accept).and_then(|()| contrib(&[], accept)).and_then(|()| postgis(&[], accept))
+        }
         (false, false) => some(&names),
     };
     match result {
@@ -69,7 +75,7 @@ fn write(suite: &Suite, name: &str, content: &str) -> Result<(), String> {
 
 fn start(suite: &Suite, home: &Path, name: &str, database: &str) -> Result<Run, String> {
     let target = Target::redoubt(suite, redoubt_binary(), home.join(name), unused_port());
-    Run::start(suite, target, home.join(format!("{name}-output")), database)
+    Run::start(suite, target.strict(), home.join(format!("{name}-output")), database)
 }
 
 /// What is judged: the checkout's commit, unless `REDOUBT_COMMIT` says what the binary was built from.
@@ -82,7 +88,7 @@ fn commit() -> String {
     output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_string()).unwrap_or_default()
 }
 
-fn everything(accept: bool) -> Result<(), String> {
+fn core_suites(accept: bool) -> Result<(), String> {
     let suite = Suite::fetch()?;
     println!("PostgreSQL's suite {}", suite.version);
     let reference = Reference::ready(&suite, progress)?;
@@ -90,12 +96,10 @@ fn everything(accept: bool) -> Result<(), String> {
     let home = scratch_dir("conformance");
     let mut score = Score { version: suite.version.clone(), commit: commit(), ..Score::default() };
     let (mut todo, mut listing) = (Todo::default(), String::new());
-    let mut run = start(&suite, &home, "regress", "regression")?;
+    let run = start(&suite, &home, "regress", "regression")?;
     score.refused.clone_from(&run.refused);
-    let files = suite.files()?;
-    for (index, name) in files.iter().enumerate() {
-        progress(&format!("{} of {}: {name}", index + 1, files.len()));
-        let file = run.file(name)?;
+    for file in run_schedule(&suite, run)? {
+        let name = &file.name;
         let expected = reference.file(name)?;
         let (judged, compared) = judge(&file, &expected);
         if judged.crashed {
@@ -111,7 +115,7 @@ fn everything(accept: bool) -> Result<(), String> {
         todo.add(name, &expected, &file.exchanges, &compared);
         score.files.push(judged);
     }
-    drop(run);
+    score.files_passed_without_strict = passed_without_strict(&suite, &home, &reference)?;
     let path = home.join("differences.txt");
     std::fs::write(&path, listing).map_err(|error| format!("{}: {error}", path.display()))?;
     let mut isolation = start(&suite, &home, "isolation", "isolation_regression")?;
@@ -131,8 +135,29 @@ fn everything(accept: bool) -> Result<(), String> {
     if accept {
         accept_passing(&suite, &score)?;
     }
-    contrib(&[], accept)?;
-    postgis(&[], accept)
+    Ok(())
+}
+
+fn run_schedule(suite: &Suite, mut run: Run) -> Result<Vec<FileRun>, String> {
+    let (groups, mut files) = (suite.groups()?, Vec::new());
+    for (index, group) in groups.iter().enumerate() {
+        progress(&format!("group {} of {}", index + 1, groups.len()));
+        files.extend(run.group(group)?);
+    }
+    Ok(files)
+}
+
+/// How many files pass on a server with the default settings.
+fn passed_without_strict(suite: &Suite, home: &Path, reference: &Reference) -> Result<usize, String> {
+    let target = Target::redoubt(suite, redoubt_binary(), home.join("lenient"), unused_port());
+    let mut passed = 0;
+    for file in run_schedule(suite, Run::start(suite, target, home.join("lenient-output"), "regression")?)? {
+        if file.crashed || file.hung {
+            println!("CRASH or HANG in {} without redoubt.strict\n{}", file.name, file.log);
+        }
+        passed += usize::from(judge(&file, &reference.file(&file.name)?).0.passed);
+    }
+    Ok(passed)
 }
 
 /// What the server was asked last: what it died or hung of.
@@ -177,8 +202,12 @@ fn some(names: &[String]) -> Result<(), String> {
     if let Some(first) = scheduled.first().filter(|first| !names.contains(first)) {
         run.file(first)?;
     }
-    for name in &names {
-        let file = run.file(name)?;
+    let (groups, mut files) = (suite.groups()?, Vec::new());
+    for together in names.chunk_by(|a, b| groups.iter().any(|group| group.contains(a) && group.contains(b))) {
+        files.extend(run.group(together)?);
+    }
+    for file in files {
+        let name = &file.name;
         let expected = reference.file(name)?;
         let (score, compared) = judge(&file, &expected);
         print!("{}", differences(&file, &expected, &compared));

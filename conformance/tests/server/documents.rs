@@ -44,7 +44,7 @@ fn the_generated_pages_are_current() {
             .expect("it runs")
             .success()
     );
-    for name in ["cli.md", "metrics.md", "redoubt-settings.md"] {
+    for name in ["cli.md", "metrics.md", "redoubt-settings.md", "strict.md"] {
         let current = fs::read_to_string(dir.join(name)).expect("it was written");
         assert!(read(&format!("docs/{name}")) == current, "docs/{name} is out of date: run `make docs`");
     }
@@ -96,12 +96,29 @@ fn the_readme_has_the_score_and_the_changelog_the_version() {
     let count = |name: &str| score[name].as_f64().expect("a count");
     for figure in [
         format!("{} of {} regression files", count("files_passed"), count("files_total")),
+        format!("{} files without it", count("files_passed_without_strict")),
         format!("{} of {} isolation specs", count("specs_passed"), count("specs_total")),
         format!("{} % of", (100.0 * count("statements_matched") / count("statements_total")).floor()),
     ] {
         assert!(read("README.md").contains(&figure), "README.md should say \"{figure}\"");
     }
     assert!(read("CHANGELOG.md").contains(concat!("\n## ", env!("CARGO_PKG_VERSION"), " ")));
+}
+
+#[test]
+fn each_failing_file_and_spec_has_a_reason() {
+    let score: serde_json::Value = serde_json::from_str(&read("conformance/score.json")).expect("JSON");
+    let page = read("conformance/README.md");
+    for kind in ["files", "specs"] {
+        let passing = read(&format!("conformance/passing/{kind}"));
+        let (_, rest) = page.split_once(&format!("### Failing {kind}\n")).expect("a heading");
+        let table = rest.split("\n#").next().unwrap_or_default();
+        let all = score[kind].as_array().expect("a list").iter().filter_map(|entry| entry["name"].as_str());
+        let wrong = Vec::from_iter(all.filter(|name| {
+            passing.lines().any(|line| line == *name) == table.contains(&format!("\n| `{name}` |"))
+        }));
+        assert!(wrong.is_empty(), "conformance/README.md: add or remove the {kind} {wrong:?}");
+    }
 }
 
 fn with_unused_ports(script: &str) -> String {

@@ -1,6 +1,6 @@
 //! What passes of PostgreSQL's suites must go on passing: the files and specs that
-//! `conformance/passing/` lists are run again. Without a network, and with no suite fetched before,
-//! the test says SKIPPED and why.
+//! `conformance/passing/` lists are run again, with `redoubt.strict` on. Without a network, and with no suite
+//! fetched before, the test says SKIPPED and why.
 
 use redoubt_conformance::{
     Contrib, FileRun, PostgisSuite, Run, Suite, Target, project_path, redoubt_binary, say_skipped,
@@ -27,7 +27,8 @@ fn lines(path: &std::path::Path) -> Vec<String> {
 fn start(suite: &Suite, database: &str) -> Run {
     let home = scratch_dir("ratchet");
     let target = Target::redoubt(suite, redoubt_binary(), home.join("server"), unused_port());
-    Run::start(suite, target, home.join("output"), database).unwrap_or_else(|error| panic!("{error}"))
+    Run::start(suite, target.strict(), home.join("output"), database)
+        .unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Why a run is not a pass, if it is not.
