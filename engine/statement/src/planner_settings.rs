@@ -1,42 +1,11 @@
 //! The settings that steer the planner, and which of them are not at their defaults.
 
 use crate::scope::StatementScope;
-use crate::settings::{Parameter, Source, value};
+use crate::settings::{Flag, Parameter, Source, value};
 use crate::transaction::Transaction;
 use redoubt_error::PgResult;
 use redoubt_plan::CatalogFacts;
 use redoubt_plan::facts::{ConstraintExclusion, PlannerContext, PlannerSettings, Rewrite, Rewrites};
-
-/// What `EXPLAIN (SETTINGS)` looks at, in the order in which it shows them.
-const SHOWN: &[Parameter] = &[
-    Parameter::ConstraintExclusion,
-    Parameter::CpuIndexTupleCost,
-    Parameter::CpuOperatorCost,
-    Parameter::CpuTupleCost,
-    Parameter::CursorTupleFraction,
-    Parameter::EffectiveCacheSize,
-    Parameter::EnableBitmapscan,
-    Parameter::EnableHashagg,
-    Parameter::EnableHashjoin,
-    Parameter::EnableIndexonlyscan,
-    Parameter::EnableIndexscan,
-    Parameter::EnableMaterial,
-    Parameter::EnableMemoize,
-    Parameter::EnableIncrementalSort,
-    Parameter::EnableMergejoin,
-    Parameter::EnableNestloop,
-    Parameter::EnablePartitionPruning,
-    Parameter::EnableSeqscan,
-    Parameter::EnableSort,
-    Parameter::EnableTidscan,
-    Parameter::FromCollapseLimit,
-    Parameter::HashMemMultiplier,
-    Parameter::JoinCollapseLimit,
-    Parameter::RandomPageCost,
-    Parameter::SearchPath,
-    Parameter::SeqPageCost,
-    Parameter::WorkMem,
-];
 
 /// Each rewrite with its switch.
 const SWITCHES: &[(Rewrite, Parameter)] = &[
@@ -133,9 +102,10 @@ impl<'s> Transaction<'s> {
             let (value, _, source) = self.settings.borrow().row(**parameter);
             source != Source::Default && value != default_text(**parameter)
         };
-        SHOWN
+        let listed = self.settings.borrow().listed();
+        listed
             .iter()
-            .chain(SWITCHES.iter().map(|(_, switch)| switch))
+            .filter(|parameter| parameter.is(Flag::Explain))
             .filter(changed)
             .map(|parameter| (parameter.definition().name, self.settings.borrow().show_parameter(*parameter)))
             .collect()
