@@ -125,3 +125,5 @@ CREATE FUNCTION samples(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$BEGIN R
 CREATE INDEX ON t (samples(n));
 VACUUM FULL t;
 VACUUM (FULL, PROCESS_TOAST off) g;
+SELECT (WITH w AS (SELECT 1) SELECT sum((SELECT n FROM w))) FROM generate_series(1, 2) n;
+SELECT (SELECT sum((WITH w AS (SELECT 1) SELECT n FROM w))) FROM generate_series(1, 2) n;

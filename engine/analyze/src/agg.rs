@@ -102,6 +102,17 @@ impl Analyzer<'_> {
         parts.extend(&aggregate.filter);
         let up = self.level_of_arguments(&parts)?;
         direct.iter().try_for_each(|arg| check_direct_argument(arg, up))?;
+        if up > 0
+            && self.env.refuses(Leniency::OuterAggregateOverInnerCte)
+            && let Some(name) = parts.iter().copied().chain(direct).find_map(|part| cte_below(part, up))
+        {
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                "outer-level aggregate cannot use a nested CTE",
+            )
+            .detail(format!("CTE \"{name}\" is below the aggregate's semantic level."))
+            .at(Some(position)));
+        }
         aggregate.levels_up = up;
         self.check_place(Placed::Aggregate, up, position)?;
         let index = self.levels.len() - 1 - up;
@@ -332,6 +343,26 @@ impl Analyzer<'_> {
         }
         Ok(())
     }
+}
+
+/// The name of a WITH query that an argument reads, and that is defined around it but fewer than `up` levels up.
+fn cte_below(arg: &Expr, up: usize) -> Option<String> {
+    let mut found = None;
+    visit::rewrite(&mut arg.clone(), 0, &mut |node, depth| {
+        if let (Expr::SubLink(link), 0) = (node, depth) {
+            visit::each_query(&mut link.query, 1, &mut |query, depth| {
+                for entry in &query.rtable {
+                    if let RteKind::Cte { name, levels_up, .. } = &entry.kind
+                        && (depth..depth + up).contains(levels_up)
+                    {
+                        found = Some(name.to_string());
+                    }
+                }
+            });
+        }
+        depth == 0
+    });
+    found
 }
 
 /// A direct argument is computed once a group, at the level of its aggregate.

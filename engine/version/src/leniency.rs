@@ -51,6 +51,8 @@ leniencies! {
         MixedCodePointCollations,
         /// ORDER BY a cast of an aggregate's DISTINCT argument, if the aggregate applies that cast anyway.
         DistinctOrderedByCast,
+        /// An aggregate of an outer query whose argument reads a WITH query of an inner one.
+        OuterAggregateOverInnerCte,
         /// A grouping set with a key that cannot be sorted, beside one that cannot be hashed or an aggregate with ORDER BY or DISTINCT.
         UnsortableGroupingSets,
         /// FOR SHARE and the other row locks on a materialized view.
