@@ -57,12 +57,6 @@ pub(crate) struct Builder<'a> {
     pub array_caches: u32,
     /// Privileges.
     pub permissions: Vec<Permission>,
-    /// How many subqueries EXPLAIN has numbered.
-    pub subplan_numbers: usize,
-    /// How many values passed between plan and subplans EXPLAIN has numbered.
-    pub param_numbers: usize,
-    /// The outer columns of the subquery that is being planned. They have their numbers.
-    pub passed_columns: Vec<Expr>,
     /// Subqueries compiled into the expressions of each level under construction, innermost last.
     pub trails: Vec<Vec<SubPlanId>>,
     /// For about how many rows the node under construction computes its expressions: its own, or an input's if more.
@@ -197,9 +191,6 @@ impl<'a> Builder<'a> {
             ctes: Vec::new(),
             array_caches: 0,
             permissions: Vec::new(),
-            subplan_numbers: 0,
-            param_numbers: 0,
-            passed_columns: Vec::new(),
             trails: vec![Vec::new()],
             rechecks: false,
             repeatable_unions: RelSet::new(),

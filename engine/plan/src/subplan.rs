@@ -36,12 +36,8 @@ pub struct SubPlan {
     pub dependents: Dependents,
     /// A correlated aggregate without volatile calls: the same outer values give the same answer.
     pub is_repeatable: bool,
-    /// How EXPLAIN names it: `SubPlan 1`, `InitPlan 1`.
-    pub number: usize,
-    /// The numbers that EXPLAIN shows its values by (`$0`). A value that depends on the row that asks has none.
-    pub params: std::ops::Range<usize>,
-    /// It is the source of `SET (a, b) = (SELECT ...)`, and delivers a row of those values.
-    pub is_assignment: bool,
+    /// Of the source of `SET (a, b) = (SELECT ...)`: how many values its row has. Otherwise 0.
+    pub assigned_columns: usize,
     /// The columns that it reads from outside, for EXPLAIN.
     pub outer_columns: Vec<Expr>,
     /// The output columns of the subquery.
@@ -130,6 +126,4 @@ pub struct CtePlan {
     pub command: CommandType,
     /// Slots it reads that are written outside.
     pub external: SlotSet,
-    /// How many init plans were numbered before it, for EXPLAIN.
-    pub number: usize,
 }

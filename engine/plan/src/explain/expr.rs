@@ -5,11 +5,11 @@
 //! table with a name that is then replaced by its text.
 
 use super::ExplainContext;
-use super::layout::{Layout, Source, is_column, is_init_plan, row_of, subplan_of};
+use super::layout::{Layout, Source, is_column, row_of, subplan_of};
 use super::names::Names;
 use crate::node::{NodeKind, Plan};
 use crate::range::RangeKind;
-use crate::subplan::{SubPlan, SubPlanId, SubPlanKind};
+use crate::subplan::{SubPlanId, SubPlanKind};
 use redoubt_analyze::query::{AttributeKind, CallForm, Expr, Var};
 use redoubt_analyze::visit;
 use redoubt_analyze::{DeparseContext, TableShape, converted_row, deparse_expr};
@@ -135,12 +135,12 @@ impl Printer<'_> {
 
     /// One of the values of `SET (a, b) = (SELECT ...)`.
     fn assigned_value(&self, row: &Expr, field: i16) -> Option<String> {
-        let subplan = &self.plan.subplans[subplan_of(self.plan, row)?.index()];
-        let param =
-            subplan.params.clone().nth(usize::try_from(field - 1).ok()?).filter(|_| subplan.is_assignment)?;
+        let id =
+            subplan_of(self.plan, row).filter(|id| self.plan.subplans[id.index()].assigned_columns > 0)?;
+        let param = self.layout.labels[id.index()].params.start + usize::try_from(field - 1).ok()?;
         Some(
             Behavior::RevisedExplain
-                .choose(format!("({}).col{field}", name_of(subplan)), format!("${param}")),
+                .choose(format!("({}).col{field}", self.name_of(id)), format!("${param}")),
         )
     }
 
@@ -320,14 +320,36 @@ impl Printer<'_> {
         })
     }
 
+    /// ` (returns $0)`, behind the name of a subplan whose values are shown by their numbers.
+    pub(super) fn returned_params(&self, id: SubPlanId) -> String {
+        let label = &self.layout.labels[id.index()];
+        if Behavior::RevisedExplain.is_on()
+            || !label.is_init && self.plan.subplans[id.index()].assigned_columns == 0
+        {
+            return String::new();
+        }
+        let params = Vec::from_iter(label.params.clone().map(|param| format!("${param}")));
+        format!(" (returns {})", params.join(","))
+    }
+
+    fn name_of(&self, id: SubPlanId) -> String {
+        let label = &self.layout.labels[id.index()];
+        let kind = match self.plan.subplans[id.index()].kind {
+            _ if label.is_init => "InitPlan",
+            SubPlanKind::HashedAny { .. } => "hashed SubPlan",
+            _ => "SubPlan",
+        };
+        format!("{kind} {}", label.number)
+    }
+
     /// A subquery by its number.
     fn subplan(&self, id: SubPlanId, prefix: Prefix) -> PgResult<String> {
         let subplan = &self.plan.subplans[id.index()];
-        let (name, is_init) = (name_of(subplan), is_init_plan(subplan));
-        let name = match (Behavior::RevisedExplain.is_on(), is_init, subplan.is_assignment) {
+        let (name, label) = (self.name_of(id), &self.layout.labels[id.index()]);
+        let name = match (Behavior::RevisedExplain.is_on(), label.is_init, subplan.assigned_columns > 0) {
             (_, true, true) => return Ok("NULL::record".to_owned()),
-            (false, true, false) => return Ok(format!("${}", subplan.params.start)),
-            (false, false, _) => return Ok(format!("({name}{})", returned_params(subplan))),
+            (false, true, false) => return Ok(format!("${}", label.params.start)),
+            (false, false, _) => return Ok(format!("({name}{})", self.returned_params(id))),
             (true, false, true) => return Ok(format!("(rescan {name})")),
             (true, _, false) => format!("({name})"),
         };
@@ -335,7 +357,7 @@ impl Printer<'_> {
             SubPlanKind::Quantified { any: false, .. } => "ALL ",
             SubPlanKind::Quantified { .. } | SubPlanKind::HashedAny { .. } => "ANY ",
             SubPlanKind::RowCompare { .. } => "",
-            _ if is_init => return Ok(name + ".col1"),
+            _ if label.is_init => return Ok(name + ".col1"),
             SubPlanKind::Exists => return Ok(format!("EXISTS{name}")),
             SubPlanKind::Array { .. } => return Ok(format!("ARRAY{name}")),
             SubPlanKind::Scalar => return Ok(name),
@@ -356,26 +378,6 @@ impl Printer<'_> {
             _ => format!("({quantifier}({}))", tests.join(joint)),
         })
     }
-}
-
-/// ` (returns $0)`, behind the name of a subplan whose values are shown by their numbers.
-pub(super) fn returned_params(subplan: &SubPlan) -> String {
-    if Behavior::RevisedExplain.is_on() || !(is_init_plan(subplan) || subplan.is_assignment) {
-        return String::new();
-    }
-    format!(
-        " (returns {})",
-        Vec::from_iter(subplan.params.clone().map(|param| format!("${param}"))).join(",")
-    )
-}
-
-fn name_of(subplan: &SubPlan) -> String {
-    let kind = match subplan.kind {
-        _ if is_init_plan(subplan) => "InitPlan",
-        SubPlanKind::HashedAny { .. } => "hashed SubPlan",
-        _ => "SubPlan",
-    };
-    format!("{kind} {}", subplan.number)
 }
 
 fn without_idle_collate(expr: &Expr) -> &Expr {

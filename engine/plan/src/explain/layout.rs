@@ -6,15 +6,15 @@
 mod build;
 mod columns;
 mod inputs;
+mod subplans;
 
 pub(super) use columns::{is_column, row_of};
 
 use crate::node::{NodeId, Plan};
 use crate::range::RangeKind;
-use crate::subplan::{SubPlan, SubPlanId};
+use crate::subplan::SubPlanId;
 use redoubt_analyze::query::{Expr, Identity, Var};
-use redoubt_analyze::visit;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 /// The lines of the statement, then those of each subplan and WITH query. A line comes before its inputs.
 pub(super) struct Layout<'a> {
@@ -22,6 +22,10 @@ pub(super) struct Layout<'a> {
     /// As [`super::Report::removed`]. Those nodes get no line.
     removed: &'a [bool],
     pub lines: Vec<Line>,
+    /// What each subplan is called.
+    pub labels: Vec<Label>,
+    /// The top lines of subplans and WITH queries, in the order of their numbers.
+    numbered: Vec<usize>,
     /// By range, and by the line at which its columns arise.
     sources: HashMap<usize, BTreeMap<usize, Source>>,
     /// The column of a computed range that a slot holds.
@@ -63,6 +67,16 @@ pub(super) enum Attached {
     SubPlan(SubPlanId),
 }
 
+#[derive(Clone, Default)]
+pub(super) struct Label {
+    /// As in `SubPlan 1`.
+    pub number: usize,
+    /// It runs once for its query level.
+    pub is_init: bool,
+    /// The numbers that its values are shown by, as in `$0`.
+    pub params: std::ops::Range<usize>,
+}
+
 /// What the columns of a range are at some line.
 pub(super) enum Source {
     /// Those of this range, by name: itself, or one table of its tree.
@@ -79,16 +93,17 @@ impl<'a> Layout<'a> {
                 *first = column.min(*first);
             }
         }
-        let mut layout = Layout { plan, removed, lines: Vec::new(), sources: HashMap::new(), computed };
+        let mut layout = Layout {
+            plan,
+            removed,
+            lines: Vec::new(),
+            labels: vec![Label::default(); plan.subplans.len()],
+            numbered: Vec::new(),
+            sources: HashMap::new(),
+            computed,
+        };
         layout.add_root(plan.root, false);
-        let mut roots = vec![0];
-        for (at, cte) in plan.ctes.iter().enumerate().filter_map(|(at, cte)| Some((at, cte.as_ref()?))) {
-            let root = layout.add_root(cte.root, false);
-            layout.attach(0, Attached::Cte(at), root);
-            roots.push(root);
-        }
-        let mut shown = HashSet::new();
-        roots.into_iter().for_each(|root| layout.add_subplans(root, &mut shown));
+        layout.add_attached();
         layout
     }
 
@@ -121,8 +136,8 @@ impl<'a> Layout<'a> {
     /// The ranges that are shown by name, those of outer query levels first.
     pub(super) fn named_ranges(&self) -> Vec<usize> {
         let mut numbers = vec![0; self.lines.len()];
-        for &(attached, root) in self.lines.iter().flat_map(|line| &line.attached) {
-            numbers[root..self.lines[root].end].fill(self.number(attached));
+        for (number, &root) in (1_usize..).zip(&self.numbered) {
+            numbers[root..self.lines[root].end].fill(number);
         }
         let mut named = Vec::new();
         for (&range, sources) in &self.sources {
@@ -134,50 +149,9 @@ impl<'a> Layout<'a> {
         named.into_iter().map(|(.., range)| range).collect()
     }
 
-    fn number(&self, attached: Attached) -> usize {
-        match attached {
-            Attached::Cte(at) => self.plan.ctes[at].as_ref().map_or(0, |cte| cte.number),
-            Attached::InitPlan(id) | Attached::SubPlan(id) => self.plan.subplans[id.index()].number,
-        }
-    }
-
     fn level_of(&self, at: usize) -> usize {
         let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
         around.find(|at| self.lines[*at].starts_level).unwrap_or(0)
-    }
-
-    fn attach(&mut self, line: usize, attached: Attached, root: usize) {
-        self.lines[root].parent = Some(line);
-        self.lines[line].attached.push((attached, root));
-    }
-
-    /// Adds the subplans that a tree of lines calls. One that several lines call is shown at the first.
-    fn add_subplans(&mut self, root: usize, shown: &mut HashSet<SubPlanId>) {
-        let plan = self.plan;
-        let lines = root..self.lines[root].end;
-        let mut calls = Vec::new();
-        for at in lines.clone().filter(|at| self.computes(*at)) {
-            for expr in &self.lines[at].row {
-                visit::visit(expr, 0, &mut |node, _| {
-                    calls.extend(subplan_of(plan, node).map(|id| (id, at)));
-                    !matches!(node, Expr::SubLink(_))
-                });
-            }
-        }
-        for at in lines.filter(|at| self.lines[*at].role == Role::Node) {
-            calls.extend(plan.nodes[self.lines[at].node.index()].subplans.iter().map(|id| (*id, at)));
-        }
-        calls.retain(|(id, _)| shown.insert(*id));
-        calls.sort_by_key(|(id, _)| plan.subplans[id.index()].number);
-        for (id, at) in calls {
-            let subplan = &plan.subplans[id.index()];
-            let top = self.add_root(subplan.root, subplan.is_assignment);
-            match is_init_plan(subplan) {
-                true => self.attach(self.level_of(at), Attached::InitPlan(id), top),
-                false => self.attach(at, Attached::SubPlan(id), top),
-            }
-            self.add_subplans(top, shown);
-        }
     }
 
     /// Whether the expressions in a line's row are its own, and not its inputs'.
@@ -191,11 +165,6 @@ impl<'a> Layout<'a> {
 pub(super) fn is_append(kind: &crate::NodeKind) -> bool {
     use crate::NodeKind as K;
     matches!(kind, K::Append { .. } | K::MergeAppend(_) | K::RecursiveUnion(_))
-}
-
-/// Whether a subplan runs once for its query level.
-pub(super) fn is_init_plan(subplan: &SubPlan) -> bool {
-    subplan.init || subplan.is_kept && !subplan.is_assignment && !subplan.params.is_empty()
 }
 
 /// The subplan that an expression is the value of.

@@ -5,7 +5,7 @@ mod grouping_sets;
 mod window;
 
 use super::disabled::{is_disabled, shown_estimate};
-use super::expr::{Prefix, Printer, returned_params};
+use super::expr::{Prefix, Printer};
 use super::layout::{Attached, Layout, Role, is_append};
 use super::names::{Names, ObjectName, table_name};
 use super::{ExplainContext, ExplainOptions, Measurements, NodeStats};
@@ -169,8 +169,8 @@ impl Explainer<'_> {
             let subplan = match attached {
                 Attached::Cte(cte) => self.plan.ctes[cte].as_ref().map(|cte| format!("CTE {}", cte.name)),
                 Attached::InitPlan(id) | Attached::SubPlan(id) => {
-                    let subplan = &self.plan.subplans[id.index()];
-                    Some(format!("{relationship} {}{}", subplan.number, returned_params(subplan)))
+                    let number = self.layout.labels[id.index()].number;
+                    Some(format!("{relationship} {number}{}", self.printer().returned_params(id)))
                 }
             };
             list.push(View { subplan, ..Explainer { at, ..*self }.view(Some(relationship))? });

@@ -175,8 +175,8 @@ impl Layout<'_> {
         let mut found = std::collections::BTreeMap::new();
         for value in values {
             visit::visit(value, 0, &mut |node, _| {
-                let id =
-                    subplan_of(self.plan, node).filter(|id| self.plan.subplans[id.index()].is_assignment);
+                let id = subplan_of(self.plan, node)
+                    .filter(|id| self.plan.subplans[id.index()].assigned_columns > 0);
                 found.extend(id.map(|id| (id.index(), node.clone())));
                 true
             });

@@ -83,20 +83,9 @@ impl Builder<'_> {
             .ok_or_else(|| PgError::internal("failed to find a path for a WITH query"))?;
         let root = self.create(&planned.level, &path)?;
         let columns = self.output_slots(root, &planned)?;
-        self.subplan_numbers += 1;
-        // The store takes a number, and so does a working table.
-        self.param_numbers += 1 + usize::from(cte.recursive);
-        let plan_number = self.subplan_numbers;
         let state = &mut self.ctes[store];
         (state.rows, state.width, state.total_cost) = (path.rows, path.width, path.total);
-        state.plan = Some(CtePlan {
-            name: cte.name,
-            root,
-            columns,
-            command,
-            external: SlotSet::new(),
-            number: plan_number,
-        });
+        state.plan = Some(CtePlan { name: cte.name, root, columns, command, external: SlotSet::new() });
         Ok(())
     }
 

@@ -456,20 +456,9 @@ impl Builder<'_> {
         let top = self.plan_modify(query, false)?;
         let columns = (0..top.columns.len()).map(|at| top.first_column.plus(at)).collect();
         let estimate = self.nodes[top.root.index()].estimate;
-        self.subplan_numbers += 1;
-        // The store takes a number, and so does the recheck of rows.
-        self.param_numbers += 2;
-        let plan_number = self.subplan_numbers;
         let state = &mut self.ctes[number];
         (state.rows, state.width, state.total_cost) = (estimate.rows, estimate.width, estimate.total);
-        state.plan = Some(CtePlan {
-            name,
-            root: top.root,
-            columns,
-            command,
-            external: SlotSet::new(),
-            number: plan_number,
-        });
+        state.plan = Some(CtePlan { name, root: top.root, columns, command, external: SlotSet::new() });
         Ok(())
     }
 

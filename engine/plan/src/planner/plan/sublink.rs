@@ -91,10 +91,8 @@ impl Builder<'_> {
             SubLinkKind::Any | SubLinkKind::All => 0.5,
             SubLinkKind::Expr | SubLinkKind::Array | SubLinkKind::RowCompare => 0.0,
         };
-        let around = std::mem::replace(&mut self.passed_columns, outer_columns(&link.query));
-        let correlated = !self.passed_columns.is_empty();
-        let from_caller = self.passed_columns.iter().filter(|column| !around.contains(column)).count();
-        self.param_numbers += from_caller;
+        let outer_columns = outer_columns(&link.query);
+        let correlated = !outer_columns.is_empty();
         let planned = self.plan_level(query, fraction)?;
         let hashed = link.kind == SubLinkKind::Any && !correlated && self.hashable_tests(&link.tests)?;
         let best = if hashed {
@@ -105,7 +103,6 @@ impl Builder<'_> {
         let path = best.cloned().ok_or_else(|| PgError::internal("failed to find a path for a subquery"))?;
         let root = self.create(&planned.level, &path)?;
         let columns = self.output_slots(root, &planned)?;
-        let outer_columns = std::mem::replace(&mut self.passed_columns, around);
         let kind = self.sublink_kind(link, root, &columns, hashed)?;
         let is_read_again = matches!(kind, SubPlanKind::Quantified { .. } | SubPlanKind::RowCompare { .. });
         let is_volatile = properties::is_volatile_query(&link.query);
@@ -113,13 +110,9 @@ impl Builder<'_> {
             self.read_outer_keys(root, &link.query)?;
         }
         let root = if is_read_again && !correlated { self.keeping_rows(root, is_volatile) } else { root };
-        // Subqueries inside it have got their numbers before.
-        self.subplan_numbers += 1;
-        let number = self.subplan_numbers;
-        let param = self.param_numbers;
-        self.param_numbers += match link.query.target_list.first().map(|entry| &entry.expr) {
+        let assigned_columns = match link.query.target_list.first().map(|entry| &entry.expr) {
             Some(Expr::Row { fields, .. }) if link.assignment.is_some() => fields.len(),
-            _ => link.tests.len().max(usize::from(from_caller == 0)),
+            _ => 0,
         };
         let simple = matches!(link.kind, SubLinkKind::Exists | SubLinkKind::Expr | SubLinkKind::Array);
         let is_repeatable = correlated
@@ -135,9 +128,7 @@ impl Builder<'_> {
             is_kept: false,
             dependents: Default::default(),
             is_repeatable,
-            number,
-            params: param..self.param_numbers,
-            is_assignment: link.assignment.is_some(),
+            assigned_columns,
             outer_columns,
             columns,
             tests: link.tests.iter().map(|test| Expr::Call(Box::new(test.call.clone()))).collect(),

@@ -44,7 +44,6 @@ impl Builder<'_> {
     fn first_value(&mut self, level: &Level, first: &Path, value: &Expr) -> PgResult<SubPlanId> {
         let (root, slot) = (self.create(level, first)?, self.new_slot());
         self.project_row(root, vec![(value.clone(), slot)])?;
-        self.subplan_numbers += 1;
         let identity = self.new_identity();
         self.subplans.push(SubPlan {
             identity,
@@ -55,14 +54,11 @@ impl Builder<'_> {
             is_kept: false,
             dependents: Default::default(),
             is_repeatable: false,
-            number: self.subplan_numbers,
-            params: self.param_numbers..self.param_numbers + 1,
-            is_assignment: false,
+            assigned_columns: 0,
             outer_columns: Vec::new(),
             columns: vec![slot],
             tests: Vec::new(),
         });
-        self.param_numbers += 1;
         Ok(SubPlanId(self.subplans.len() as u32 - 1))
     }
 }

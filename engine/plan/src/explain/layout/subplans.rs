@@ -1,0 +1,84 @@
+//! Where subplans and WITH queries are shown, and their numbers.
+//!
+//! They are numbered as PostgreSQL plans them: WITH queries first, then each query level's as they are written, and an inner one
+//! before the one around it. A value that passes between two of them has a number too, even if it is shown by its name.
+
+use super::{Attached, Label, Layout, Role, subplan_of};
+use crate::node::NodeKind;
+use crate::subplan::SubPlanId;
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::visit;
+use std::collections::HashSet;
+
+#[derive(Default)]
+struct Progress {
+    /// A subplan that several lines call is shown at the first.
+    shown: HashSet<SubPlanId>,
+    params: usize,
+}
+
+impl Layout<'_> {
+    /// Adds all subplans and WITH queries to the statement's own lines.
+    pub(super) fn add_attached(&mut self) {
+        let (plan, mut progress) = (self.plan, Progress::default());
+        for (at, cte) in plan.ctes.iter().enumerate() {
+            let Some(cte) = cte else { continue };
+            let kind = &plan.nodes[cte.root.index()].kind;
+            let top = self.add_root(cte.root, false);
+            self.attach(0, Attached::Cte(at), top);
+            // Its working table, its recheck of rows and its store count as values.
+            progress.params += usize::from(matches!(kind, NodeKind::RecursiveUnion(_)));
+            self.add_subplans(top, &[], &mut progress);
+            progress.params += 1 + usize::from(matches!(kind, NodeKind::ModifyTable(_)));
+            self.numbered.push(top);
+        }
+        self.add_subplans(0, &[], &mut progress);
+    }
+
+    /// Adds the subplans of a tree of lines, which is itself given the columns that are `passed`.
+    fn add_subplans(&mut self, root: usize, passed: &[Expr], progress: &mut Progress) {
+        let (plan, mut calls) = (self.plan, self.calls(root));
+        calls.retain(|(id, _)| progress.shown.insert(*id));
+        calls.sort_by_key(|(id, at)| (self.level_of(*at), plan.subplans[id.index()].identity));
+        for (id, at) in calls {
+            let subplan = &plan.subplans[id.index()];
+            let from_caller = subplan.outer_columns.iter().filter(|column| !passed.contains(column)).count();
+            let is_init = subplan.init || subplan.is_kept && from_caller == 0;
+            let top = self.add_root(subplan.root, subplan.assigned_columns > 0);
+            match is_init {
+                true => self.attach(self.level_of(at), Attached::InitPlan(id), top),
+                false => self.attach(at, Attached::SubPlan(id), top),
+            }
+            progress.params += from_caller;
+            self.add_subplans(top, &subplan.outer_columns, progress);
+            self.numbered.push(top);
+            let first = progress.params;
+            progress.params += (subplan.assigned_columns + subplan.tests.len()).max(usize::from(is_init));
+            self.labels[id.index()] =
+                Label { number: self.numbered.len(), is_init, params: first..progress.params };
+        }
+    }
+
+    /// The subplans of a tree of lines with their callers. Those in rows come first: a row may show a value at another
+    /// line than its node's.
+    fn calls(&self, root: usize) -> Vec<(SubPlanId, usize)> {
+        let (lines, mut calls) = (root..self.lines[root].end, Vec::new());
+        for at in lines.clone().filter(|at| self.computes(*at)) {
+            for expr in &self.lines[at].row {
+                visit::visit(expr, 0, &mut |node, _| {
+                    calls.extend(subplan_of(self.plan, node).map(|id| (id, at)));
+                    !matches!(node, Expr::SubLink(_))
+                });
+            }
+        }
+        for at in lines.filter(|at| self.lines[*at].role == Role::Node) {
+            calls.extend(self.plan.nodes[self.lines[at].node.index()].subplans.iter().map(|id| (*id, at)));
+        }
+        calls
+    }
+
+    fn attach(&mut self, line: usize, attached: Attached, root: usize) {
+        self.lines[root].parent = Some(line);
+        self.lines[line].attached.push((attached, root));
+    }
+}
