@@ -158,3 +158,20 @@ fn a_key_share_that_has_waited_returns_the_last_version() {
     assert_eq!(ask(holder, "COMMIT"), "");
     assert_eq!(gist(&waiter.until_ready()), "2");
 }
+
+#[test]
+fn only_its_own_sessions_snapshots_keep_the_old_rows_of_a_temporary_table() {
+    let server = start("temporary-horizon", &[]);
+    let [client, other] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    assert_eq!(ask(other, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1"), "1");
+    ask(client, "CREATE TABLE flushed (); CREATE TEMP TABLE t AS SELECT 0 AS n, repeat('x', 1500) AS filler");
+    for _ in 0..20 {
+        assert_eq!(ask(client, "UPDATE t SET n = n + 1; INSERT INTO flushed DEFAULT VALUES"), "");
+    }
+    assert_eq!(ask(client, "SELECT pg_relation_size('t') / 8192"), "1");
+    let updates = "UPDATE t SET n = n + 1;".repeat(20);
+    assert_eq!(
+        ask(client, &format!("BEGIN; DECLARE c CURSOR FOR TABLE t; {updates} FETCH c; TABLE t")),
+        "20 40"
+    );
+}

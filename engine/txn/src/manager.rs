@@ -271,6 +271,14 @@ impl TxnManager {
         Horizon { txns: inner.clone(), lsn, xmin, settled, of_readers, directory }
     }
 
+    /// The same for the rows of a session's temporary tables, which no other session's snapshot reads.
+    pub fn private_horizon(&self, backend: &Backend) -> Horizon {
+        let common = self.horizon();
+        let durable = self.inner.space.pool().vdl();
+        let lsn = backend.snapshots.lock().iter().map(|(lsn, _)| *lsn).fold(durable, Lsn::min);
+        Horizon { lsn, ..common }
+    }
+
     /// What has become of a transaction by now.
     ///
     /// # Errors

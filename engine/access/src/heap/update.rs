@@ -182,7 +182,10 @@ impl Update<'_> {
             return Ok(None);
         }
         // Without room, what pruning takes is reserved as well; it is not worth reserving every time.
-        let horizon = may_prune.then(|| heap.txns.horizon());
+        let horizon = may_prune.then(|| match heap.is_temporary() {
+            true => heap.txns.private_horizon(self.txn.backend()),
+            false => heap.txns.horizon(),
+        });
         let pruning_bytes = if horizon.is_some() { PRUNING_BYTES } else { 0 };
         let mut mtr = heap.pool().begin_mtr(2, row.len() + pruning_bytes + 256)?;
         let page = target.latch(&mut mtr)?;
