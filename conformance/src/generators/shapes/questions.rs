@@ -28,12 +28,15 @@ pub const SET_UP: &str = "
             THEN ST_DWithin(ST_Intersection(s.geom, t.geom), coalesce(ST_Boundary(CASE WHEN ST_Dimension(part.geom) = 2 THEN part.geom END), part.geom), 1e-9)
             END) $$;
     CREATE FUNCTION is_relatable(a geometry, b geometry) RETURNS bool RETURN NOT (crosses_itself_on(a, b) OR crosses_itself_on(b, a));
+    CREATE FUNCTION is_valid_inverted(a geometry) RETURNS bool RETURN ST_IsValid(a, 1);
+    CREATE FUNCTION overlap(a geometry, b geometry) RETURNS geometry RETURN ST_Intersection(a, b);
     CREATE FUNCTION united(a geometry) RETURNS geometry RETURN a";
 
 /// PostGIS 3.3.2 loses distances or crashes at an empty member, and cannot relate or overlay members that overlap.
 /// On the globe it overlooks a member inside a polygon. So it gets the same points in a simpler form, where Redoubt
 /// gets the collection. Where an outline crosses a segment just at the end of a line, it takes that end for an inner point too,
-/// unless the segment has a vertex there.
+/// unless the segment has a vertex there. Uniting members bends their edges, so they are intersected in pairs. Whether it sees that a ring's
+/// touch disconnects the interior depends on the ring's direction. Its rounding can make a line of a point.
 pub const SET_UP_POSTGIS: &str = "
     CREATE OR REPLACE FUNCTION filled(a geometry) RETURNS geometry LANGUAGE sql AS $$
         SELECT CASE WHEN ST_IsEmpty(a) OR ST_AsText(a) NOT LIKE '%EMPTY%' THEN a
@@ -43,6 +46,12 @@ pub const SET_UP_POSTGIS: &str = "
     CREATE OR REPLACE FUNCTION members(a geography) RETURNS SETOF geography LANGUAGE sql AS $$
         SELECT geom::geography FROM ST_Dump(a::geometry) UNION ALL SELECT a WHERE ST_IsEmpty(a::geometry) $$;
     CREATE OR REPLACE FUNCTION united(a geometry) RETURNS geometry RETURN ST_UnaryUnion(filled(a));
+    CREATE OR REPLACE FUNCTION is_valid_inverted(a geometry) RETURNS bool LANGUAGE sql AS $$
+        SELECT bool_and(ST_IsValid(turned, 1) AND ST_IsValid(ST_Reverse(turned), 1))
+        FROM unnest(ARRAY[a, ST_FlipCoordinates(a), ST_Scale(a, -1, -1)]) turned $$;
+    CREATE OR REPLACE FUNCTION overlap(a geometry, b geometry) RETURNS geometry LANGUAGE sql AS $$
+        SELECT ST_Union(common) FROM ST_Dump(a) one, ST_Dump(b) other, ST_Intersection(one.geom, other.geom) common
+        WHERE NOT ST_IsEmpty(common) $$;
     CREATE OR REPLACE FUNCTION ends_marked(a geometry) RETURNS geometry LANGUAGE sql AS $$
         WITH lines AS (SELECT path, geom FROM ST_Dump(a) WHERE ST_Dimension(geom) = 1 AND NOT ST_IsEmpty(geom)),
         ends AS (SELECT unnest(ARRAY[ST_StartPoint(geom), ST_EndPoint(geom)]) p FROM lines)
@@ -54,12 +63,13 @@ pub const SET_UP_POSTGIS: &str = "
     CREATE FUNCTION lies_near(a geometry, b geometry, reach float8) RETURNS bool LANGUAGE sql AS $$
         SELECT coalesce(bool_and(ST_DWithin(geom, b, reach)), true) FROM ST_DumpPoints(ST_Segmentize(a, 0.1)) $$;
     CREATE FUNCTION same_points(theirs geometry, ours geometry, reach float8) RETURNS bool LANGUAGE sql AS $$
-        SELECT ST_IsValid(ours) AND ST_Dimension(theirs) = ST_Dimension(ours)
+        SELECT ST_IsValid(ours)
+           AND (ST_Dimension(theirs) = ST_Dimension(ours) OR ST_Dimension(ours) = 0 AND ST_Length(theirs) + ST_Perimeter(theirs) < 1e-12)
            AND lies_near(theirs, ours, reach) AND lies_near(ours, theirs, reach)
            AND abs(ST_Area(theirs) - ST_Area(ours)) <= reach * (1 + ST_Perimeter(theirs)) $$";
 
 pub const VALIDITY: Questions = &[
-    (Exact, &["ST_IsValid(a), ST_IsValid(a, 1), ST_IsSimple(filled(a))"]),
+    (Exact, &["ST_IsValid(a), is_valid_inverted(a), ST_IsSimple(filled(a))"]),
     (Exact, &["ST_IsValid(ST_MakeValid(filled(a)))"]),
 ];
 
@@ -111,7 +121,7 @@ pub const COLLECTIONS: Questions = &[
             // PostGIS misses a point on the line of a mixed collection.
             // The kind of an empty result depends on empty members, which only Redoubt gets.
             "CASE WHEN least(ST_Length(a) + ST_Area(a), ST_Length(b) + ST_Area(b)) > 0
-                THEN (SELECT common FROM ST_Intersection(united(a), united(b)) common WHERE NOT ST_IsEmpty(common)) END",
+                THEN (SELECT common FROM overlap(a, b) common WHERE NOT ST_IsEmpty(common)) END",
             "ST_ConvexHull(a)",
             "ST_Centroid(a)",
         ],
