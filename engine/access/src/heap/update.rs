@@ -6,13 +6,14 @@
 use redoubt_buffer::{Latched, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page, PatchTarget};
+use redoubt_txn::progress::Command;
 use redoubt_txn::{LockWait, RowLockMode, Txn, Write, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
 use crate::heap::insert::{InsertOptions, OP_BYTES, check_size};
 use crate::heap::modify::{RowQueue, Stop, TmResult, check, no_such_row};
-use crate::heap::page::{free_slot, has_room, note_prunable, prune_hint, tuple};
+use crate::heap::page::{Item, free_slot, has_room, items, note_prunable, prune_hint, tuple};
 use crate::heap::prune::{MAX_SPARE_PERCENT, PRUNING_BYTES, Pruning, is_worthwhile, spare_bytes};
 use crate::heap::shorten::INLINE_BYTES;
 use crate::heap::visibility_map::ChangeTarget;
@@ -195,7 +196,7 @@ impl Update<'_> {
                 // It was full when it was looked at, or it has been filled since.
                 return if fits { Err(Stop::Again) } else { Ok(None) };
             };
-            if !is_worthwhile(mtr.page(page), &horizon)? {
+            if !is_worthwhile(mtr.page(page), &horizon)? || self.is_being_loaded(mtr.page(page)) {
                 return Ok(None);
             }
             let pruning = Pruning::plan(mtr.page(page), &horizon)?;
@@ -224,6 +225,14 @@ impl Update<'_> {
         target.changed(&mut mtr, page);
         mtr.commit();
         Ok(Some(Updated { result: TmResult::Ok, tid, hot }))
+    }
+
+    /// Whether this is a trigger's update on a page that its COPY has written to. Slots that were freed there would put
+    /// later lines before earlier ones.
+    fn is_being_loaded(&self, page: &Page) -> bool {
+        let copy = self.txn.backend().progress.of(Command::Copy);
+        copy.is_some_and(|(table, _)| table == self.heap.table().relation)
+            && items(page).any(|(_, item)| matches!(item, Item::Tuple(tuple) if tuple.xmin() == self.xid))
     }
 
     /// Tries to put the new version on another page.
