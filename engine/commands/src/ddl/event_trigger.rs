@@ -387,6 +387,7 @@ fn steps(
                 last.push(("ALTER SEQUENCE".into(), address));
             }
             "index" if scope.relation(address.object)?.class.relispartition => {}
+            "index" if scope.relation(address.object)?.class.is_toast() => {}
             "index" | "table" | "view" | "sequence" if creates => after.push(step),
             _ => {}
         }
