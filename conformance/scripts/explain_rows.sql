@@ -34,6 +34,7 @@ SET enable_mergejoin = off;
 :verbose UPDATE item SET (id, price) = (SELECT day, amount FROM sale WHERE item = id);
 :verbose UPDATE item SET price = 0, kind = 'x' RETURNING id + 1;
 :verbose DELETE FROM part WHERE v = '';
+:verbose DELETE FROM part USING generate_series(1, 2) n WHERE length(v) = n;
 :verbose INSERT INTO item VALUES (random(), 'a', 1) RETURNING id;
 :verbose MERGE INTO item USING sale ON id = item WHEN MATCHED THEN UPDATE SET price = (SELECT amount)
   WHEN NOT MATCHED THEN INSERT VALUES (day);

@@ -163,8 +163,12 @@ impl Printer<'_> {
         match (&query.written_groups, &query.grouping_sets) {
             (Some(written), _) => {
                 self.text(if written.is_distinct { "DISTINCT " } else { "" });
-                self.list(&written.items, |p, item| match item {
-                    GroupingItem::Keys(keys) => p.group_keys(query, keys, keys.is_empty()),
+                // An empty set adds nothing to other items.
+                let mut items = written.items.clone();
+                items.retain(|item| *item != GroupingItem::Keys(Vec::new()));
+                self.text(if items.is_empty() { "()" } else { "" });
+                self.list(&items, |p, item| match item {
+                    GroupingItem::Keys(keys) => p.group_keys(query, keys, false),
                     _ => p.grouping_item(query, item),
                 })?;
             }

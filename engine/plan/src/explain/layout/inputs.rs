@@ -45,7 +45,12 @@ impl Layout<'_> {
                 self.join_requests(id, &inputs, request)
             }
             NodeKind::ModifyTable(modify) => {
-                vec![Request::new(self.modified_row(modify, &request.row), Fit::Exact)]
+                let mut row = self.modified_row(modify, &request.row);
+                // What identifies a row of a tree comes last, even behind the columns of join conditions.
+                let leading = Some(self.columns_of(&row));
+                let identity = [TABLEOID, CTID].map(|attno| column(self.plan, modify.range, attno));
+                row.extend(identity.into_iter().filter(|_| modify.tree.is_some()));
+                vec![Request { row, fit: Fit::Exact, leading }]
             }
             NodeKind::BitmapHeapScan(_) | NodeKind::BitmapAnd(_) | NodeKind::BitmapOr(_) => {
                 vec![Request::new(Vec::new(), Fit::Exact); inputs.len()]
@@ -156,17 +161,15 @@ impl Layout<'_> {
             return row;
         }
         row.extend(self.assigned_subplans(&row));
-        let own = |attno| column(self.plan, modify.range, attno);
         let is_table = modify.tree.is_none() && modify.rules.relation.kind != 'v';
         let others = modify.recheck.marks.iter().filter(|mark| mark.range != modify.range);
         let mut read = Vec::from_iter(projection.hidden.iter().map(|(_, expr)| expr.clone()));
         read.extend(others.flat_map(|mark| self.mark_columns(mark)));
-        row.extend(is_table.then(|| own(CTID)));
+        row.extend(is_table.then(|| column(self.plan, modify.range, CTID)));
         self.extend_row(
             &mut row,
             self.supplied_by(modify.child, self.columns_of(read.iter().chain(returning))),
         );
-        row.extend(modify.tree.iter().flat_map(|_| [own(TABLEOID), own(CTID)]));
         row
     }
 
