@@ -146,7 +146,7 @@ const RENAMINGS: &[[&str; 2]] = &[
 const SETTINGS: &[&str] = &[
     "search_path = app",
     "array_nulls = off",
-    "DateStyle = 'SQL, DMY'",
+    "DateStyle = 'SQL, DMY'; SET TimeZone = 'UTC'",
     "standard_conforming_strings = off",
 ];
 
