@@ -30,6 +30,7 @@ SET enable_mergejoin = off;
 :verbose WITH c AS MATERIALIZED (SELECT day FROM sale) SELECT (SELECT 1), day FROM c;
 :verbose SELECT (SELECT amount FROM sale WHERE day = (SELECT id)) FROM item LIMIT 1;
 :verbose SELECT (SELECT count(*) FROM item), * FROM (SELECT id, (SELECT 2) FROM item LIMIT 1) s;
+:verbose SELECT * FROM (SELECT id FROM item UNION ALL SELECT day FROM sale) u WHERE id = (SELECT 1);
 -- Changes.
 :verbose UPDATE item SET (id, price) = (SELECT day, amount FROM sale WHERE item = id);
 :verbose UPDATE item SET price = 0, kind = 'x' RETURNING id + 1;

@@ -143,15 +143,18 @@ impl<'a> Layout<'a> {
         for (&range, sources) in &self.sources {
             let own =
                 sources.iter().filter(|(_, source)| matches!(source, Source::Scan(own) if *own == range));
-            named.extend(own.map(|(at, _)| (numbers[*at], self.level_of(*at), range)).min());
+            named.extend(own.map(|(at, _)| (numbers[*at], self.common_level(*at, *at), range)).min());
         }
         named.sort_unstable();
         named.into_iter().map(|(.., range)| range).collect()
     }
 
-    fn level_of(&self, at: usize) -> usize {
+    /// The top of the innermost query level that has both lines.
+    fn common_level(&self, at: usize, other: usize) -> usize {
         let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
-        around.find(|at| self.lines[*at].starts_level).unwrap_or(0)
+        around
+            .find(|at| self.lines[*at].starts_level && (*at..self.lines[*at].end).contains(&other))
+            .unwrap_or(0)
     }
 
     /// Whether the expressions in a line's row are its own, and not its inputs'.

@@ -8,7 +8,7 @@ use crate::node::NodeKind;
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::visit;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 #[derive(Default)]
 struct Progress {
@@ -38,15 +38,20 @@ impl Layout<'_> {
     /// Adds the subplans of a tree of lines, which is itself given the columns that are `passed`.
     fn add_subplans(&mut self, root: usize, passed: &[Expr], progress: &mut Progress) {
         let (plan, mut calls) = (self.plan, self.calls(root));
+        let mut levels: HashMap<SubPlanId, usize> = HashMap::new();
+        for &(id, at) in &calls {
+            let level = levels.entry(id).or_insert(at);
+            *level = self.common_level(*level, at);
+        }
         calls.retain(|(id, _)| progress.shown.insert(*id));
-        calls.sort_by_key(|(id, at)| (self.level_of(*at), plan.subplans[id.index()].identity));
+        calls.sort_by_key(|(id, _)| (levels[id], plan.subplans[id.index()].identity));
         for (id, at) in calls {
             let subplan = &plan.subplans[id.index()];
             let from_caller = subplan.outer_columns.iter().filter(|column| !passed.contains(column)).count();
             let is_init = subplan.init || subplan.is_kept && from_caller == 0;
             let top = self.add_root(subplan.root, subplan.assigned_columns > 0);
             match is_init {
-                true => self.attach(self.level_of(at), Attached::InitPlan(id), top),
+                true => self.attach(levels[&id], Attached::InitPlan(id), top),
                 false => self.attach(at, Attached::SubPlan(id), top),
             }
             progress.params += from_caller;
