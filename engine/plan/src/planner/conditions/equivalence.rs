@@ -34,8 +34,8 @@ pub(crate) struct EquivalenceClass {
     pub has_constant: bool,
     /// Holds on the nullable side of an outer join only: above it, members may be NULL instead.
     pub below_outer: bool,
-    /// A full join could merge by it.
-    pub is_full_join_key: bool,
+    /// An outer join could merge by it.
+    pub is_outer_join_key: bool,
     /// Holds one volatile sort expression.
     pub volatile: bool,
     /// Some pair of members has no equality operator: the source clauses are used instead.
@@ -66,7 +66,7 @@ impl EquivalenceClass {
             has_constant: false,
             below_outer: false,
             volatile: false,
-            is_full_join_key: false,
+            is_outer_join_key: false,
             broken: Cell::new(false),
             merged_into: None,
         }

@@ -507,7 +507,7 @@ impl LevelPlanner<'_, '_> {
             .take_while(|key| {
                 let class = &self.classes[key.class];
                 !key.descending
-                    && (class.is_full_join_key || class.members.len() > 1 && class.relids.len() > 1)
+                    && (class.is_outer_join_key || class.members.len() > 1 && class.relids.len() > 1)
             })
             .count();
         order[..merging.max(if helps { wanted } else { 0 })].to_vec()

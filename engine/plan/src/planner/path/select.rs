@@ -67,7 +67,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         let items = self.deconstruct(tree)?;
         self.check_driving_conditions()?;
         self.wanted_order = self.order_wanted()?;
-        self.add_full_join_keys()?;
+        self.add_outer_join_keys()?;
         self.extremes = self.find_extremes()?;
         for range in self.from.clone().iter() {
             self.open_base(range)?;

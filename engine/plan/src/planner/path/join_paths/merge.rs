@@ -7,18 +7,22 @@ use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
 
 impl LevelPlanner<'_, '_> {
-    /// A full join has no nested loop, so only a merge of ordered scans gives its first rows early. Its equalities are in
-    /// no class; each side gets one, for which the indexes keep their order.
-    pub(crate) fn add_full_join_keys(&mut self) -> PgResult<()> {
-        let full = self.special.iter().filter(|join| join.join == JoinType::Full && self.fraction > 0.0);
+    /// An outer join's equalities are in no class. Where a merge of ordered scans has no good rival, each side gets one, for which
+    /// the indexes keep their order: for the first rows of a full join, which has no nested loop, and if hash joins are off.
+    pub(crate) fn add_outer_join_keys(&mut self) -> PgResult<()> {
+        let may_hash = self.builder.ctx.settings.enable_hashjoin;
+        let merged = self
+            .special
+            .iter()
+            .filter(|join| !may_hash || join.join == JoinType::Full && self.fraction > 0.0);
         let clauses =
-            full.flat_map(|join| self.outward_clauses(&join.left)).filter(|clause| !clause.pushed_down);
+            merged.flat_map(|join| self.outward_clauses(&join.left)).filter(|clause| !clause.pushed_down);
         for clause in Vec::from_iter(clauses.cloned()) {
             let (Some(equality), Some((left, right))) = (&clause.equality, clause.sides()) else { continue };
             for (side, type_oid) in [left, right].into_iter().zip(equality.types(true)) {
                 if let (Expr::Var(_), Some(&family)) = (strip_relabel(side), equality.families.first()) {
                     let class = self.class_for_sort(side, (family, type_oid), clause.collation())?;
-                    self.classes[class].is_full_join_key = true;
+                    self.classes[class].is_outer_join_key = true;
                 }
             }
         }
@@ -218,7 +222,7 @@ impl LevelPlanner<'_, '_> {
                 Some(_) => Some(key.class),
                 None => self
                     .find_class(side, &[key.family], clause.collation())
-                    .filter(|class| self.classes[*class].is_full_join_key),
+                    .filter(|class| self.classes[*class].is_outer_join_key),
             };
             let Some(class) = class else { return false };
             if !order.iter().any(|known| known.class == class) {
