@@ -184,8 +184,8 @@ impl Warmer {
 pub(crate) fn list(pool: &BufferPool) -> String {
     let (mut in_memory, mut in_file) = (pool.cached_pages(), pool.file_cached_pages());
     in_memory.sort_unstable();
-    in_file.retain(|page| in_memory.binary_search(page).is_err());
     in_file.sort_unstable();
+    in_file.retain(|page| in_memory.binary_search(page).is_err());
     encode(&in_memory) + &encode(&in_file)
 }
 
