@@ -175,3 +175,6 @@ SELECT ST_AsEWKT(ST_Normalize(ST_MakeValid('POLYGON((0 0,10 0,15 0,10 0,10 10,0 
 SELECT ST_AsEWKT(ST_Normalize(ST_AsMVTGeom(:shifted, :square, 100, 0)), 6);
 SELECT ST_AsEWKT(ST_Normalize(ST_DelaunayTriangles('MULTIPOINT(0 0,10 0,5 5,5 -9)'::geometry)), 6);
 SELECT ST_AsEWKT(ST_SimplifyVW('LINESTRING(0 0,5 0.1,10 0,10 10)'::geometry, 1), 6);
+-- A line that others of its collection cross still touches the corner.
+SELECT ST_AsText(ST_CollectionExtract(ST_Intersection('GEOMETRYCOLLECTION(LINESTRING(2 1,2 6,5 0,3 2,1 0,8 3))'::geometry,
+    'POLYGON((7 4,5 5,3 4,4 1,6 1,7 4))'::geometry), 1));

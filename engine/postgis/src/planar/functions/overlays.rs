@@ -6,7 +6,7 @@ use crate::formats::wkt;
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{KINDS, dimension, narrowest, result_from};
 use crate::planar::graph::{faces, merge_lines};
-use crate::planar::overlay::{Operation, dissolve, overlay, overlay_on_grid, rounded_to_grid};
+use crate::planar::overlay::{Operation, dissolve, overlay, overlay_on_grid, rounded_to_grid, union_polygons};
 use crate::planar::parts::Parts;
 use crate::planar::repair::build_area;
 use crate::planar::segments::{key, midpoint, segment_tree};
@@ -150,7 +150,7 @@ fn binary(a: &Geometry, b: &Geometry, operation: Operation, grid: Option<f64>) -
     let Some((a_bounds, b_bounds)) = a.shape.bounds().zip(b.shape.bounds()) else {
         return Ok(if b.is_empty() { if_b_is_empty } else { if_a_is_empty }.clone());
     };
-    let (first, second, empty) = (operand(a)?, operand(b)?, KINDS[dimension.unwrap_or(0)]);
+    let (first, second, empty) = (operand(a, operation)?, operand(b, operation)?, KINDS[dimension.unwrap_or(0)]);
     let keeps_both = matches!(operation, Operation::Union | Operation::SymmetricDifference);
     if keeps_both && !a_bounds.intersects(&b_bounds) && grid.is_none_or(|size| size < 0.0) {
         return result_from(&[a, b], narrowest([first.members(), second.members()].concat(), empty));
@@ -158,10 +158,15 @@ fn binary(a: &Geometry, b: &Geometry, operation: Operation, grid: Option<f64>) -
     result_from(&[a, b], overlay_at(&first, &second, operation, grid)?.shape_or_empty(empty))
 }
 
-/// The members of a collection may overlap.
-fn operand(g: &Geometry) -> PgResult<Parts> {
+/// The members of a collection may overlap. Uniting lines bends them at their crossings, and an intersection would then miss
+/// what they only touch.
+fn operand(g: &Geometry, operation: Operation) -> PgResult<Parts> {
     let parts = Parts::of(&g.shape)?;
-    if g.kind() >= Kind::GeometryCollection { dissolve(parts) } else { Ok(parts) }
+    match operation {
+        _ if g.kind() < Kind::GeometryCollection => Ok(parts),
+        Operation::Intersection => Ok(Parts { polygons: union_polygons(parts.polygons)?, ..parts }),
+        _ => dissolve(parts),
+    }
 }
 
 fn parts_of_all(all: &[Geometry]) -> PgResult<Parts> {
