@@ -102,7 +102,7 @@ test-install:
 	REDOUBT_BIN=$$root/bin/redoubt cargo test --workspace --test server package::
 
 LAST_RELEASE := 0ded7d1c
-# The one of PREVIOUS_FORMATS in src/admin/upgrade.rs.
+# The first of PREVIOUS_FORMATS in src/admin/upgrade.rs.
 PREVIOUS_FORMATS_RELEASE := c1547efa
 .PHONY: test-upgrade
 test-upgrade: build

@@ -46,12 +46,15 @@ struct Upgrade<'a> {
     tell: &'a dyn Fn(Event<'_>) -> Result<()>,
 }
 
-/// The formats of release 0.3.0, whose members this binary can replace one by one.
-const PREVIOUS_FORMATS: &str = "directory 4, catalog 3, storage protocol 3, instance protocol 3";
+/// The formats of releases 0.3.0 and 0.4.0, whose members this binary can replace one by one.
+const PREVIOUS_FORMATS: [&str; 2] = [
+    "directory 4, catalog 3, storage protocol 3, instance protocol 3",
+    "directory 5, catalog 4, storage protocol 3, instance protocol 3",
+];
 
 /// The formats of the clusters that this binary can join, a line each. Release 0.3.0 does not ask for `all`, and expects only its own.
 pub(crate) fn compatible_formats(all: bool) -> String {
-    if all { format!("{}\n{PREVIOUS_FORMATS}", formats()) } else { PREVIOUS_FORMATS.into() }
+    if all { format!("{}\n{}", formats(), PREVIOUS_FORMATS.join("\n")) } else { PREVIOUS_FORMATS[0].into() }
 }
 
 /// What this binary writes.

@@ -20,7 +20,12 @@ const CHANGES: &str =
     "CREATE SEQUENCE s; COMMIT; SELECT setval('s', 7); COMMIT; CREATE TABLE later AS SELECT 1";
 const CHANGED: &str = "SELECT last_value FROM s, later";
 
-const TOO_NEW: &str = "which this program does not support";
+/// How an older release refuses the volume.
+fn says_too_new(log: &str) -> bool {
+    ["which this program does not support", "the catalogs are of version"]
+        .iter()
+        .any(|words| log.contains(words))
+}
 
 pub fn last_release() -> Option<PathBuf> {
     let binary = std::env::var_os("REDOUBT_LAST_RELEASE");
@@ -85,17 +90,17 @@ fn every_layout_is_upgraded_under_load() {
             fs::remove_dir_all(home).expect("removed");
             continue;
         }
-        assert!(ctl(&["upgrade"]).is_err_and(|error| error.contains("the new binary has directory 4")));
+        assert!(ctl(&["upgrade"]).is_err_and(|error| error.contains("the new binary has directory ")));
         assert_eq!(server.stop(), Some(0));
         let start_old = || {
             output(Command::new(&binary).args(Server::command(&dir, port, mode).get_args()))
                 .expect_err("refused")
         };
-        assert!(start_old().contains("has format version 5"));
+        assert!(start_old().contains("has format version 6"));
         if mode.is_empty() {
             // As on a machine that has missed the upgrade.
             fs::write(dir.join("REDOUBT_VERSION"), "4\n").expect("written");
-            assert!(start_old().contains(TOO_NEW));
+            assert!(says_too_new(&start_old()));
         }
         fs::remove_dir_all(home).expect("removed");
     }
@@ -161,7 +166,7 @@ fn an_old_standby_follows_a_new_primary_only_in_its_format() {
         wait("it follows", || standby.try_psql(CHANGED).as_deref() == Ok("7"));
     } else {
         wait("it stops", || !members::is_running(standby.pid()));
-        assert!(Server::log(&standby_dir).contains(TOO_NEW));
+        assert!(says_too_new(&Server::log(&standby_dir)));
     }
     drop(standby);
     let standby = Server::start(&standby_dir);

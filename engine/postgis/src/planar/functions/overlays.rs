@@ -6,7 +6,9 @@ use crate::formats::wkt;
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{KINDS, dimension, narrowest, result_from};
 use crate::planar::graph::{faces, merge_lines};
-use crate::planar::overlay::{Operation, dissolve, overlay, overlay_on_grid, rounded_to_grid, union_polygons};
+use crate::planar::overlay::{
+    Operation, dissolve, overlay, overlay_on_grid, rounded_to_grid, union_polygons,
+};
 use crate::planar::parts::Parts;
 use crate::planar::repair::build_area;
 use crate::planar::segments::{key, midpoint, segment_tree};
@@ -150,7 +152,8 @@ fn binary(a: &Geometry, b: &Geometry, operation: Operation, grid: Option<f64>) -
     let Some((a_bounds, b_bounds)) = a.shape.bounds().zip(b.shape.bounds()) else {
         return Ok(if b.is_empty() { if_b_is_empty } else { if_a_is_empty }.clone());
     };
-    let (first, second, empty) = (operand(a, operation)?, operand(b, operation)?, KINDS[dimension.unwrap_or(0)]);
+    let (first, second, empty) =
+        (operand(a, operation)?, operand(b, operation)?, KINDS[dimension.unwrap_or(0)]);
     let keeps_both = matches!(operation, Operation::Union | Operation::SymmetricDifference);
     if keeps_both && !a_bounds.intersects(&b_bounds) && grid.is_none_or(|size| size < 0.0) {
         return result_from(&[a, b], narrowest([first.members(), second.members()].concat(), empty));
