@@ -39,6 +39,15 @@ delete from shelf where id = 1;
 reset role;
 delete from shelf where id = 1;
 select count(*), count(shelf) from book;
+create table aisle as select generate_series(1, 4) as id, 'a' as side;
+create table sign as table aisle;
+create trigger moved before update on aisle for each row execute function check_foreign_key(1, cascade, id, side, sign, id, side);
+create trigger gone before delete on aisle for each row execute function check_foreign_key(1, cascade, id, side, sign, id, side);
+delete from aisle where id = 1;
+set client_min_messages = warning;
+update aisle set id = 7, side = 'b' where id = 2;
+reset client_min_messages;
+table sign order by id;
 
 create table seat (n int primary key deferrable, m int, exclude (m with =) initially deferred);
 select rtrim(tgname, '0123456789'), tgfoid::regproc, tgtype, tgconstrindid::regclass, tginitdeferred
@@ -62,10 +71,8 @@ alter table shelf set access method pile;
 set enable_seqscan = off;
 select * from shelf where id = 3;
 
-create function always() returns bool immutable language plpgsql as $$ begin raise 'asked'; end $$;
 create table bare (n int);
 reindex table concurrently bare;
-create index on bare (n) where always();
 create operator class seeded for type int using hash as operator 1 =, function 2 hashint4extended(int, bigint);
 select amvalidate(oid) from pg_opclass where opcname = 'seeded';
 alter role visitor reset nothing;

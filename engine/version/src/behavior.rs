@@ -311,6 +311,8 @@ behaviors! {
         PlpgsqlExpressionContext,
         /// The identity of a transform has no "on".
         ShortTransformIdentity,
+        /// `refint`'s cascade passes a new key on, whatever the trigger first fired for.
+        RefintCascadesByEvent,
         /// `pgoutput` passes over a publication that does not exist, with a warning.
         MissingPublicationsSkipped,
         /// `has_table_privilege` does not know RULE.

@@ -46,6 +46,8 @@ pub struct Routines {
     pub(crate) loop_cursors: RefCell<Vec<String>>,
     /// Whether `set_ttdummy` has turned the keeping of history off.
     pub history_off: Cell<bool>,
+    /// For `check_foreign_key`'s triggers, by table and name: whether the first event was a DELETE.
+    pub(crate) refint_began_with_delete: RefCell<FxHashMap<(Oid, String), bool>>,
     /// Where each PL/pgSQL function that is running has got to, the outermost first.
     pub(crate) stack: RefCell<Vec<crate::plpgsql::Frame>>,
     /// The calls in language SQL between those.

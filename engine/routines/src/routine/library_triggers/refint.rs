@@ -10,6 +10,7 @@ use redoubt_functions::{Datum, Oid, RecordValue};
 use redoubt_statement::run::Bound;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_version::Behavior;
 
 /// `check_primary_key(column, ..., table, column, ...)`: the row's key is in the table, or has a NULL.
 pub(super) fn check_reference(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
@@ -28,7 +29,7 @@ pub(super) fn check_reference(fired: &Fired<'_, '_>, row: RecordValue) -> PgResu
 }
 
 /// `check_foreign_key(tables, action, column, ..., table, column, ..., ...)`: when a key goes or changes, the rows that
-/// refer to it forbid that (`restrict`), are deleted (`cascade`), or lose their reference (`setnull`).
+/// refer to it forbid that (`restrict`), follow it (`cascade`), or lose their reference (`setnull`).
 pub(super) fn act_on_references(fired: &Fired<'_, '_>, row: RecordValue) -> PgResult<Datum> {
     let (arguments, name) = (fired.occasion.trigger.arguments(), &fired.occasion.trigger.tgname);
     let misfit = || fired.wrong("an old row, a number of tables, an action and their keys were expected");
@@ -44,19 +45,22 @@ pub(super) fn act_on_references(fired: &Fired<'_, '_>, row: RecordValue) -> PgRe
     let (key, new_key) = (Key::of(fired, old, own)?, Key::of(fired, &row, own)?);
     let stays = !fired.occasion.new.is_null()
         && (0..width).all(|at| same_datum(key.types[at], &key.values[at], &new_key.values[at]));
+    let deletes = !key.has_null() && cascade_deletes(fired);
     if stays || key.has_null() {
         return Ok(Datum::Record(row.into()));
     }
     for (table, columns) in others.chunks(width + 1).filter_map(<[String]>::split_first) {
+        let mut bound = key.clone();
         let (command, outcome) = match action.to_ascii_lowercase().as_str() {
             "restrict" => (format!("select 1 from {table}"), None),
-            "cascade" => (format!("delete from {table}"), Some("deleted")),
+            "cascade" if deletes => (format!("delete from {table}"), Some("deleted")),
+            "cascade" => (format!("update {table} set {}", bound.assign(columns, &new_key)), Some("updated")),
             "setnull" => {
                 (format!("update {table} set {} = null", columns.join(" = null, ")), Some("set to null"))
             }
             _ => return Err(fired.wrong(&format!("invalid action {action}"))),
         };
-        let count = key.run(fired, &command, columns)?;
+        let count = bound.run(fired, &command, columns)?;
         if let Some(outcome) = outcome {
             let message = format!("{name}: {count} tuple(s) of {table} are {outcome}");
             fired.caller.tx.note(code::SUCCESSFUL_COMPLETION, message);
@@ -68,7 +72,17 @@ pub(super) fn act_on_references(fired: &Fired<'_, '_>, row: RecordValue) -> PgRe
     Ok(Datum::Record(row.into()))
 }
 
+/// Whether `cascade` deletes the referencing rows, or else gives them the new key. In PostgreSQL 15 a trigger that first fired
+/// for a DELETE goes on deleting for the rest of the session, and its suite expects that.
+fn cascade_deletes(fired: &Fired<'_, '_>) -> bool {
+    let (trigger, is_delete) = (&fired.occasion.trigger, fired.occasion.new.is_null());
+    let mut began_with_delete = fired.caller.routines.refint_began_with_delete.borrow_mut();
+    let began = *began_with_delete.entry((trigger.tgrelid, trigger.tgname.to_string())).or_insert(is_delete);
+    is_delete || began && !Behavior::RefintCascadesByEvent.is_on()
+}
+
 /// Some columns of a trigger's row.
+#[derive(Clone)]
 struct Key {
     types: Vec<Oid>,
     values: Vec<Datum>,
@@ -86,6 +100,14 @@ impl Key {
             key.values.push(row.fields[at].clone());
         }
         Ok(key)
+    }
+
+    /// Takes on the values of `new` as further parameters, and gives the SET list that puts them into `columns`.
+    fn assign(&mut self, columns: &[String], new: &Key) -> String {
+        let numbered = columns.iter().zip(self.values.len() + 1..);
+        self.types.extend_from_slice(&new.types);
+        self.values.extend_from_slice(&new.values);
+        Vec::from_iter(numbered.map(|(column, number)| format!("{column} = ${number}"))).join(", ")
     }
 
     fn has_null(&self) -> bool {
