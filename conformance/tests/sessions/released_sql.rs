@@ -65,3 +65,16 @@ fn strict_mode_reaches_kept_plans_and_spares_stored_definitions() {
     }
     assert_eq!(ask(client, "TABLE v; INSERT INTO u VALUES ('b', 'a')"), "ab 23514");
 }
+
+#[test]
+fn an_owner_turns_a_deferrable_keys_check_on_but_not_off() {
+    let server = start("owner-triggers", &[]);
+    let client = &mut RawClient::session(server.port);
+    let definitions = "CREATE TABLE t (n int UNIQUE DEFERRABLE); ALTER TABLE t OWNER TO pg_monitor;
+                       ALTER TABLE t DISABLE TRIGGER ALL; SET ROLE pg_monitor";
+    assert_eq!(ask(client, definitions), "");
+    for verb in ["ENABLE", "DISABLE"] {
+        assert_eq!(ask(client, &format!("ALTER TABLE t {verb} TRIGGER ALL")), "");
+        assert_eq!(ask(client, "INSERT INTO t VALUES (1), (1)"), "23505", "{verb}");
+    }
+}

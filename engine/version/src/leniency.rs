@@ -77,6 +77,10 @@ leniencies! {
         MutableTextCasts,
         /// An index on a value of a pseudo-type, such as `ROW(a, b)`.
         PseudoTypeIndexKeys,
+        /// An index on an empty table whose predicate reads no column and calls a function that fails.
+        FailingConstantPredicate,
+        /// ENABLE or DISABLE TRIGGER ALL on a table with a deferrable key, without being a superuser. It never turns the key's check off.
+        OwnerSwitchesAllTriggers,
         /// ADD CONSTRAINT ... USING INDEX on a partitioned table.
         PartitionedUsingIndex,
         /// `TABLESPACE pg_default` for a new partitioned table.

@@ -28,6 +28,7 @@ use redoubt_plan::{CatalogFacts, PlanCatalog, plan_row};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::progress::{Command, Param, Progress, Shown};
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// How full leaves of a GiST index are made, in percent, as in PostgreSQL.
@@ -431,9 +432,10 @@ impl KeyMaker {
         Ok(KeyMaker { table: table.oid, index, desc, read_columns, predicate, evaluator, row: Vec::new() })
     }
 
-    /// A predicate that reads no column is computed before the first row, as in PostgreSQL, and not again if it holds.
+    /// Under `redoubt.strict`, a predicate that reads no column is computed before the first row, and not again if it holds.
     fn settle_predicate(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
         if let Some(predicate) = &self.index.predicate
+            && scope.tx.refuses(Leniency::FailingConstantPredicate)
             && properties::is_immutable(predicate)
             && !visit::any(predicate, &mut |node, _| matches!(node, Expr::Var(_)))
             && matches!(crate::ddl::tables::rewrite::evaluate(scope, predicate)?, Datum::Bool(true))

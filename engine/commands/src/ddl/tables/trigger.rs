@@ -229,17 +229,21 @@ pub(crate) fn enable_triggers(
     let letter = state.letter();
     let mut found = false;
     for trigger in &table.triggers {
+        // An owner can turn a deferrable key's check on, but not off.
+        let is_tolerated = matches!(target, TriggerTarget::All)
+            && trigger.rechecks_key()
+            && !tx.facts.superuser()
+            && !tx.refuses(Leniency::OwnerSwitchesAllTriggers);
         let wanted = match target {
             TriggerTarget::Named(name) => *trigger.tgname == *name.name,
-            // An owner could do this before deferrable keys had triggers. They stay as they are.
-            TriggerTarget::All => !trigger.rechecks_key() || tx.facts.superuser(),
+            TriggerTarget::All => !is_tolerated || letter == 'O' && trigger.tgenabled != 'A',
             TriggerTarget::User => !trigger.tgisinternal,
         };
         if !wanted {
             continue;
         }
         found = true;
-        if trigger.tgisinternal && !tx.facts.superuser() {
+        if trigger.tgisinternal && !tx.facts.superuser() && !is_tolerated {
             let message = format!("permission denied: \"{}\" is a system trigger", trigger.tgname);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
