@@ -96,3 +96,10 @@ fn what_strict_mode_refuses_is_accepted_by_default() {
         server.psql_command().args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(script).output().expect("psql runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
+
+#[test]
+fn a_table_that_had_a_deferrable_key_becomes_a_view() {
+    let sql = r#"CREATE TABLE t (n int UNIQUE DEFERRABLE); ALTER TABLE t DROP CONSTRAINT t_n_key;
+                 CREATE RULE "_RETURN" AS ON SELECT TO t DO INSTEAD SELECT 1 AS n; TABLE t"#;
+    assert_eq!(answer(sql), "1");
+}

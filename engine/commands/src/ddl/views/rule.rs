@@ -240,7 +240,7 @@ fn check_convertible(scope: &StatementScope<'_>, table: &Relation) -> PgResult<(
     let rows = query_latest(scope.tx, &format!("SELECT FROM ONLY {}", qualified(scope.tx, table)?), 1)?;
     let reason = match () {
         () if !rows.is_empty() => "is not empty",
-        () if table.class.relhastriggers => "has triggers",
+        () if !table.triggers.is_empty() => "has triggers",
         () if !table.indexes.is_empty() => "has indexes",
         () if table.class.relhassubclass => "has child tables",
         () if !table.parents.is_empty() => "has parent tables",
