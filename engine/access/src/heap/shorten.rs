@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use redoubt_error::PgResult;
-use redoubt_page::PAGE_BYTES;
 use redoubt_txn::Txn;
 
 use crate::compression;
@@ -21,7 +20,7 @@ const CATALOG_TARGET_BYTES: usize = 4000;
 /// Shorter values stay as they are, whatever their row's length: little would be saved.
 const MIN_VALUE_BYTES: usize = 64;
 /// A longer value leaves its row however well it compresses, so that scans and updates can leave it unread.
-const MAX_EXPANDED_BYTES: usize = PAGE_BYTES;
+const MAX_EXPANDED_BYTES: usize = 4000;
 
 /// How a table wants its long values stored.
 #[derive(Clone, Debug)]
