@@ -172,3 +172,13 @@ fn nothing_deep_overflows_the_stack() {
     check("TABLE v1310", "1");
     check("TABLE v1", DEEP);
 }
+
+#[test]
+fn only_short_values_stay_in_rows_or_keep_their_compression() {
+    let server = Server::start(&scratch_dir("compressed-lengths").join("data"));
+    server.psql("CREATE TABLE t (v text COMPRESSION lz4); INSERT INTO t VALUES (repeat('x', 4100))");
+    let outside = "SELECT pg_relation_size(reltoastrelid) > 0 FROM pg_class WHERE relname = 't'";
+    assert_eq!(server.psql(outside), "t", "where it can stay unread");
+    server.psql("INSERT INTO t VALUES (repeat('x', 1100000)); CREATE TABLE copied AS TABLE t");
+    assert_eq!(server.psql("SELECT pg_column_compression(v) FROM copied ORDER BY v"), "lz4\npglz");
+}

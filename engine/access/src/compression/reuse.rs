@@ -13,6 +13,8 @@ use rustc_hash::FxBuildHasher;
 const MAX_FORMS: usize = 64;
 /// Besides the last form.
 const MAX_BYTES: usize = 1 << 20;
+/// A form is expanded again before it is reused. For a longer value that could exceed the memory limit.
+const MAX_VALUE_BYTES: usize = 1 << 20;
 
 thread_local! {
     /// The bytes in [`FORMS`]; nothing without a [`Reuse`].
@@ -58,7 +60,7 @@ pub(crate) fn unremembered<T>(read: impl FnOnce() -> T) -> T {
 }
 
 pub(super) fn remember(value: &[u8], compressed: Cow<'_, [u8]>) {
-    let Some(mut bytes) = KEPT_BYTES.get() else { return };
+    let Some(mut bytes) = KEPT_BYTES.get().filter(|_| value.len() <= MAX_VALUE_BYTES) else { return };
     FORMS.with_borrow_mut(|forms| {
         while (bytes > MAX_BYTES || forms.len() == MAX_FORMS)
             && let Some((_, oldest)) = forms.pop_back()
@@ -72,7 +74,7 @@ pub(super) fn remember(value: &[u8], compressed: Cow<'_, [u8]>) {
 
 /// A form in which the value was just read. Of several, `own` is preferred, then one by `method`, then the latest.
 pub(crate) fn reusable(value: &[u8], own: Option<&[u8]>, method: char) -> PgResult<Option<Vec<u8>>> {
-    if KEPT_BYTES.get().unwrap_or(0) == 0 {
+    if KEPT_BYTES.get().unwrap_or(0) == 0 || value.len() > MAX_VALUE_BYTES {
         return Ok(None);
     }
     let hash = FxBuildHasher.hash_one(value);
