@@ -90,3 +90,16 @@ fn a_search_of_vectors_widens_as_far_as_it_may() {
         assert!(0 < off && off < limited && limited < all && all == 250, "{method}: {off} {limited} {all}");
     }
 }
+
+#[test]
+fn a_cancel_in_a_comparison_ends_the_planning() {
+    let server = Server::start(&scratch_dir("cancelled-comparison").join("data"));
+    server.psql(
+        "CREATE FUNCTION stop(int, int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RAISE query_canceled; END';
+        CREATE OPERATOR <<< (FUNCTION = int4gt, LEFTARG = int, RIGHTARG = int);
+        CREATE OPERATOR CLASS stop_ops FOR TYPE int USING btree AS OPERATOR 1 <<<, FUNCTION 1 stop;
+        CREATE TABLE t (n int CHECK (n <<< 5))",
+    );
+    let answer = server.try_psql("SET constraint_exclusion = on; SELECT FROM t WHERE n <<< 3");
+    assert!(answer.is_err_and(|error| error.contains("query_canceled")));
+}

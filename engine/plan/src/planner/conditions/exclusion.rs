@@ -224,7 +224,7 @@ impl LevelPlanner<'_, '_> {
         if a.family != b.family || !same(&a.column, &b.column) {
             return Ok(false);
         }
-        let order = order_of_values(self.builder.ctx.env, &a, &b);
+        let order = order_of_values(self.builder.ctx.env, &a, &b)?;
         Ok(order.is_some_and(|order| strategies_exclude(a.strategy, b.strategy, order)))
     }
 

@@ -12,7 +12,7 @@ use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::query::*;
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::Datum;
 use redoubt_functions::collation::{self, ValueOrder};
 use std::cmp::Ordering;
@@ -80,7 +80,7 @@ impl LevelPlanner<'_, '_> {
         if known.family != wanted.family || !same(&known.column, &wanted.column) {
             return Ok(false);
         }
-        let order = order_of_values(self.builder.ctx.env, &known, &wanted);
+        let order = order_of_values(self.builder.ctx.env, &known, &wanted)?;
         Ok(order.is_some_and(|order| strategy_implies(known.strategy, wanted.strategy, order)))
     }
 
@@ -143,19 +143,20 @@ pub(crate) fn order_of_values(
     env: &dyn redoubt_functions::Env,
     a: &Comparison,
     b: &Comparison,
-) -> Option<Ordering> {
-    match (&a.value, &b.value) {
+) -> PgResult<Option<Ordering>> {
+    Ok(match (&a.value, &b.value) {
         _ if a.order.collator != b.order.collator => None,
-        _ if a.user_order.is_some() || b.user_order.is_some() => {
-            let (own, other) = a.user_order.zip(b.user_order)?;
-            let is_same = (own.function.1, own.collation) == (other.function.1, other.collation);
-            is_same.then(|| own.compare(env, &a.value, &b.value).ok()).flatten()
-        }
+        _ if a.user_order.is_some() || b.user_order.is_some() => match a.user_order.zip(b.user_order) {
+            Some((own, other)) if (own.function.1, own.collation) == (other.function.1, other.collation) => {
+                unless_transient(own.compare(env, &a.value, &b.value))?.ok()
+            }
+            _ => None,
+        },
         (Datum::Record(_), Datum::Record(_)) | (Datum::Array(_), Datum::Array(_)) => {
-            b.order.compare_in(env, &a.value, &b.value).ok()
+            unless_transient(b.order.compare_in(env, &a.value, &b.value))?.ok()
         }
         _ => order_of_datums(b.order, &a.value, &b.value),
-    }
+    })
 }
 
 /// How two values of one operator family compare, if they are of one kind.
