@@ -12,6 +12,7 @@ use redoubt_catalog::{Relation, index_oids, split_expressions};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, io};
 use redoubt_sql::tree::{self as ast, StatementKind, UtilityStatement};
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// A partitioned table's partitions.
@@ -110,7 +111,7 @@ impl CatalogFacts<'_> {
             bounds.push(self.cached_bound(&key, &partition)?);
             tables.push(partition);
         }
-        let table = PartitionTable::for_key(self.env, &key, &mut bounds.clone(), bounds.len())?;
+        let table = PartitionTable::for_key(self.env, &key, &mut Cow::Borrowed(&bounds[..]), bounds.len())?;
         Ok(Partitions { key, tables, bounds, table })
     }
 

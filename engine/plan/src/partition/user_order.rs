@@ -6,6 +6,7 @@ use crate::facts::SupportFunction;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{CallContext, Datum, Env, Oid, types};
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 /// The comparison function of a user's operator class, for values of one type and collation.
@@ -67,7 +68,7 @@ impl PartitionTable {
     pub fn for_key(
         env: &dyn Env,
         key: &PartitionKey,
-        bounds: &mut [PartitionBound],
+        bounds: &mut Cow<'_, [PartitionBound]>,
         count: usize,
     ) -> PgResult<Self> {
         let mut orders = Vec::from_iter(key.columns.iter().map(PartitionColumn::order));
@@ -76,7 +77,8 @@ impl PartitionTable {
             key.columns.iter().enumerate().filter_map(|(at, part)| Some((at, part.user_order?)))
         {
             let mut ranks = Ranks { column, order, values: Vec::new() };
-            let values = Vec::from_iter(bounds.iter_mut().flat_map(|bound| values_of(bound, column)));
+            let values =
+                Vec::from_iter(bounds.to_mut().iter_mut().flat_map(|bound| values_of(bound, column)));
             for value in values.iter().filter(|value| !value.is_null()) {
                 let rank = ranks.rank_of(env, value)?;
                 if rank.is_multiple_of(2) {

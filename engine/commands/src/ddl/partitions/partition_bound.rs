@@ -13,6 +13,7 @@ use redoubt_plan::partition::*;
 use redoubt_sql::tree::{self as ast, PartitionBoundKind as Kind};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
+use std::borrow::Cow;
 
 /// A partition's bound as its parent's key understands it.
 ///
@@ -133,7 +134,9 @@ pub(crate) fn check_new_bound(
     raw: &ast::PartitionBound,
 ) -> PgResult<()> {
     let refuse = |message: String| PgError::new(code::INVALID_OBJECT_DEFINITION, message);
-    let (mut all, count) = ([&others.bounds[..], std::slice::from_ref(bound)].concat(), others.bounds.len());
+    let mut all: Cow<'_, [PartitionBound]> =
+        Cow::Owned([&others.bounds[..], std::slice::from_ref(bound)].concat());
+    let count = others.bounds.len();
     let table = PartitionTable::for_key(&scope.env(), &others.key, &mut all, count)?;
     let (types, comparable) = (table.orders(), &all[count]);
     if let PartitionBound::Range { from, to } = bound
