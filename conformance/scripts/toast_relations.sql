@@ -37,3 +37,9 @@ select pg_relation_size('pg_toast.images') < :full / 5 as shrunk, md5(image) fro
 -- A rewrite drops it when no column needs it.
 alter table scan alter image type int using length(image);
 select relname, reltoastrelid from pg_class where relname = 'scan' or relname like 'images%';
+-- Event triggers hear nothing of that.
+create function tell() returns event_trigger language plpgsql
+  as $$ begin raise notice '%', array(select object_type from pg_event_trigger_dropped_objects()); end $$;
+create event trigger tell on sql_drop execute function tell();
+alter table scan add caption text;
+alter table scan drop caption, add luck float8 default random();

@@ -53,7 +53,11 @@ pub(crate) fn after_rewrite(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(table)?;
     if is_needless(&table) && scope.overflow_blocks_of(&table)? == 0 {
-        Ddl::new(scope.store(), &scope.path).drop_toast_table(&table)?;
+        // Event triggers are not told: nobody has asked for this.
+        let journal = tx.catalog.journal().lock().take();
+        let dropped = Ddl::new(scope.store(), &scope.path).drop_toast_table(&table);
+        *tx.catalog.journal().lock() = journal;
+        dropped?;
     }
     Ok(())
 }
