@@ -41,3 +41,6 @@ SELECT * FROM pairs, (SELECT 1 WHERE false) s FOR UPDATE OF pairs;
 SELECT a, (SELECT count(*) FROM pairs HAVING p.a > 1) FROM pairs p ORDER BY 1;
 DROP VIEW nothing;
 DROP TABLE pairs;
+-- A set keeps its rows when a NULL decides all of its values.
+select generate_series(1, 3) = any (list) as found from (values (null::int[])) v(list);
+select generate_series(1, 3) = any (null::int[]) as found;

@@ -6,6 +6,7 @@ use super::pullup::{has_level_up, lone_value};
 use crate::builder::Builder;
 use crate::facts::Rewrite;
 use crate::flatten::any_level;
+use crate::planner::inspect::returns_set;
 use crate::planner::path::base::empty_query;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::{CommandType, Expr, Query, RangeTblEntry, RteKind, TargetEntry};
@@ -35,7 +36,10 @@ impl Builder<'_> {
     pub(super) fn fold_pulled_up_targets(&self, query: &mut Query) -> PgResult<()> {
         // A grouping finds its keys by their form.
         for entry in query.target_list.iter_mut().filter(|_| !query.has_aggs) {
-            if !visit::any(&entry.expr, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_))) {
+            // A set decides the number of rows, even where its values do not count.
+            if !returns_set(&entry.expr)
+                && !visit::any(&entry.expr, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_)))
+            {
                 let mut folded = entry.expr.clone();
                 if unless_transient(self.fold(&mut folded))?.is_ok() {
                     entry.expr = folded;

@@ -520,7 +520,8 @@ fn fold_null_list(call: &Call) -> Option<Expr> {
     let has_elements = matches!(&call.args[1], Expr::Const { value: Datum::Array(array), .. }
         if !array.elems.is_empty());
     let is_null = is_null_const(&call.args[1]) || has_elements && is_null_const(&call.args[0]);
-    (call.strict && is_null).then(|| Expr::Const { value: Datum::Null, ty: BOOL_TYPE })
+    (call.strict && is_null && !call.args.iter().any(crate::planner::inspect::returns_set))
+        .then(|| Expr::Const { value: Datum::Null, ty: BOOL_TYPE })
 }
 
 fn fold_not(arg: &Expr) -> Option<Expr> {
