@@ -2,7 +2,7 @@
 
 use crate::context::ExecContext;
 use crate::exec::{Exec, Execution};
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::Datum;
 use redoubt_plan::node::{MergeAppend, children};
 use redoubt_plan::{NodeKind, Plan};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// For each node, whether the parameters and stable functions rule it out.
 ///
 /// # Errors
-/// Those of computing what partition keys are compared with.
+/// Transient ones of computing what partition keys are compared with.
 pub fn removed_scans(plan: &Arc<Plan>, params: &[Datum], ctx: &ExecContext<'_>) -> PgResult<Vec<bool>> {
     // DataFusion reads all partitions.
     let offloads = plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::Offload { .. }));
@@ -22,7 +22,9 @@ pub fn removed_scans(plan: &Arc<Plan>, params: &[Datum], ctx: &ExecContext<'_>) 
         if let NodeKind::Append { children, pruning: Some(pruning), .. }
         | NodeKind::MergeAppend(MergeAppend { children, pruning: Some(pruning), .. }) = &node.kind
         {
-            let kept = pruning.choose_at_start(|operand| x.value(operand).cloned(), ctx.env)?;
+            let kept = pruning.choose_at_start(|operand| x.value(operand).cloned(), ctx.env);
+            // A condition above may keep the run from computing an operand that fails.
+            let Ok(kept) = unless_transient(kept)? else { continue };
             removed.extend(
                 (0..children.len()).filter(|at| kept.binary_search(at).is_err()).map(|at| children[at]),
             );

@@ -114,7 +114,10 @@ impl LevelPlanner<'_, '_> {
     fn ordered_scan(&mut self, range: usize, Extreme { value, key }: &Extreme) -> PgResult<Option<Rc<Path>>> {
         let not_null = Expr::IsNull { arg: Box::new(value.clone()), negated: true, row: false };
         let not_null = Rc::new(self.make_clause(not_null, true, false, None, RelSet::new())?);
-        self.bases.get_mut(&range).expect("registered").restrictions.insert(0, not_null);
+        // The conditions may be there to keep the value from failing.
+        let can_fail = redoubt_analyze::visit::any(value, &mut |node, _| properties::can_fail(node));
+        let place = if can_fail { self.bases[&range].restrictions.len() } else { 0 };
+        self.bases.get_mut(&range).expect("registered").restrictions.insert(place, not_null);
         let fraction = std::mem::replace(&mut self.fraction, 1.0);
         let mut best = None;
         for nulls_first in [key.nulls_first, !key.nulls_first] {
@@ -132,7 +135,7 @@ impl LevelPlanner<'_, '_> {
             }
         }
         (self.fraction, self.wanted_order) = (fraction, Vec::new());
-        self.bases.get_mut(&range).expect("registered").restrictions.remove(0);
+        self.bases.get_mut(&range).expect("registered").restrictions.remove(place);
         Ok(best)
     }
 }
