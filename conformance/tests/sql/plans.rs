@@ -132,3 +132,21 @@ fn folding_keeps_the_answers_of_releases() {
     );
     assert_eq!(output.trim(), "t");
 }
+
+/// PostgreSQL divides by zero in both statements, and calls `counted` for each row.
+#[test]
+fn values_are_computed_no_sooner_and_no_more_often_than_in_releases() {
+    let server = Server::start(&scratch_dir("plans").join("data"));
+    let output = server.psql(
+        "CREATE TABLE t (k int, n int) PARTITION BY LIST (k);
+         CREATE TABLE many PARTITION OF t FOR VALUES IN (1); CREATE TABLE few PARTITION OF t DEFAULT;
+         INSERT INTO t SELECT sign(n), n FROM generate_series(0, 900) n; CREATE INDEX ON many ((100 / n)); ANALYZE t;
+         SELECT max(100 / n) FROM t WHERE n <> 0;
+         SET plan_cache_mode = force_generic_plan; PREPARE guarded(int) AS SELECT FROM t WHERE $1 <> 0 AND k = 1 / $1;
+         DO $$BEGIN EXECUTE 'EXPLAIN EXECUTE guarded(0)'; END$$;
+         CREATE SEQUENCE calls;
+         CREATE FUNCTION counted() RETURNS int STABLE LANGUAGE plpgsql AS $$BEGIN RETURN nextval('calls'); END$$;
+         SELECT max(k * call) FROM t, (VALUES (counted())) v(call)",
+    );
+    assert_eq!(Vec::from_iter(output.lines()), ["100", "1"]);
+}

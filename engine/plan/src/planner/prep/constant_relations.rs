@@ -66,5 +66,11 @@ fn only_row(entry: &RangeTblEntry, takes_values: bool) -> Option<&[Expr]> {
         _ => return None,
     };
     let fits = row.iter().map(Expr::ty).eq(entry.columns.iter().copied());
-    (fits && !row.iter().any(|value| properties::is_volatile(value) || has_level_up(value))).then_some(row)
+    let stays = |value: &Expr| properties::is_volatile(value) || has_level_up(value) || calls_routine(value);
+    (fits && !row.iter().any(stays)).then_some(row)
+}
+
+/// A user's function may be dear. VALUES calls it once; pulled up, it would be called for each row and each use.
+fn calls_routine(value: &Expr) -> bool {
+    visit::any(value, &mut |node, _| visit::own_calls(node).any(|call| !call.properties.is_native))
 }
