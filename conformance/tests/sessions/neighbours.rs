@@ -174,4 +174,15 @@ fn only_its_own_sessions_snapshots_keep_the_old_rows_of_a_temporary_table() {
         ask(client, &format!("BEGIN; DECLARE c CURSOR FOR TABLE t; {updates} FETCH c; TABLE t")),
         "20 40"
     );
+    ask(client, "COMMIT");
+    let name = ask(other, "COMMIT; BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pg_export_snapshot()");
+    for _ in 0..20 {
+        assert_eq!(ask(client, "UPDATE t SET n = n + 1; INSERT INTO flushed DEFAULT VALUES"), "");
+    }
+    ask(client, "BEGIN ISOLATION LEVEL REPEATABLE READ");
+    assert_eq!(
+        ask(client, &format!("SET TRANSACTION SNAPSHOT '{name}'; TABLE t")),
+        "40",
+        "or one that it may import"
+    );
 }

@@ -15,7 +15,7 @@ pub(crate) struct Exported {
     name: String,
     pub(crate) by: BackendId,
     database: u32,
-    snapshot: Snapshot,
+    pub(crate) snapshot: Snapshot,
     /// Commits of temporary tables above it that had been answered at the export. An importer sees its own.
     temporary: HashMap<BackendId, Positions>,
 }

@@ -276,6 +276,9 @@ impl TxnManager {
         let common = self.horizon();
         let durable = self.inner.space.pool().vdl();
         let lsn = backend.snapshots.lock().iter().map(|(lsn, _)| *lsn).fold(durable, Lsn::min);
+        // The session may yet import one of these.
+        let lsn =
+            self.inner.exported.read().iter().map(|exported| exported.snapshot.lsn()).fold(lsn, Lsn::min);
         Horizon { lsn, ..common }
     }
 
