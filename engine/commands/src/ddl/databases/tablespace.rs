@@ -134,7 +134,9 @@ pub(crate) fn place(tx: Transaction<'_>, relation: Oid, said: Option<&Ident>) ->
 pub(crate) fn place_table(tx: Transaction<'_>, table: Oid, said: Option<&Ident>) -> PgResult<()> {
     if let Some(name) = said.filter(|_| tx.refuses(Leniency::PartitionedDefaultTablespace)) {
         let scope = StatementScope::current(tx)?;
-        if scope.relation(table)?.kind == 'p' && row_named::<PgTablespace>(&scope, name)?.oid == PG_DEFAULT {
+        if scope.relation(table)?.kind == 'p'
+            && row_named::<PgTablespace>(&scope, name)?.oid == of_database(&scope)?
+        {
             let message = "cannot specify default tablespace for partitioned relations";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
