@@ -52,3 +52,6 @@ from (values ('latin1', 'é'), ('win1250', 'ś'), ('win866', 'я'), ('sjis', '�
 select convert('\x81e9', 'mule_internal', 'latin2');
 select convert('\x8141', 'mule_internal', 'latin1');
 select convert_to('é', 'mule_internal');
+-- What becomes a backslash or a delimiter is escaped as one.
+copy (select '5¥' as "¥", '¥n‾' as b) to stdout (encoding 'shift_jis_2004', header);
+copy (select '5¥', 'a‾b') to stdout (encoding 'sjis', format csv, delimiter '~');

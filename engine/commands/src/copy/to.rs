@@ -42,7 +42,12 @@ pub(super) fn copy_to(
     };
     let file = super::files::open_to_write(tx, copy)?;
     let _shown = super::show_copy(tx, relation, false, file.is_some());
-    let encoder = Encoder { options, columns: &planned.columns, force_quote };
+    let encoding = match options.format {
+        CopyFormat::Binary => Encoding::UTF8,
+        _ => options.encoding.unwrap_or(tx.client_encoding()),
+    };
+    let aliases = encoding.ascii_aliases();
+    let encoder = Encoder { options, columns: &planned.columns, force_quote, encoding, aliases };
     match file {
         Some(file) => {
             let mut sink = Sink::File(BufWriter::new(file), tx);
@@ -79,10 +84,7 @@ fn copy_rows(
     tx.begin_auto_explain(&mut execution);
     let mut audit = tx.audit_plan(&planned.plan, None, Bound::default())?;
     let (mut out, mut scratch) = (Vec::new(), Vec::new());
-    let encoding = match encoder.options.format {
-        CopyFormat::Binary => Encoding::UTF8,
-        _ => encoder.options.encoding.unwrap_or(tx.client_encoding()),
-    };
+    let encoding = encoder.encoding;
     encoder.header(&mut out);
     encoding.encode_tail(&mut out, 0)?;
     // A binary header leaves together with the first row.
@@ -237,6 +239,9 @@ struct Encoder<'a> {
     options: CopyOptions,
     columns: &'a [OutputColumn],
     force_quote: Vec<bool>,
+    encoding: Encoding,
+    /// Its [`Encoding::ascii_aliases`].
+    aliases: Vec<(char, char)>,
 }
 
 impl Encoder<'_> {
@@ -253,9 +258,10 @@ impl Encoder<'_> {
                     if at > 0 {
                         out.push(self.options.delimiter);
                     }
+                    let name = self.without_aliases(column.name.as_bytes());
                     match format {
-                        CopyFormat::Csv => self.put_csv(column.name.as_bytes(), false, out),
-                        _ => self.put_text(column.name.as_bytes(), out),
+                        CopyFormat::Csv => self.put_csv(&name, false, out),
+                        _ => self.put_text(&name, out),
                     }
                 }
                 out.push(b'\n');
@@ -278,6 +284,9 @@ impl Encoder<'_> {
             scratch.clear();
             io::output(value, column.type_oid, env, scratch)?;
             redoubt_functions::memory::claim_growth(out, out.capacity(), scratch.len())?;
+            if !self.aliases.is_empty() && !scratch.is_ascii() {
+                *scratch = self.without_aliases(scratch);
+            }
             match self.options.format {
                 CopyFormat::Csv => self.put_csv(scratch, self.force_quote[at], out),
                 _ => self.put_text(scratch, out),
@@ -307,6 +316,13 @@ impl Encoder<'_> {
             out.extend_from_slice(scratch);
         }
         Ok(())
+    }
+
+    /// A line is converted after its values are escaped, so what will become ASCII has to be that before.
+    fn without_aliases(&self, text: &[u8]) -> Vec<u8> {
+        let written =
+            |c: char| self.aliases.iter().find(|(alias, _)| *alias == c).map_or(c, |(_, ascii)| *ascii);
+        String::from_utf8_lossy(text).chars().map(written).collect::<String>().into_bytes()
     }
 
     fn put_text(&self, text: &[u8], out: &mut Vec<u8>) {

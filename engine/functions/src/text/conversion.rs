@@ -85,6 +85,11 @@ impl Encoding {
         self.shape().map(|_| self)
     }
 
+    /// The characters that it writes as those of ASCII, each with that one. Shift JIS writes `¥` as a backslash.
+    pub fn ascii_aliases(self) -> Vec<(char, char)> {
+        self.known().form.ascii_aliases()
+    }
+
     fn shape(self) -> PgResult<Shape> {
         self.known().form.shape().ok_or_else(|| self.unsupported())
     }

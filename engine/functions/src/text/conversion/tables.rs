@@ -255,6 +255,12 @@ pub(super) static KNOWN: [Known; 42] = [
 ];
 
 impl Form {
+    pub(super) fn ascii_aliases(&self) -> Vec<(char, char)> {
+        let (Form::Web(_, differences) | Form::Jis2004(differences)) = self else { return Vec::new() };
+        let written = differences.written.iter().flat_map(|(run, first)| run.clone().zip(*first..));
+        written.filter_map(|(c, code)| Some((c, char::from_u32(code).filter(char::is_ascii)?))).collect()
+    }
+
     pub(super) fn shape(&self) -> Option<Shape> {
         match self {
             Form::Unconverted => Some(Shape::Utf8),
