@@ -32,10 +32,19 @@ fn suppress_redundant_update(occasion: &Occasion<'_>) -> PgResult<Datum> {
         _ if occasion.event != TriggerEvent::Update => "on update",
         trigger if trigger.timing() != TriggerTiming::Before => "before update",
         trigger if !trigger.is_row() => "for each row",
-        _ if same_datum(types::RECORD, &occasion.old, &occasion.new) => return Ok(Datum::Null),
+        _ if changes_nothing(occasion) => return Ok(Datum::Null),
         _ => return Ok(occasion.new.clone()),
     };
     Err(misuse(format!("suppress_redundant_updates_trigger: must be called {when}")))
+}
+
+/// Generated columns do not count: they are computed after the triggers.
+fn changes_nothing(occasion: &Occasion<'_>) -> bool {
+    let (Datum::Record(old), Datum::Record(new)) = (&occasion.old, &occasion.new) else { return false };
+    let mut columns = occasion.table.desc.attrs.iter().zip(old.fields.iter().zip(new.fields.iter()));
+    columns.all(|(column, (old, new))| {
+        column.dropped || column.generated != 0 || same_datum(column.type_oid, old, new)
+    })
 }
 
 /// The arguments name the `tsvector` column, the configuration or its column, and the columns of text.
