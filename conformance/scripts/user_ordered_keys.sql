@@ -59,3 +59,12 @@ select * from low where game = 1 and points < 60;
 select * from score where points > 7 order by game, points desc nulls last;
 cluster low using low_game_points_idx;
 select ctid, * from low order by ctid;
+-- A class needs no more than "less" and "equal".
+create operator class sparse_ops for type int using btree as operator 1 <, operator 3 =, function 1 btint4cmp(int, int);
+create table grid (x int, y int) partition by range (x sparse_ops, y sparse_ops);
+create table grid_near partition of grid for values from (1, 1) to (2, 2);
+create table grid_far partition of grid for values from (2, 2) to (3, maxvalue);
+insert into grid select x, y from generate_series(1, 3) x, generate_series(1, 2) y;
+select tableoid::regclass, * from grid order by x, y;
+select * from grid where x = 2 order by y;
+select * from grid where x >= 2 and y <= 1 order by x;

@@ -214,15 +214,30 @@ impl CatalogFacts<'_> {
         let (class, catalog): (Oid, &dyn PlanCatalog) = (column.class_type, self);
         let is_generic = redoubt_analyze::is_polymorphic(class) || class == redoubt_functions::types::RECORD;
         let own = if is_generic { column.type_oid } else { class };
-        let operator = catalog.btree_operator(column.family, strategy, class, class)?;
         let ty = ColumnType { type_oid: own, typmod: -1, collation: column.collation };
         let mut left = column.expr.clone();
         if own != column.type_oid {
             left = Expr::Relabel { arg: Box::new(left), ty, explicit: false };
         }
         let right = Expr::Const { value: value.clone(), ty };
-        let made = operator_call(catalog, operator, left, right, column.collation)?;
-        made.ok_or_else(|| PgError::internal(format!("missing operator {strategy} of a partition key")))
+        // A class may lack some operators. `a > b` is also `b < a`, `NOT a <= b` and `NOT b >= a`.
+        let opposite = (strategy + 3) % 6;
+        let forms = [
+            (strategy, false, false),
+            (6 - strategy, true, false),
+            (opposite, false, true),
+            (6 - opposite, true, true),
+        ];
+        for (member, is_swapped, is_negated) in forms {
+            let operator = catalog.btree_operator(column.family, member, class, class)?;
+            if operator == 0 {
+                continue;
+            }
+            let (left, right) = if is_swapped { (right, left) } else { (left, right) };
+            let Some(call) = operator_call(catalog, operator, left, right, column.collation)? else { break };
+            return Ok(if is_negated { Expr::Not(Box::new(call)) } else { call });
+        }
+        Err(PgError::internal(format!("missing operator {strategy} of a partition key")))
     }
 
     fn list_condition(&self, key: &PartitionKey, values: &[Datum]) -> PgResult<Expr> {
