@@ -58,3 +58,5 @@ ALTER TABLE sale DROP item;
 CREATE TRIGGER report AFTER INSERT ON sale REFERENCING NEW TABLE AS added EXECUTE FUNCTION report();
 INSERT INTO sale VALUES (1, 10), (2, NULL), (3, 5);
 INSERT INTO sale SELECT 1, 1 WHERE false;
+-- RETURNING reads the second table of this name, and a dropped column gets a NULL.
+EXPLAIN (VERBOSE, COSTS OFF) WITH gone AS (DELETE FROM sale RETURNING *) INSERT INTO sale SELECT * FROM gone;

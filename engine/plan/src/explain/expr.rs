@@ -97,6 +97,8 @@ impl Printer<'_> {
         match node {
             // A plan shows all arguments in their places, defaults included.
             Expr::Call(call) if matches!(call.form, CallForm::Named(_)) => call.form = CallForm::Function,
+            // The value for a dropped column has no type.
+            Expr::Const { ty, .. } if ty.type_oid == 0 => ty.type_oid = types::INT4,
             // Nobody has written a cast of the row that stands for a view's.
             Expr::Row { ty, names, .. } if !names.is_empty() => ty.type_oid = types::RECORD,
             // A record from a subquery that does not run has no names for its fields.
@@ -288,6 +290,7 @@ impl Printer<'_> {
         };
         let prefixed = match prefix {
             Prefix::Always => true,
+            _ if self.names.other_rows.contains(&var.rt) => true,
             Prefix::ByPlan => self.names.prefix || self.verbose,
             Prefix::Except(own) => self.verbose || scanned != own,
         };

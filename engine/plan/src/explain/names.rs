@@ -16,6 +16,8 @@ pub(super) struct Names {
     pub aliases: Vec<String>,
     /// Columns are shown with their relation's name, except in a scan's own conditions.
     pub prefix: bool,
+    /// The entries for OLD, NEW and EXCLUDED. Only their names tell their columns from the table's.
+    pub other_rows: Vec<usize>,
 }
 
 /// What a scan of a table is of.
@@ -39,12 +41,34 @@ impl Names {
                 aliases[range] = format!("{stem}{suffix}");
             }
         }
+        let other_rows = name_written_rows(plan, &mut aliases);
         let items = plan.ranges.iter().filter(|range| {
             !matches!(range.kind, RangeKind::Computed(_) | RangeKind::NewRow | RangeKind::SubPlan(_))
         });
         let without_from = plan.nodes.iter().filter(|node| stands_for_from(&node.kind));
-        Names { aliases, prefix: items.count() + without_from.count() > 1 }
+        Names { aliases, other_rows, prefix: items.count() + without_from.count() > 1 }
     }
+}
+
+/// Calls each row that is written as its table is called. Returns the rows that have names of their own.
+fn name_written_rows(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
+    let mut rows = Vec::from_iter(
+        (0..plan.ranges.len()).filter(|at| matches!(plan.ranges[*at].kind, RangeKind::NewRow)),
+    );
+    for node in &plan.nodes {
+        let NodeKind::ModifyTable(modify) = &node.kind else { continue };
+        for &row in &rows {
+            if plan.ranges[row].alias == plan.ranges[modify.range].alias
+                && plan.column_slots.get(&(row, 1)) == Some(&modify.new_row.plus(0))
+            {
+                aliases[row] = aliases[modify.range].clone();
+            }
+        }
+    }
+    let tables = plan.ranges.iter().filter(|range| !matches!(range.kind, RangeKind::NewRow));
+    let tables: HashSet<_> = tables.map(|range| &range.alias).collect();
+    rows.retain(|row| !tables.contains(&plan.ranges[*row].alias));
+    rows
 }
 
 /// The one row of a query without FROM counts as an item. The Result in the place of items that have no rows does not.
