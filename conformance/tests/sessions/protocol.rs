@@ -228,6 +228,8 @@ fn a_pipeline_commits_where_postgresql_does() {
         (&["SET TRANSACTION READ ONLY", insert], "25006", ""),
         (&["CREATE DATABASE made", fail], "22012", ""),
         (&["DROP DATABASE made"], "", ""),
+        (&[in_do, "VACUUM t"], "", "1"),
+        (&["SET redoubt.strict = on", in_do, "VACUUM t"], "25001", ""),
     ] {
         assert_eq!(sync(client, &pipeline(statements)), answer, "{statements:?}");
         assert_eq!(ask(client, "DELETE FROM t RETURNING a"), kept, "{statements:?}");

@@ -452,6 +452,10 @@ impl Session {
         self.count_parsed(began, statement, text, &tag);
         if self.block.take_needs_commit() {
             self.finish_implicit()?;
+        } else if !matches!(**utility, redoubt_sql::tree::UtilityStatement::Transaction(_))
+            && self.tx().refuses(redoubt_version::Leniency::UtilitiesInPipeline)
+        {
+            self.block.begin_pipeline();
         }
         portal.finished = true;
         if is_limited {

@@ -121,6 +121,10 @@ leniencies! {
         AnyarrayArguments,
         /// GET DIAGNOSTICS into a row variable.
         DiagnosticsIntoRow,
+        /// In RETURN QUERY EXECUTE, a statement before the last that returns no rows of the function's type. It runs, and adds none.
+        DiscardedReturnQueries,
+        /// VACUUM and the like in a pipeline, after only utility statements. Their work is committed with it.
+        UtilitiesInPipeline,
     }
     RefusedOn18 {
         /// A system column in a WHEN condition of MERGE.

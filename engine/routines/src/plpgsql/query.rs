@@ -117,9 +117,9 @@ impl<'s> RowStream<'s> {
 }
 
 /// The text of an EXECUTE, parsed, with the values of USING.
-struct Dynamic {
-    origin: Origin,
-    statements: Vec<ast::Statement>,
+pub(super) struct Dynamic {
+    pub origin: Origin,
+    pub statements: Vec<ast::Statement>,
     params: Params,
     values: Vec<Datum>,
 }
@@ -274,37 +274,51 @@ impl<'s> Machine<'s> {
 
     /// Begins to run the statement that an expression gives; nothing if that is a utility without rows.
     fn start_dynamic(&mut self, dynamic: &Dynamic) -> PgResult<Option<RowStream<'s>>> {
-        let Dynamic { origin, statements, params, values } = dynamic;
         let mut result = None;
-        for statement in statements {
+        for statement in &dynamic.statements {
             if let Some(rows) = result.take() {
-                self.deliver(rows, None, Asked::Execute(dynamic))?;
+                self.discard_rows(rows, dynamic)?;
             }
-            result = match &statement.kind {
-                StatementKind::Utility(utility) => {
-                    match &**utility {
-                        UtilityStatement::Transaction(_) => {
-                            let message = "EXECUTE of transaction commands is not implemented";
-                            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
-                        }
-                        UtilityStatement::CreateTableAs(create) if create.select_into => {
-                            let message = "EXECUTE of SELECT ... INTO is not implemented";
-                            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint(
-                                "You might want to use EXECUTE ... INTO or EXECUTE CREATE TABLE ... AS instead.",
-                            ));
-                        }
-                        _ => {}
-                    }
-                    self.utility(utility, origin, Bound::named(params, values))?
-                }
-                kind => {
-                    let dml = kind.as_dml().ok_or_else(|| PgError::internal("a statement is either"))?;
-                    let (planned, columns) = self.plan_dml(&dml, params, origin)?;
-                    Some(RowStream::Running(self.run_plan(planned, values, columns, origin.clone())?))
-                }
-            };
+            result = self.start_part(dynamic, statement)?;
         }
         Ok(result)
+    }
+
+    /// Runs one of its statements to the end.
+    pub fn discard_rows(&mut self, rows: RowStream<'s>, dynamic: &Dynamic) -> PgResult<()> {
+        self.deliver(rows, None, Asked::Execute(dynamic)).map(drop)
+    }
+
+    /// Begins to run one of its statements.
+    pub fn start_part(
+        &mut self,
+        dynamic: &Dynamic,
+        statement: &ast::Statement,
+    ) -> PgResult<Option<RowStream<'s>>> {
+        let Dynamic { origin, params, values, .. } = dynamic;
+        Ok(match &statement.kind {
+            StatementKind::Utility(utility) => {
+                match &**utility {
+                    UtilityStatement::Transaction(_) => {
+                        let message = "EXECUTE of transaction commands is not implemented";
+                        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+                    }
+                    UtilityStatement::CreateTableAs(create) if create.select_into => {
+                        let message = "EXECUTE of SELECT ... INTO is not implemented";
+                        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint(
+                            "You might want to use EXECUTE ... INTO or EXECUTE CREATE TABLE ... AS instead.",
+                        ));
+                    }
+                    _ => {}
+                }
+                self.utility(utility, origin, Bound::named(params, values))?
+            }
+            kind => {
+                let dml = kind.as_dml().ok_or_else(|| PgError::internal("a statement is either"))?;
+                let (planned, columns) = self.plan_dml(&dml, params, origin)?;
+                Some(RowStream::Running(self.run_plan(planned, values, columns, origin.clone())?))
+            }
+        })
     }
 
     /// For a cursor: the statement that an expression gives, with its parameters' values, and its text.
@@ -331,7 +345,7 @@ impl<'s> Machine<'s> {
         Ok(CursorQuery::Utility(Box::new(utility.clone()), params, columns))
     }
 
-    fn read_dynamic(&mut self, query: &Expression, using: &[Expression]) -> PgResult<Dynamic> {
+    pub fn read_dynamic(&mut self, query: &Expression, using: &[Expression]) -> PgResult<Dynamic> {
         let value = self.value(query)?;
         if value.datum.is_null() {
             let message = "query string argument of EXECUTE is null";
@@ -495,20 +509,23 @@ impl<'s> Machine<'s> {
             },
             Rows::Execute(query, using) => {
                 let dynamic = self.read_dynamic(query, using)?;
-                let Some(last) = dynamic.statements.last() else {
-                    return Err(without_rows("empty", &dynamic.origin));
-                };
-                let rows = match &last.kind {
-                    StatementKind::Utility(utility)
-                        if matches!(**utility, UtilityStatement::CreateTableAs(_)) =>
-                    {
-                        None
-                    }
-                    _ => self.start_dynamic(&dynamic)?,
-                };
-                rows.ok_or_else(|| without_rows(&last.kind.tag(), &dynamic.origin))
+                self.open_last(&dynamic, without_rows)
             }
         }
+    }
+
+    /// The rows of the last statement in the text of an EXECUTE.
+    pub fn open_last(&mut self, dynamic: &Dynamic, without_rows: WithoutRows) -> PgResult<RowStream<'s>> {
+        let Some(last) = dynamic.statements.last() else {
+            return Err(without_rows("empty", &dynamic.origin));
+        };
+        let rows = match &last.kind {
+            StatementKind::Utility(utility) if matches!(**utility, UtilityStatement::CreateTableAs(_)) => {
+                None
+            }
+            _ => self.start_dynamic(dynamic)?,
+        };
+        rows.ok_or_else(|| without_rows(&last.kind.tag(), &dynamic.origin))
     }
 
     /// FOR over the rows of a query.

@@ -1,17 +1,18 @@
 //! What a function gives: RETURN NEXT, RETURN QUERY, and the value at its end.
 
 use super::cast::column_type;
-use super::expression::{Columns, Expression};
+use super::expression::{Columns, Expression, Origin};
 use super::machine::Machine;
 use super::program::Rows;
+use super::query::{Dynamic, RowStream};
 use crate::routine::Shape;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::memory::keep_value;
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc, types};
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 use std::sync::Arc;
 
-impl Machine<'_> {
+impl<'s> Machine<'s> {
     /// RETURN NEXT.
     pub fn return_next(&mut self, value: Option<&Expression>) -> PgResult<()> {
         let Some(value) = value else {
@@ -63,11 +64,39 @@ impl Machine<'_> {
 
     /// RETURN QUERY.
     pub fn return_rows(&mut self, rows: &Rows) -> PgResult<()> {
-        let mut rows = self.open_stream(rows, |tag, origin| {
-            origin.blame(PgError::new(code::SYNTAX_ERROR, format!("{tag} query does not return tuples")))
-        })?;
-        let columns = rows.columns();
-        let given = described(&columns);
+        let (last, mut count) = match rows {
+            Rows::Query(_) => (self.open_stream(rows, without_tuples)?, 0),
+            Rows::Execute(query, using) => {
+                let mut dynamic = self.read_dynamic(query, using)?;
+                let count = self.return_all_but_last(&mut dynamic)?;
+                (self.open_last(&dynamic, without_tuples)?, count)
+            }
+        };
+        count += self.return_stream(last)?;
+        self.row_count = count;
+        self.set_found(count > 0);
+        Ok(())
+    }
+
+    /// Takes those statements out of the text of an EXECUTE, and says how many rows they have returned.
+    fn return_all_but_last(&mut self, dynamic: &mut Dynamic) -> PgResult<u64> {
+        let (earlier, mut count) = (dynamic.statements.len().saturating_sub(1), 0);
+        for statement in Vec::from_iter(dynamic.statements.drain(..earlier)) {
+            let is_strict = self.caller.tx.refuses(Leniency::DiscardedReturnQueries);
+            match self.start_part(dynamic, &statement)? {
+                Some(rows) if is_strict || self.returned_row(&described(&rows.columns())).is_ok() => {
+                    count += self.return_stream(rows)?;
+                }
+                Some(rows) => self.discard_rows(rows, dynamic)?,
+                None if is_strict => return Err(without_tuples(&statement.kind.tag(), &dynamic.origin)),
+                None => {}
+            }
+        }
+        Ok(count)
+    }
+
+    /// The type and columns of the function's rows, if they are known. A query's columns must match them.
+    fn returned_row(&self, given: &TupleDesc) -> PgResult<Option<(Oid, TupleDesc)>> {
         let message = "structure of query does not match function result type";
         let function = self.function;
         let wanted = match &function.shape {
@@ -77,8 +106,15 @@ impl Machine<'_> {
             Shape::AnyRow => self.expected.clone().map(|desc| (types::RECORD, desc)),
         };
         if let Some((_, desc)) = &wanted {
-            check_columns(self, &given, desc, message).map_err(|error| rows.blame(error))?;
+            check_columns(self, given, desc, message)?;
         }
+        Ok(wanted)
+    }
+
+    /// Adds a statement's rows to the function's, and says how many they were.
+    fn return_stream(&mut self, mut rows: RowStream<'s>) -> PgResult<u64> {
+        let (function, given) = (self.function, described(&rows.columns()));
+        let wanted = self.returned_row(&given).map_err(|error| rows.blame(error))?;
         let mut results = std::mem::take(&mut self.results);
         let fetched = rows.fetch_all(self, &mut |row| {
             let result = match (&function.shape, &wanted) {
@@ -102,9 +138,8 @@ impl Machine<'_> {
         });
         self.results = results;
         let fetched = fetched?;
-        self.row_count = rows.finish(self, fetched);
-        self.set_found(fetched > 0);
-        Ok(())
+        rows.finish(self, fetched);
+        Ok(fetched)
     }
 
     /// The output parameters as the function's value.
@@ -245,4 +280,8 @@ fn check_columns(
         ));
     }
     Ok(())
+}
+
+fn without_tuples(tag: &str, origin: &Origin) -> PgError {
+    origin.blame(PgError::new(code::SYNTAX_ERROR, format!("{tag} query does not return tuples")))
 }
