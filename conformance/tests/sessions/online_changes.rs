@@ -126,6 +126,7 @@ fn a_superusers_edit_of_a_catalog_reaches_other_sessions() {
     for (sql, error) in [
         ("UPDATE pg_enum SET enumsortorder = -enumsortorder", "0A000"),
         ("UPDATE pg_class SET relfilenode = 1", "42501"),
+        ("UPDATE pg_class SET reloptions = '{fillfactor=50}' WHERE relkind = 'i'", "22023"),
         ("DELETE FROM pg_database", "42501"),
         ("CREATE VIEW v AS SELECT relname, relpages FROM pg_class; UPDATE v SET relname = 'x'", "42501"),
         ("UPDATE pg_cast SET castcontext = 'x'", "22023"),

@@ -331,7 +331,11 @@ impl Analyzer<'_> {
         {
             return Ok(Datum::Oid(oid));
         }
-        io::input(type_oid, typmod, text, self.env)
+        // A position so far is one within the literal.
+        io::input(type_oid, typmod, text, self.env).map_err(|error| match error.fields().position {
+            Some(_) => crate::without_position(error),
+            None => error,
+        })
     }
 
     #[allow(clippy::too_many_arguments)] // It mirrors coerce, whose arguments it passes on.

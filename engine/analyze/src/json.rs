@@ -213,6 +213,7 @@ impl Analyzer<'_> {
         let is_string = self.is_string_type(from)?;
         let target = match (role, raw.format) {
             (Role::Document(target), _) => target,
+            (Role::Variable, None) if from == JSON => JSONB,
             _ if matches!(from, JSON | JSONB) => from,
             (Role::Member, None) => from,
             (Role::Variable, None) if is_string || is_path_scalar(from) => from,
@@ -228,7 +229,7 @@ impl Analyzer<'_> {
         let value = match self.can_coerce_types(&[from], &[target], Coercion::Explicit)? {
             _ if from == target => return Ok(value),
             // The function reads text itself: a cast would not be folded.
-            _ if is_encoded || from == TEXT => value,
+            _ if is_encoded || from == TEXT || from == JSON && role == Role::Variable => value,
             true => self.coerce(value, target, -1, Coercion::Explicit, false, Some(pos))?,
             false if role == Role::Variable => value,
             false => return Err(self.no_json_cast(from, target)?.at(Some(pos))),
@@ -274,7 +275,7 @@ impl Analyzer<'_> {
                 ));
             }
         };
-        let is_immutable = [TEXT, target].contains(&value.ty().type_oid);
+        let is_immutable = [TEXT, JSON, target].contains(&value.ty().type_oid);
         call(sql_json::FORMAT, vec![value, word(clause)], self.plain_type(target)?, is_immutable, pos)
     }
 }

@@ -287,11 +287,11 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
         pause: pause_of(&relation).filter(|_| options.automatic),
     };
     if !options.process_main {
-        return redoubt_buffer::blocking(|| table.heap.vacuum_long_values(&tx.facts.backend, how))
-            .map(|()| true);
+        return vacuum_toast(tx, &relation, &table.heap, how).map(|()| true);
     }
-    let run = || table.heap.vacuum(&tx.facts.backend, &trees, how);
+    let run = || table.heap.vacuum(&tx.facts.backend, &trees, VacuumOptions { long_values: false, ..how });
     let stats = redoubt_buffer::blocking(run)?;
+    vacuum_toast(tx, &relation, &table.heap, how)?;
     for index in indexes.iter().filter(|index| index.method == redoubt_catalog::BRIN) {
         crate::ddl::index_builds::summarize::summarize_ranges(tx, index, None)?;
     }
@@ -323,6 +323,23 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
         );
     }
     Ok(true)
+}
+
+/// Removes dead long values if that is asked for, and counts it as a vacuum of the TOAST table.
+fn vacuum_toast(
+    tx: Transaction<'_>,
+    table: &Relation,
+    heap: &redoubt_access::Heap,
+    how: VacuumOptions,
+) -> PgResult<()> {
+    let began = Instant::now();
+    redoubt_buffer::blocking(|| heap.vacuum_long_values(&tx.facts.backend, how))?;
+    if how.long_values && table.class.reltoastrelid != 0 {
+        // Pieces are not counted: autovacuum goes by the table's rows.
+        let toast = (table.database, table.class.reltoastrelid);
+        tx.count_vacuum(toast, Some((0.0, began.elapsed())), 0);
+    }
+    Ok(())
 }
 
 /// Gives up empty pages at the table's end, if nobody else is using the table and there are enough to be
@@ -528,7 +545,8 @@ fn pause_of(table: &Relation) -> Option<(u32, std::time::Duration)> {
     const DEFAULT_LIMIT: f64 = 200.0;
     const PAGE_COST: f64 = 2.0;
     let number = |name| table.option(name)?.parse::<f64>().ok();
-    let delay_ms = number("autovacuum_vacuum_cost_delay").filter(|delay_ms| *delay_ms > 0.0)?;
+    let delay_ms =
+        number("autovacuum_vacuum_cost_delay").filter(|delay_ms| *delay_ms > 0.0 && *delay_ms <= 100.0)?;
     let pages = (number("autovacuum_vacuum_cost_limit").unwrap_or(DEFAULT_LIMIT) / PAGE_COST).ceil();
     Some((pages as u32, std::time::Duration::from_secs_f64(delay_ms / 1000.0)))
 }
@@ -539,10 +557,14 @@ fn buffer_limit(element: &DefElem) -> PgResult<u32> {
     {
         Ok(value::Value::Int(0)) => Ok(u32::MAX),
         Ok(value::Value::Int(size_kib @ 128..)) => Ok((size_kib / 8) as u32),
-        _ => Err(PgError::new(
-            code::INVALID_PARAMETER_VALUE,
-            "BUFFER_USAGE_LIMIT option must be 0 or between 128 kB and 16777216 kB",
-        )),
+        other => {
+            let message = "BUFFER_USAGE_LIMIT option must be 0 or between 128 kB and 16777216 kB";
+            let error = PgError::new(code::INVALID_PARAMETER_VALUE, message);
+            Err(match other.err().and_then(|cause| cause.fields().hint.clone()) {
+                Some(hint) => error.hint(hint),
+                None => error,
+            })
+        }
     }
 }
 

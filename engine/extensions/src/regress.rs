@@ -27,7 +27,15 @@ pub(crate) fn code(symbol: &str) -> Option<Code> {
 }
 
 const TEXT_ONLY: TypeIo = TypeIo {
-    input: |text, _, env| io::input(types::CIRCLE, -1, text.trim().trim_matches(['(', ')']), env),
+    // The suite has this type as its example of one whose errors cannot be caught.
+    input: |text, _, env| {
+        io::input(types::CIRCLE, -1, text.trim().trim_matches(['(', ')']), env).map_err(|error| {
+            if !io::is_soft(&error) {
+                return error;
+            }
+            PgError::new(error.code(), format!("invalid input syntax for type widget: \"{text}\"")).hard()
+        })
+    },
     output: write_widget,
     recv: |_, _, _| Err(PgError::unsupported("binary input of this type")),
     send: |_, _, _| Err(PgError::unsupported("binary output of this type")),

@@ -50,6 +50,8 @@ pub(crate) struct Activity {
     pub applies: bool,
     /// It is the console's.
     pub is_observer: bool,
+    /// Its `track_activities`.
+    pub is_tracked: bool,
     /// If it is a replication connection.
     pub sender: Option<crate::replication::Progress>,
     pub application_name: String,
@@ -78,6 +80,20 @@ impl Activity {
 
     pub(crate) fn statement_start_us(&self) -> i64 {
         if self.part.is_empty() { self.query_start_us } else { self.part_start_us }
+    }
+
+    /// The row for `pg_stat_activity`, which shows no statement of a session that is not tracked.
+    pub(crate) fn shown(self) -> Activity {
+        if self.is_tracked {
+            return self;
+        }
+        Activity {
+            query: String::new(),
+            transaction_start_us: 0,
+            query_start_us: 0,
+            state_change_us: 0,
+            ..self
+        }
     }
 
     /// Counts the time in the state that ends now.
@@ -121,6 +137,7 @@ impl Default for Activity {
             automatic: false,
             applies: false,
             is_observer: false,
+            is_tracked: true,
             sender: None,
             application_name: String::new(),
             client_address: None,
@@ -150,6 +167,7 @@ impl Session {
         row.user = self.facts.user_oid();
         row.client_address = self.facts.client_address;
         row.encryption = encryption;
+        row.is_tracked = self.settings.bool(Parameter::TrackActivities);
         row.session_start_us = self.facts.statement_timestamp_us;
         row.state_change_us = self.facts.statement_timestamp_us;
         row.application_name.push_str(&self.settings.text(Parameter::ApplicationName));
@@ -251,6 +269,7 @@ impl Session {
         row.change_state(doing, timestamp::now_us());
         row.transaction_start_us =
             if doing == Doing::Idle { 0 } else { self.facts.transaction_timestamp_us.get() };
+        row.is_tracked = self.settings.bool(Parameter::TrackActivities);
         let name = self.settings.text(Parameter::ApplicationName);
         if row.application_name != *name {
             row.application_name.clear();

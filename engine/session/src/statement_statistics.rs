@@ -61,7 +61,9 @@ impl Session {
             "off" => false,
             _ => self.instance.statement_statistics.is_some(),
         };
-        is_wanted.then(|| redoubt_extensions::normalized_statement(text))?.map(|(id, _)| id)
+        (is_wanted && !text.is_empty())
+            .then(|| redoubt_extensions::normalized_statement(text))?
+            .map(|(id, _)| id)
     }
 
     /// The same for EXPLAIN VERBOSE. EXECUTE has that of what it runs.

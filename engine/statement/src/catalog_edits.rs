@@ -13,7 +13,7 @@ use redoubt_version::is_built_in;
 
 const UPDATABLE: &[(&str, &[&str])] = &[
     ("pg_cast", &["castcontext"]),
-    ("pg_class", &["relpages", "reltuples", "relallvisible"]),
+    ("pg_class", &["relpages", "reltuples", "relallvisible", "reloptions"]),
     ("pg_constraint", &["convalidated"]),
     ("pg_database", &["datistemplate", "datallowconn", "datconnlimit", "datacl"]),
     ("pg_enum", &["enumlabel", "enumsortorder"]),
@@ -58,8 +58,14 @@ impl StatementScope<'_> {
             "pg_cast" => "eai".contains(PgCast::from_datums(new)?.castcontext),
             "pg_database" => PgDatabase::from_datums(new).is_ok(),
             "pg_trigger" => "ODRA".contains(PgTrigger::from_datums(new)?.tgenabled),
-            "pg_class" => PgClass::from_datums(new)
-                .map(|row| row.reltuples.is_finite() && row.relpages >= -1 && row.relallvisible >= 0)?,
+            "pg_class" => {
+                let (old, new) = (PgClass::from_datums(old)?, PgClass::from_datums(new)?);
+                // A table's parameters only tune it. An index's pages depend on its own.
+                (old.reloptions == new.reloptions || new.relkind == 'r' && !is_built_in(new.oid))
+                    && new.reltuples.is_finite()
+                    && new.relpages >= -1
+                    && new.relallvisible >= 0
+            }
             "pg_index" => {
                 // A migration may pause an index and then REINDEX it. The engine needs those of the catalogs.
                 let (old, new) = (PgIndex::from_datums(old)?, PgIndex::from_datums(new)?);

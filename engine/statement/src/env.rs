@@ -159,6 +159,7 @@ impl Env for StatementEnv<'_> {
             self.scope.check_schema_usage(schema)?;
         }
         self.with_current_path(|env| env.find(|catalog| catalog.reg_lookup(kind, text, env.path)))
+            .map_err(|error| if kind == RegKind::Type { in_parsers_words(error, text) } else { error })
     }
 
     fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
@@ -275,3 +276,12 @@ pub type SessionFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResu
 
 /// A set-returning function that does.
 pub type SessionSetFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResult<Rows>;
+
+/// The catalog only finds that a type's name is malformed. The parser tells where.
+fn in_parsers_words(error: PgError, name: &str) -> PgError {
+    if error.code() != code::SYNTAX_ERROR || name.trim().is_empty() {
+        return error;
+    }
+    let closer = redoubt_sql::parse_type_name(name).err().filter(|own| own.code() == code::SYNTAX_ERROR);
+    closer.map_or(error, |own| own.context(format!("invalid type name \"{name}\"")))
+}

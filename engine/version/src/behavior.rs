@@ -251,7 +251,7 @@ behaviors! {
         CopyRejectLimit,
         /// LOG_VERBOSITY of COPY may be `silent`.
         CopySilentVerbosity,
-        /// Errors of CREATE DOMAIN, routines' parameters, typed tables and ALTER COLUMN TYPE have a position.
+        /// Errors of CREATE DOMAIN, routines' parameters, typed tables, PARTITION BY and ALTER COLUMN TYPE have a position.
         DefinitionErrorPositions,
         /// ATTACH and DETACH PARTITION refuse a plain table as a wrong kind of relation.
         PartitionActionsCheckKind,
@@ -327,6 +327,10 @@ behaviors! {
         LargeObjectDefaultPrivileges,
         /// CREATE FOREIGN TABLE takes LIKE.
         ForeignTableLike,
+        /// Errors about WITH TIES have a position.
+        WithTiesPositions,
+        /// The error about a unique index that a concurrent refresh has lost names the view.
+        LostRefreshKeyNamesView,
     }
 }
 

@@ -48,6 +48,9 @@ pub(super) fn copy_from(
     let scope = StatementScope::current(tx)?;
     let target = Target::find(&scope, name, columns, LockMode::RowExclusive)?;
     let is_fillable = match target.relation.kind {
+        'f' if options.freeze && tx.refuses(Leniency::IneffectiveCopyFreeze) => {
+            may_freeze(&scope, &target).map(drop)
+        }
         'f' => scope.catalog().check_foreign_changes(&target.relation, "insert into"),
         _ => target.refuse_kinds_to_fill(),
     };

@@ -174,7 +174,7 @@ fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Ro
         if only.is_some_and(|only| only != pid) {
             continue;
         }
-        let mut fields = vec![Datum::Null; ACTIVITY_COLUMNS.len()];
+        let (seen, mut fields) = (seen.shown(), vec![Datum::Null; ACTIVITY_COLUMNS.len()]);
         fields[0] = Datum::Oid(seen.database);
         fields[1] = Datum::Int4(pid);
         fields[2] = Datum::Oid(seen.user);
@@ -190,7 +190,7 @@ fn activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Ro
         });
         if may_see(env, seen.user)? {
             let backend = backends.iter().find(|backend| backend.pid() == pid);
-            fields[4] = Datum::text(seen.doing.as_str());
+            fields[4] = Datum::text(if seen.is_tracked { seen.doing.as_str() } else { "disabled" });
             fields[5] = Datum::text(seen.query.as_str());
             fields[29] = Session::of(env.tx).query_id(&seen.query).map_or(Datum::Null, Datum::Int8);
             if let Some((kind, event)) = seen.wait {
@@ -291,7 +291,7 @@ const ACTIVITY_COLUMNS: [(&str, Oid); 31] = [
 fn numbered(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(i32, Activity)>> {
     let mut all = Session::of(env.tx).instance.activities();
     let at = usize::try_from(args[0].as_int4()?).ok().and_then(|number| number.checked_sub(1));
-    Ok(at.filter(|at| *at < all.len()).map(|at| all.swap_remove(at)))
+    Ok(at.filter(|at| *at < all.len()).map(|at| all.swap_remove(at)).map(|(pid, seen)| (pid, seen.shown())))
 }
 
 fn backend_ids(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {

@@ -267,10 +267,11 @@ impl Cursor<'_> {
         }
         let locking = self.locking_clauses()?;
         let limit_pos = self.pos();
-        let limit = self.limit_clauses()?;
+        let (limit, ties_pos) = self.limit_clauses()?;
         let locking = if locking.is_empty() { self.locking_clauses()? } else { locking };
         query.locking.extend(locking);
-        self.add_limit(query, limit, limit_pos)
+        let ties_pos = ties_pos.filter(|_| redoubt_version::Behavior::WithTiesPositions.is_on());
+        self.add_limit(query, limit, limit_pos).map_err(|error| error.at(ties_pos))
     }
 
     fn add_limit(&mut self, query: &mut Query, limit: Limit, pos: usize) -> PgResult<()> {
@@ -334,8 +335,9 @@ impl Cursor<'_> {
         Ok(Some(self.expect_one(&["first", "last"])? == "first"))
     }
 
-    fn limit_clauses(&mut self) -> PgResult<Limit> {
-        let mut limit = Limit::default();
+    /// The clauses, and where WITH TIES stands.
+    fn limit_clauses(&mut self) -> PgResult<(Limit, Option<usize>)> {
+        let (mut limit, mut ties_pos) = (Limit::default(), None);
         loop {
             if limit.offset.is_none() && self.eat("offset") {
                 limit.offset = Some(self.expr()?);
@@ -345,9 +347,10 @@ impl Cursor<'_> {
             } else if limit.count.is_none() && self.at("limit") {
                 limit.count = Some(self.limit_count()?);
             } else if limit.count.is_none() && self.eat("fetch") {
-                (limit.count, limit.with_ties) = self.fetch_first()?;
+                (limit.count, ties_pos) = self.fetch_first()?;
+                limit.with_ties = ties_pos.is_some();
             } else {
-                return Ok(limit);
+                return Ok((limit, ties_pos));
             }
         }
     }
@@ -369,7 +372,7 @@ impl Cursor<'_> {
     }
 
     /// FIRST n ROWS ONLY | WITH TIES, behind FETCH.
-    fn fetch_first(&mut self) -> PgResult<(Option<Expr>, bool)> {
+    fn fetch_first(&mut self) -> PgResult<(Option<Expr>, Option<usize>)> {
         let pos = self.pos();
         self.expect_one(&["first", "next"])?;
         let count = match self.at_any(&["row", "rows"]) {
@@ -378,10 +381,11 @@ impl Cursor<'_> {
         };
         self.expect_one(&["row", "rows"])?;
         if self.eat("only") {
-            return Ok((Some(count), false));
+            return Ok((Some(count), None));
         }
+        let ties_pos = self.pos();
         self.expect_seq(&["with", "ties"])?;
-        Ok((Some(count), true))
+        Ok((Some(count), Some(ties_pos)))
     }
 
     fn locking_clauses(&mut self) -> PgResult<Vec<Locking>> {

@@ -475,7 +475,7 @@ parameters! {
     TraceNotify "trace_notify" Kind::Bool, "off", User, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
     TraceRecoveryMessages "trace_recovery_messages" Kind::Enum(&["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"]), "log", Sighup, [NotInSample Inert RemovedIn18], "Developer Options", NO_REPLICATION;
     TraceSort "trace_sort" Kind::Bool, "off", User, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
-    TrackActivities "track_activities" Kind::Only(&Kind::Bool, &["on"]), "on", Superuser, [], "Statistics / Cumulative Query and Index Statistics", "Shows statements in pg_stat_activity.";
+    TrackActivities "track_activities" Kind::Bool, "on", Superuser, [], "Statistics / Cumulative Query and Index Statistics", "Shows statements in pg_stat_activity.";
     TrackActivityQuerySize "track_activity_query_size" Kind::Int(100, 1_048_576, Unit::B), "1024", Postmaster, [Inert], "Statistics / Cumulative Query and Index Statistics", NO_STATISTICS;
     TrackCommitTimestamp "track_commit_timestamp" Kind::Only(&Kind::Bool, &["off"]), "off", Postmaster, [], "Replication / Sending Servers", "Keeps the time of each commit.";
     TrackCounts "track_counts" Kind::Only(&Kind::Bool, &["on"]), "on", Superuser, [], "Statistics / Cumulative Query and Index Statistics", "Counts changed rows for autovacuum.";

@@ -166,12 +166,18 @@ fn prepare(
     let relation = current(tx, table)?;
     let attnum = column_number(&relation, name)?;
     let scope = StatementScope::current(tx)?;
-    let new = column_of_type(&scope, &relation, attnum, type_name, collation, using)?;
+    let generated = relation.attributes[attnum as usize - 1].attgenerated != '\0';
+    if generated && using.is_some() {
+        let message = "cannot specify USING when altering type of generated column";
+        let error = PgError::new(code::INVALID_COLUMN_DEFINITION, message)
+            .detail(format!("Column \"{}\" is a generated column.", name.name));
+        return Err(crate::ddl::revised_position(error.at(Some(name.pos))));
+    }
+    let new = column_of_type(&scope, &relation, attnum, type_name, collation)?;
     let target = (new.type_oid, new.typmod);
     let shown = scope.catalog().format_type(target.0, Some(target.1), &scope.path)?;
     check_no_member_of_itself(&scope, &relation, new.type_oid)?;
     let shape = shape_of(&relation);
-    let generated = relation.attributes[attnum as usize - 1].attgenerated != '\0';
     if relation.kind == 'f' && using.is_some() {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", relation.name)));
     }
@@ -205,14 +211,8 @@ fn column_of_type(
     attnum: i16,
     type_name: &TypeName,
     collation: Option<&ObjectName>,
-    using: Option<&Expr>,
 ) -> PgResult<NewColumn> {
     let attribute = &relation.attributes[attnum as usize - 1];
-    if using.is_some() && attribute.attgenerated != '\0' {
-        let message = "cannot specify USING when altering type of generated column";
-        return Err(PgError::new(code::INVALID_COLUMN_DEFINITION, message)
-            .detail(format!("Column \"{}\" is a generated column.", attribute.attname)));
-    }
     let (type_oid, typmod) = with_analysis(scope, |context| resolve_type_name(type_name, context))?;
     scope.check_type_usage([type_oid])?;
     let collation = column_collation(scope, type_oid, collation)?;

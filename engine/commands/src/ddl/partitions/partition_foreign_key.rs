@@ -45,8 +45,9 @@ pub(crate) fn inherit_foreign_keys(
             ));
         }
     }
-    inherit_references(tx, partition, &parent)?;
-    parent.foreign_keys().try_for_each(|key| inherit_foreign_key(tx, partition, &parent, key, check))
+    // First, so that a key of its own that joins the parent's gets no part, whose name would stay unused.
+    parent.foreign_keys().try_for_each(|key| inherit_foreign_key(tx, partition, &parent, key, check))?;
+    inherit_references(tx, partition, &parent)
 }
 
 /// Gives all partitions of a table a foreign key that it has got.

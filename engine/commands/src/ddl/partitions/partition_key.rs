@@ -151,7 +151,9 @@ fn strategy_of(spec: &PartitionSpec) -> PgResult<PartitionStrategy> {
         "hash" => Ok(PartitionStrategy::Hash),
         other => {
             let message = format!("unrecognized partitioning strategy \"{other}\"");
-            Err(PgError::new(code::INVALID_PARAMETER_VALUE, message))
+            Err(crate::ddl::revised_position(
+                PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(spec.pos)),
+            ))
         }
     }
 }

@@ -33,11 +33,9 @@ fn add_parts(tx: Transaction<'_>, constraint: Oid, name: Option<&str>) -> PgResu
     if referenced.kind != 'p' {
         return Ok(());
     }
-    let mut partitions = crate::ddl::partitions::partition::partitions(&scope, &referenced)?.tables.to_vec();
-    // The parts are numbered, the default partition's last.
-    partitions
-        .sort_by_key(|table| referenced.partitioned.as_ref().is_some_and(|row| row.partdefid == table.oid));
-    for partition in partitions {
+    let partitions = crate::ddl::partitions::partition::partitions(&scope, &referenced)?;
+    // The parts are numbered in the order of the bounds.
+    for partition in partitions.table.in_order().iter().map(|at| &partitions.tables[*at]) {
         tx.lock_relation(&scope, partition.oid, LockMode::ShareRowExclusive)?;
         refer_to_partition(tx, &key, partition.oid, name.unwrap_or(&key.conname))?;
     }

@@ -25,6 +25,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{read_expression, store_view, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{Isolation, LockMode, LockWait, Txn, Write};
+use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// CREATE MATERIALIZED VIEW; gives the command tag.
@@ -184,9 +185,10 @@ fn replace_rows(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
     // The query may have dropped it.
     let view = current(tx, view.oid)?;
     if !has_key(tx, &view)? {
+        let name = Behavior::LostRefreshKeyNamesView.choose(format!(" \"{}\"", view.name), String::new());
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
-            "could not find suitable unique index on materialized view",
+            format!("could not find suitable unique index on materialized view{name}"),
         ));
     }
     let indexes = scope.catalog().indexes_of(&view)?;
