@@ -5,7 +5,7 @@
 use crate::planner::relset::RelSet;
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Sets that each begin one list of keys.
 #[derive(Clone, Debug, Default)]
@@ -55,54 +55,70 @@ fn chain_of(sets: &[Vec<usize>], list: &[usize], wanted: &[usize]) -> Chain {
 struct Matching {
     subset: Vec<Option<usize>>,
     superset: Vec<Option<usize>>,
-    /// The marks of the searches that failed. No later search could get further through those sets.
-    dead_ends: Vec<Option<usize>>,
+    /// The sets that have a superset.
+    taken: RelSet,
+    /// What the searches that failed have reached. No later search could get further through those sets.
+    dead_ends: RelSet,
+    /// From where the last search that reached a set came.
+    wanted_by: Vec<usize>,
 }
 
 impl Matching {
-    /// Of sets that ascend by size.
+    /// Of sets that ascend by size. There are thousands at most, so their numbers are kept in bitmaps, and no two are compared.
     fn of(sets: &[RelSet]) -> PgResult<Matching> {
-        let none = vec![None; sets.len()];
-        let mut matching = Matching { subset: none.clone(), superset: none.clone(), dead_ends: none };
-        let mut subsets: Vec<Vec<usize>> = Vec::with_capacity(sets.len());
+        let mut matching = Matching {
+            subset: vec![None; sets.len()],
+            superset: vec![None; sets.len()],
+            taken: RelSet::new(),
+            dead_ends: RelSet::new(),
+            wanted_by: vec![0; sets.len()],
+        };
+        let (mut earlier, mut last_copies) = (RelSet::new(), BTreeMap::new());
+        let mut with_key: BTreeMap<usize, RelSet> = BTreeMap::new();
+        let mut subsets = Vec::with_capacity(sets.len());
         for (at, set) in sets.iter().enumerate() {
             interrupts::check()?;
-            let within = Vec::from_iter((0..at).filter(|other| sets[*other].is_subset_of(set)));
+            let with_other_keys = with_key.iter().filter(|(key, _)| !set.contains(**key));
             // A set that is there again follows its last copy.
-            subsets.push(match within.last().copied() {
-                Some(copy) if sets[copy] == *set => vec![copy],
-                _ => within,
+            subsets.push(match last_copies.insert(set, at) {
+                Some(copy) => RelSet::single(copy),
+                None => with_other_keys.fold(earlier.clone(), |rest, (_, others)| rest.difference(others)),
             });
             matching.augment(at, &subsets);
+            earlier.insert(at);
+            set.iter().for_each(|key| with_key.entry(key).or_default().insert(at));
         }
         Ok(matching)
     }
 
     /// Finds `start` a subset, if need be by moving other sets to others of theirs. The search is breadth first.
-    fn augment(&mut self, start: usize, subsets: &[Vec<usize>]) {
-        let mut wanted_by = self.dead_ends.clone();
+    fn augment(&mut self, start: usize, subsets: &[RelSet]) {
+        let mut reached = self.dead_ends.clone();
         let mut queue = VecDeque::from([start]);
-        let mut free = None;
-        while free.is_none()
-            && let Some(set) = queue.pop_front()
-        {
-            for &subset in &subsets[set] {
-                if wanted_by[subset].is_none() {
-                    wanted_by[subset] = Some(set);
-                    match self.superset[subset] {
-                        Some(holder) => queue.push_back(holder),
-                        None => free = free.or(Some(subset)),
-                    }
-                }
+        while let Some(set) = queue.pop_front() {
+            let free = subsets[set].difference(&self.taken).iter().next();
+            if let Some(free) = free {
+                self.wanted_by[free] = set;
+                self.take(free);
+                return;
             }
+            for subset in subsets[set].difference(&reached).iter() {
+                self.wanted_by[subset] = set;
+                queue.extend(self.superset[subset]);
+            }
+            reached.add(&subsets[set]);
         }
-        if free.is_none() {
-            self.dead_ends = wanted_by;
-            return;
-        }
-        while let Some(subset) = free {
-            self.superset[subset] = wanted_by[subset];
-            free = wanted_by[subset].and_then(|set| self.subset[set].replace(subset));
+        self.dead_ends = reached;
+    }
+
+    /// Gives a free subset to the set that wants it, that set's former subset to the next, and so on.
+    fn take(&mut self, free: usize) {
+        self.taken.insert(free);
+        let mut next = Some(free);
+        while let Some(subset) = next {
+            let set = self.wanted_by[subset];
+            self.superset[subset] = Some(set);
+            next = self.subset[set].replace(subset);
         }
     }
 }
