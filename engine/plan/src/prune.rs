@@ -28,31 +28,56 @@ pub struct Pruning {
     pub operands: Vec<Value>,
     /// For each operand, whether it needs an outer row or a subquery.
     pub(crate) is_late: Vec<bool>,
+    /// For each operand, whether its error may be ignored. The scans raise it again if a row gets that far.
+    pub(crate) is_tried: Vec<bool>,
     pub(crate) root: Choice,
 }
 
 impl Pruning {
-    /// The places of the children that may have rows, given the operands' values; ascending.
+    /// The places of the children that may have rows; ascending.
     ///
     /// # Errors
-    /// Those of hash functions.
-    pub fn choose(&self, values: &[Datum], env: &dyn Env) -> PgResult<Vec<usize>> {
-        self.choose_by(values, &[], env)
+    /// Those of hash functions, and those of `compute` that cannot be ignored.
+    pub fn choose<'a>(
+        &'a self,
+        compute: impl FnMut(&'a Value) -> PgResult<Datum>,
+        env: &dyn Env,
+    ) -> PgResult<Vec<usize>> {
+        self.choose_without(Vec::new(), compute, env)
     }
 
     /// The same by the operands that are known before the first row. Each later choice is among these.
     ///
     /// # Errors
-    /// Those of hash functions and of `compute`.
+    /// As [`Pruning::choose`].
     pub fn choose_at_start<'a>(
         &'a self,
+        compute: impl FnMut(&'a Value) -> PgResult<Datum>,
+        env: &dyn Env,
+    ) -> PgResult<Vec<usize>> {
+        self.choose_without(self.is_late.clone(), compute, env)
+    }
+
+    fn choose_without<'a>(
+        &'a self,
+        mut is_unknown: Vec<bool>,
         mut compute: impl FnMut(&'a Value) -> PgResult<Datum>,
         env: &dyn Env,
     ) -> PgResult<Vec<usize>> {
-        let operands = self.operands.iter().zip(&self.is_late);
-        let values =
-            operands.map(|(operand, is_late)| if *is_late { Ok(Datum::Null) } else { compute(operand) });
-        self.choose_by(&values.collect::<PgResult<Vec<_>>>()?, &self.is_late, env)
+        let mut values = vec![Datum::Null; self.operands.len()];
+        for (at, operand) in self.operands.iter().enumerate() {
+            if is_unknown.get(at) == Some(&true) {
+                continue;
+            }
+            match unless_transient(compute(operand))? {
+                Err(_) if self.is_tried[at] => {
+                    is_unknown.resize(values.len(), false);
+                    is_unknown[at] = true;
+                }
+                value => values[at] = value?,
+            }
+        }
+        self.choose_by(&values, &is_unknown, env)
     }
 
     fn choose_by(&self, values: &[Datum], is_unknown: &[bool], env: &dyn Env) -> PgResult<Vec<usize>> {

@@ -24,12 +24,8 @@ pub(super) struct Members {
 impl<'a> Exec<'a> {
     /// The places of the children that have to be read for the values in the slots.
     pub(crate) fn unpruned(&mut self, pruning: &'a Pruning) -> PgResult<Vec<usize>> {
-        let values = pruning
-            .operands
-            .iter()
-            .map(|operand| self.value(operand).cloned())
-            .collect::<PgResult<Vec<_>>>()?;
-        pruning.choose(&values, self.ctx.env)
+        let env = self.ctx.env;
+        pruning.choose(|operand| self.value(operand).cloned(), env)
     }
 }
 

@@ -23,6 +23,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation::{for_order, is_pattern_family};
 use redoubt_functions::types::INT8;
 use redoubt_functions::{Datum, Oid};
+use redoubt_version::is_built_in;
 use std::collections::HashMap;
 use std::rc::Rc;
 
@@ -122,10 +123,11 @@ impl Builder<'_> {
         let root = finder.choice(relid, &children)?;
         let Finder { operands, has_unknown: true, .. } = finder else { return Ok(None) };
         let is_late = operands.iter().map(|operand| needs_rows(operand)).collect();
+        let is_tried = operands.iter().map(|operand| may_be_tried(operand)).collect();
         let mark = self.trail_mark();
         let operands = operands.into_iter().map(|operand| self.compile(operand)).collect::<PgResult<_>>()?;
         self.name_subplans(&mut [], mark);
-        Ok(Some(Box::new(Pruning { operands, is_late, root })))
+        Ok(Some(Box::new(Pruning { operands, is_late, is_tried, root })))
     }
 }
 
@@ -276,6 +278,12 @@ impl<'f, 'c> Finder<'f, 'c> {
             return Ok(None);
         };
         let (ctx, column) = (self.builder.ctx, &facts.key.columns[at]);
+        // The test of another column may keep all rows from an operand that fails.
+        let is_hashed_with_others =
+            facts.key.strategy == PartitionStrategy::Hash && facts.key.columns.len() > 1;
+        if (at > 0 || is_hashed_with_others) && !may_be_tried(&call.args[1 - side]) {
+            return Ok(None);
+        }
         let members = ctx.catalog.btree_members(oid)?;
         let Some(member) = members.first() else { return Ok(None) };
         let arg_types = [member.left_type, member.right_type];
@@ -321,6 +329,30 @@ const BOOL_BTREE_FAMILY: Oid = 424;
 
 fn needs_rows(operand: &Expr) -> bool {
     visit::any(operand, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_)))
+}
+
+/// Whether an operand fails only in built-in code that leaves nothing to roll back.
+fn may_be_tried(operand: &Expr) -> bool {
+    let is_harmless = |call: &Call| {
+        let is_pure = call.properties.is_immutable() && call.function.is_some();
+        call.is_safe_to_try() || is_pure && call.arg_types.iter().copied().all(is_built_in)
+    };
+    !visit::any(operand, &mut |node, depth| match node {
+        _ if !properties::can_fail(node) => false,
+        // A subquery that has failed cannot run again.
+        _ if depth > 0 => true,
+        Expr::SubLink(link) => {
+            !link.query.rtable.is_empty()
+                || link.query.limit_count.is_some()
+                || link.query.limit_offset.is_some()
+        }
+        Expr::Call(call) => !is_harmless(call),
+        Expr::CoerceViaIo { arg, ty, .. } => !is_built_in(arg.ty().type_oid) || !is_built_in(ty.type_oid),
+        Expr::Array { .. } | Expr::ArrayCoerce { .. } | Expr::FieldSelect { .. } | Expr::MinMax { .. } => {
+            !is_built_in(node.ty().type_oid)
+        }
+        _ => true,
+    })
 }
 
 fn is_constant(call: &Call, operand: &Expr) -> bool {
