@@ -152,7 +152,8 @@ impl Transaction<'_> {
             groups_subqueries: true,
             filters_probes: true,
             hashes_smaller_side: true,
-            rewrites: session.rewrites.without(Rewrite::RowListJoins),
+            // A key that has become a constant loses its sort, which DataFusion's windows and limits need.
+            rewrites: session.rewrites.without(Rewrite::RowListJoins).without(Rewrite::ValuesPullup),
             work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
             ..session
         }

@@ -258,14 +258,17 @@ impl LevelPlanner<'_, '_> {
             self.add(&mut result, path);
             return Ok(result);
         }
-        if let Some(order) = order {
+        let may_hash = !ordered_input && self.keys_hashable(&spec.keys)?;
+        // Constant keys need no sort, and DataFusion runs a sorted grouping only together with its sort.
+        let hashes_constants = may_hash && self.builder.ctx.settings.groups_subqueries;
+        if let Some(order) = order.filter(|order| !(order.is_empty() && hashes_constants)) {
             for input in self.in_order(&paths, order, 0.0)? {
                 let kept = input.order.clone();
                 let path = self.aggregate_path(&input, spec, AggStrategy::Sorted, &costs, kept)?;
                 self.add(&mut result, path);
             }
         }
-        if !ordered_input && self.keys_hashable(&spec.keys)? {
+        if may_hash {
             let path = self.aggregate_path(&cheapest, spec, AggStrategy::Hashed, &costs, Vec::new())?;
             self.add(&mut result, path);
         }
