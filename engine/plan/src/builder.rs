@@ -71,6 +71,8 @@ pub(crate) struct Builder<'a> {
     pub rechecks: bool,
     /// The subqueries that are a bare UNION ALL and give the same rows when they run again.
     pub repeatable_unions: RelSet,
+    /// The unions whose entries in `used` have been narrowed.
+    pub narrowed_unions: RelSet,
     /// Something changes data or locks rows.
     pub writes: bool,
     /// The subqueries around this place that are being planned once more, with join conditions in them.
@@ -194,6 +196,7 @@ impl<'a> Builder<'a> {
             trails: vec![Vec::new()],
             rechecks: false,
             repeatable_unions: RelSet::new(),
+            narrowed_unions: RelSet::new(),
             writes: false,
             replanning: Vec::new(),
             prunable_partitions: Cell::new(0),

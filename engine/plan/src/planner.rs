@@ -96,13 +96,13 @@ pub(crate) struct TopPlan {
 impl<'a> Builder<'a> {
     /// Plans a query level; the caller picks a path and makes it a plan.
     pub(crate) fn plan_level(&mut self, query: Query, fraction: f64) -> PgResult<PlannedLevel> {
-        self.plan_level_for(query, &path::demand::Demand { fraction, order: Vec::new() })
+        self.plan_level_for(query, &path::demand::Demand { fraction, ..Default::default() })
     }
 
     fn plan_level_for(&mut self, query: Query, demand: &path::demand::Demand) -> PgResult<PlannedLevel> {
         self.ctx.env.check_interrupts()?;
         let mut planner = LevelPlanner::new(self, query, demand.fraction);
-        planner.demanded_order = demand.order_in(&mut planner.query);
+        planner.demand = demand.accepted_by(&mut planner.query);
         if planner.query.set_operation.is_some() {
             planner.plan_set_operation()
         } else {

@@ -69,6 +69,8 @@ pub const QUERIES: &[&str] = &[
     "SELECT count(*) FROM (SELECT {a}, {a} FROM a {INTERSECT|EXCEPT} ALL SELECT {b}, {b} FROM b) s",
     "SELECT count(*) FROM (SELECT {a} FROM a UNION ALL SELECT {b} FROM b {UNION|EXCEPT} SELECT {c} FROM c) s",
     "SELECT min(id) FROM (SELECT id, k FROM a UNION ALL SELECT -id, k FROM b) s GROUP BY k",
+    "SELECT id FROM (SELECT id, k, j FROM a UNION ALL SELECT -id, j, k FROM a) a ORDER BY {a} {|DESC}, id LIMIT {2|5}",
+    "SELECT min(id), max(id) FROM (SELECT id, k, j FROM a UNION ALL SELECT -id, j, k FROM a) a WHERE {condition}",
     "SELECT min(id) FROM a FULL JOIN (SELECT k FROM b) b USING (k) GROUP BY k",
     "SELECT min(id) FROM a GROUP BY CASE WHEN id < 6 THEN k ELSE j END",
 ];

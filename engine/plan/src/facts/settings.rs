@@ -110,7 +110,7 @@ impl Rewrites {
 pub enum ConstraintExclusion {
     /// No table's.
     Off,
-    /// Those of tables in inheritance trees.
+    /// Those of tables in inheritance trees and in branches of UNION ALL.
     Partition,
     /// Every table's.
     On,

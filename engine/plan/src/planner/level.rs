@@ -108,7 +108,7 @@ pub(crate) struct BaseRel {
     pub unique_column: Option<i16>,
     /// Of a LATERAL subquery whose rows may be cached: the columns that they depend on.
     pub cache_keys: Vec<Expr>,
-    /// Of a subquery that join conditions may move into: what it was before it was planned.
+    /// Of a subquery that may be planned again, for a join or an extreme: what it was before it was planned.
     pub unplanned: Option<Box<crate::planner::path::driven_subquery::Unplanned>>,
     /// Of a subquery: the serial numbers of the ORs of which it tests its own part.
     pub pushed_ors: Vec<usize>,
@@ -207,8 +207,8 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub extremes: Vec<crate::planner::path::extremes::Extreme>,
     /// For each of them, a scan whose first row has its result.
     pub extreme_scans: Vec<Rc<Path>>,
-    /// The order that the query around would like.
-    pub demanded_order: Vec<SortGroup>,
+    /// What the query around would like.
+    pub demand: crate::planner::path::demand::Demand,
     /// Range-table entries of pulled-up subqueries, behind the query's own.
     pub join_rels: FxHashMap<RelSet, JoinRel>,
     /// The relations that can be computed in parts, if a setting asks for that.

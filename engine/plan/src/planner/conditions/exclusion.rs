@@ -5,7 +5,7 @@ use super::clause::{Clause, conjuncts, operator_of};
 use super::equivalence::strip_relabel;
 use super::implied::order_of_values;
 use crate::equal::same;
-use crate::facts::ConstraintExclusion;
+use crate::facts::{ConstraintExclusion, Rewrite};
 use crate::partition::SATISFIES_HASH;
 use crate::planner::inspect;
 use crate::planner::level::{BaseKind, LevelPlanner};
@@ -37,6 +37,17 @@ struct Known {
 }
 
 impl LevelPlanner<'_, '_> {
+    /// Whether the constraints of a table outside any inheritance tree are looked at. A branch of UNION ALL counts as a partition.
+    pub(crate) fn excludes_lone_tables(&self) -> bool {
+        match self.builder.ctx.settings.constraint_exclusion {
+            ConstraintExclusion::On => true,
+            ConstraintExclusion::Partition => {
+                self.demand.is_branch && self.from.len() == 1 && self.builder.allows(Rewrite::EmptyRelations)
+            }
+            ConstraintExclusion::Off => false,
+        }
+    }
+
     /// Whether no row of a table can satisfy these conditions, as far as the setting wants that looked at.
     pub(crate) fn is_excluded(&mut self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<bool> {
         let setting = self.builder.ctx.settings.constraint_exclusion;
@@ -48,7 +59,7 @@ impl LevelPlanner<'_, '_> {
         let looked_at = match setting {
             ConstraintExclusion::On => true,
             _ if is_partition => self.builder.ctx.settings.enable_partition_pruning,
-            ConstraintExclusion::Partition => parent.is_some(),
+            ConstraintExclusion::Partition => parent.is_some() || self.excludes_lone_tables(),
             ConstraintExclusion::Off => false,
         };
         let BaseKind::Table { relid, .. } = self.bases[&range].kind else { return Ok(false) };

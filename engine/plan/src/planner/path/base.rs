@@ -1,7 +1,6 @@
 //! Base relations: their sizes and the ways to scan them.
 
 use super::order::DISABLE_COST;
-use crate::facts::ConstraintExclusion;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::{self, Cost, clamp_rows};
 use crate::planner::inspect::may_have_effects;
@@ -109,17 +108,20 @@ impl LevelPlanner<'_, '_> {
             if is_plain_union_all(&query) && query.sort.is_empty() {
                 self.builder.repeatable_unions.insert(range);
             }
-            if base.lateral.is_empty() {
-                base.unplanned = self.keep_unplanned(&query).filter(|_| !is_barrier);
-            } else {
+            if base.lateral.is_empty() || is_plain_union_all(&query) {
+                base.unplanned = self.keep_for_joins(&query).filter(|_| !is_barrier);
+            }
+            if !base.lateral.is_empty() {
                 base.cache_keys = crate::planner::plan::sublink::outer_columns(&query);
             }
         }
         if !self.extremes.is_empty() && may_have_effects(&mut query) {
             self.extremes.clear();
         }
-        let demand =
-            if base.lateral.is_empty() { self.demand_on(range, &query)? } else { Default::default() };
+        if !self.extremes.is_empty() && !is_barrier && is_plain_union_all(&query) {
+            base.unplanned = self.keep_unplanned(&query);
+        }
+        let demand = if base.lateral.is_empty() { self.demand_on(base, &query)? } else { Default::default() };
         self.builder.plan_subquery(query, &self.builder.used_columns(range), &demand)
     }
 
@@ -246,10 +248,7 @@ impl LevelPlanner<'_, '_> {
         }
         let clauses = self.bases[&range].restrictions.clone();
         let by_itself = self.builder.ranges[range].parent.is_none();
-        if by_itself
-            && self.builder.ctx.settings.constraint_exclusion == ConstraintExclusion::On
-            && self.is_excluded(range, &clauses)?
-        {
+        if by_itself && self.excludes_lone_tables() && self.is_excluded(range, &clauses)? {
             let nothing = self.no_rows(range);
             self.bases.get_mut(&range).expect("registered").paths = vec![nothing];
             return Ok(());
@@ -409,6 +408,10 @@ impl LevelPlanner<'_, '_> {
         let used = self.builder.used_columns(range);
         let mut result = Vec::new();
         for key in order {
+            if let Some(wanted) = self.as_wanted_key(range, level, key) {
+                self.push_key(&mut result, wanted);
+                continue;
+            }
             let class = &level.classes[key.class];
             let column =
                 level.targets.iter().filter(|entry| !entry.junk).enumerate().find_map(|(column, entry)| {

@@ -1,12 +1,18 @@
 //! What a query that reads only some rows, or reads them in order, asks of a subquery or a branch of UNION ALL. The subquery then also keeps
 //! the paths that start quickly, or that have the order without a sort. It promises neither.
+//!
+//! A key may be an expression over the subquery's columns. A branch without an index for it is sorted, before joins and
+//! conditions above have dropped any rows. So a key that can fail passes only through levels that drop none.
 
-use crate::planner::conditions::equivalence::strip_relabel;
-use crate::planner::level::LevelPlanner;
-use crate::planner::path::PathKey;
-use crate::planner::prep::pushdown::{is_plain_union_all, target_of};
+use crate::facts::Rewrite;
+use crate::planner::conditions::equivalence::{Member, strip_relabel};
+use crate::planner::inspect;
+use crate::planner::level::{BaseRel, Level, LevelPlanner};
+use crate::planner::path::{PathKey, SortItem};
+use crate::planner::prep::pushdown::is_plain_union_all;
 use crate::planner::relset::RelSet;
-use redoubt_analyze::query::{Expr, Query, SortGroup};
+use redoubt_analyze::query::{Expr, Query, SortGroup, TargetEntry};
+use redoubt_analyze::{properties, visit};
 use redoubt_error::PgResult;
 
 /// How the rows of a query level will be read.
@@ -14,52 +20,123 @@ use redoubt_error::PgResult;
 pub(crate) struct Demand {
     /// 0 for all rows, below 1 a share, from 1 on a count.
     pub fraction: f64,
-    /// An order that would help; its targets count the visible columns.
-    pub order: Vec<SortGroup>,
+    /// What stands for the level in the query around it.
+    pub range: usize,
+    /// An order that would help, over the columns of `range`.
+    pub order: Vec<SortItem>,
+    /// The level is a branch of UNION ALL.
+    pub is_branch: bool,
 }
 
 impl Demand {
-    /// The order over the query's own target list; none if it would change which rows a LIMIT takes, or their effects.
-    pub(crate) fn order_in(&self, query: &mut Query) -> Vec<SortGroup> {
+    /// The same without an order that would change which rows the query's LIMIT takes, or their effects.
+    pub(crate) fn accepted_by(&self, query: &mut Query) -> Demand {
         let is_cut = query.limit_count.is_some() || query.limit_offset.is_some();
-        if self.order.is_empty() || is_cut || crate::planner::inspect::may_have_effects(query) {
-            return Vec::new();
+        if self.order.is_empty() || is_cut || inspect::may_have_effects(query) {
+            return Demand { order: Vec::new(), ..*self };
         }
-        let own =
-            |key: &SortGroup| Some(SortGroup { target: target_of(query, key.target as i16 + 1)?, ..*key });
-        self.order.iter().map_while(own).collect()
+        self.clone()
     }
 }
 
 impl LevelPlanner<'_, '_> {
-    /// What this level asks of the subquery that a range stands for.
-    pub(crate) fn demand_on(&self, range: usize, subquery: &Query) -> PgResult<Demand> {
+    /// What this level asks of the subquery that a relation stands for. Its conditions must have moved in.
+    pub(crate) fn demand_on(&self, base: &BaseRel, subquery: &Query) -> PgResult<Demand> {
         let (fraction, order) = match &self.extremes[..] {
             [only] => (1.0, std::slice::from_ref(&only.key)),
             _ => (self.fraction, &self.wanted_order[..]),
         };
-        let reads_all = self.query.has_aggs && order.is_empty();
-        if fraction == 0.0 && !is_plain_union_all(subquery) || reads_all {
+        let (reads_all, is_union) = (self.query.has_aggs && order.is_empty(), is_plain_union_all(subquery));
+        if fraction == 0.0 && !is_union || reads_all {
             return Ok(Demand::default());
         }
-        Ok(Demand { fraction, order: self.over_columns(order, range)? })
+        let takes_expressions = is_union && self.builder.allows(Rewrite::OrderedAppend);
+        let takes_all_rows = base.restrictions.is_empty() && self.keeps_scanned_rows();
+        let order = self.keys_over(order, base.range)?.into_iter().take_while(|key| {
+            is_column(&key.expr) || takes_expressions && (takes_all_rows || !can_fail(&key.expr))
+        });
+        Ok(Demand { fraction, range: base.range, order: order.collect(), is_branch: false })
     }
 
-    /// The first keys of an order, as far as they are columns of the range.
-    pub(crate) fn over_columns(&self, order: &[PathKey], range: usize) -> PgResult<Vec<SortGroup>> {
+    /// The first keys of an order, as far as the range's own query could compute them.
+    pub(crate) fn keys_over(&self, order: &[PathKey], range: usize) -> PgResult<Vec<SortItem>> {
         let own = RelSet::single(range);
         let known =
             order.iter().take_while(|key| self.classes[key.class].member_within(&own).is_some()).count();
-        let keys = self.sort_items(&order[..known], &own)?.into_iter().map_while(|item| {
-            let Expr::Var(var) = strip_relabel(&item.expr) else { return None };
-            Some(SortGroup {
-                target: usize::try_from(var.attno - 1).ok().filter(|_| var.rt == range)?,
-                descending: item.descending,
-                nulls_first: item.nulls_first,
-                sort_operator: item.operator,
-                eq_operator: 0,
-            })
-        });
-        Ok(keys.collect())
+        let keys = self.sort_items(&order[..known], &own)?;
+        Ok(keys.into_iter().take_while(|key| is_movable(&key.expr)).collect())
     }
+
+    /// The order that the query around would like, as far as this level's FROM can have it.
+    pub(crate) fn demanded_order(&mut self) -> PgResult<Vec<PathKey>> {
+        let mut order = Vec::new();
+        for SortItem { expr, descending, nulls_first, operator } in self.demand.order.clone() {
+            let Some(own) = computed_from(&expr, self.demand.range, &self.query.target_list) else { break };
+            if inspect::returns_set(&own) || can_fail(&expr) && !self.keeps_scanned_rows() {
+                break;
+            }
+            let key =
+                SortGroup { target: 0, descending, nulls_first, sort_operator: operator, eq_operator: 0 };
+            let Some(key) = self.path_key(&own.under(expr.ty().collation), &key)? else { break };
+            self.push_key(&mut order, key);
+        }
+        Ok(order)
+    }
+
+    /// The wanted key over an expression that is the same as `key` of the subquery at `range`.
+    pub(super) fn as_wanted_key(&self, range: usize, subquery: &Level, key: &PathKey) -> Option<PathKey> {
+        let inner = &subquery.classes[key.class];
+        let is_inner_key = |member: &Member| {
+            member.relids.singleton() == Some(range)
+                && !is_column(&member.expr)
+                && computed_from(&member.expr, range, &subquery.targets).is_some_and(|value| {
+                    is_movable(&value)
+                        && inner
+                            .member_for(&value)
+                            .is_some_and(|own| !own.constant && own.type_oid == member.type_oid)
+                })
+        };
+        let wanted = self.wanted_order.iter().find(|wanted| {
+            let class = &self.classes[wanted.class];
+            (wanted.family, class.collation) == (key.family, inner.collation)
+                && class.members.iter().any(is_inner_key)
+        });
+        wanted.map(|wanted| PathKey { class: wanted.class, ..*key })
+    }
+
+    /// Whether no join and no empty set drops a row that a scan delivers.
+    fn keeps_scanned_rows(&self) -> bool {
+        self.from.len() == 1 && !self.query.has_target_srfs
+    }
+}
+
+/// A key over `range` as one over what its query computes; nothing if it reads the whole row, or a column of another type.
+fn computed_from(key: &Expr, range: usize, targets: &[TargetEntry]) -> Option<Expr> {
+    let (mut own, mut fits) = (key.clone(), true);
+    inspect::replace_vars(&mut own, &mut |var| {
+        if var.rt != range {
+            return None;
+        }
+        let mut values = targets.iter().filter(|entry| !entry.junk).map(|entry| &entry.expr);
+        let value = usize::try_from(i32::from(var.attno) - 1).ok().and_then(|at| values.nth(at));
+        fits &= value.is_some_and(|value| is_column(key) || value.ty().type_oid == var.type_oid);
+        value.cloned()
+    });
+    fits.then_some(own)
+}
+
+fn is_column(key: &Expr) -> bool {
+    matches!(strip_relabel(key), Expr::Var(_))
+}
+
+fn can_fail(key: &Expr) -> bool {
+    visit::any(strip_relabel(key), &mut |node, _| properties::can_fail(node))
+}
+
+/// Whether a key means the same at another query level.
+fn is_movable(key: &Expr) -> bool {
+    !visit::any(key, &mut |node, _| {
+        properties::calls_volatile(node)
+            || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
+    })
 }

@@ -3,6 +3,7 @@
 //!
 //! The subquery must not be volatile; `prep/join_pushdown.rs` says what the conditions need.
 
+use super::demand::Demand;
 use crate::facts::Rewrite;
 use crate::flatten::any_level;
 use crate::planner::conditions::clause::Clause;
@@ -35,7 +36,7 @@ const MIN_GAIN: f64 = 3.0;
 /// A subquery before pulling up has moved its range-table entries.
 #[derive(Debug)]
 pub(crate) struct Unplanned {
-    query: Query,
+    pub query: Query,
     places: Vec<(usize, usize)>,
 }
 
@@ -62,11 +63,15 @@ impl LevelPlanner<'_, '_> {
             })
     }
 
-    pub(crate) fn keep_unplanned(&self, query: &Query) -> Option<Box<Unplanned>> {
-        let is_kept = self.builder.replanning.len() < MAX_NESTING
-            && self.builder.allows(Rewrite::ParameterizedSubqueries)
+    pub(crate) fn keep_for_joins(&self, query: &Query) -> Option<Box<Unplanned>> {
+        let may_be_driven = self.builder.allows(Rewrite::ParameterizedSubqueries)
             && !query.has_aggs
             && self.builder.ctx.settings.enable_nestloop;
+        if may_be_driven { self.keep_unplanned(query) } else { None }
+    }
+
+    pub(crate) fn keep_unplanned(&self, query: &Query) -> Option<Box<Unplanned>> {
+        let is_kept = self.builder.replanning.len() < MAX_NESTING;
         is_kept.then(|| Box::new(Unplanned { query: query.clone(), places: self.builder.places_of(query) }))
     }
 
@@ -77,21 +82,18 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        let Some(unplanned) = self.bases.get_mut(&range).expect("registered").unplanned.take() else {
+        let kept = &mut self.bases.get_mut(&range).expect("registered").unplanned;
+        let Some(unplanned) = kept.take_if(|_| self.from.len() > 1) else {
             return Ok(());
         };
-        let whole = path::cheapest_total(paths).map_or(0.0, |path| path.total);
+        let lateral = self.bases[&range].lateral.clone();
+        let whole = path::cheapest_under(paths, &lateral).map_or(0.0, |path| path.total);
         if whole < MIN_COST {
             return Ok(());
         }
         let places = self.builder.places_of(&unplanned.query);
         let mut plans_left = MIN_PLANS + (whole / (COST_PER_PLAN * places.len().max(1) as f64)) as usize;
-        let mut singles = self.drivers(range);
-        singles.sort_by(|a, b| self.loops_under(a).total_cmp(&self.loops_under(b)));
-        singles.truncate(MAX_SINGLE_DRIVERS);
-        let mut drivers = super::drivers::with_pairs(&singles);
-        drivers.sort_by_key(|outer| !singles.contains(outer));
-        for outer in drivers {
+        for outer in self.subquery_drivers(range) {
             let is_served = |path: &Rc<Path>| {
                 path.outer.is_subset_of(&outer) && path.total < MIN_COST && path.rows < FEW_ROWS
             };
@@ -105,7 +107,7 @@ impl LevelPlanner<'_, '_> {
                 continue;
             };
             plans_left -= 1;
-            let mut planned = self.replan(range, &unplanned, query, &outer)?;
+            let mut planned = self.replan(range, &unplanned, query, &outer, &Demand::default())?;
             // A lesser condition must not cost the search by the keys.
             let keys = Vec::from_iter(joins.iter().filter(|join| join.equality.is_some()).cloned());
             if planned.is_none()
@@ -113,7 +115,7 @@ impl LevelPlanner<'_, '_> {
                 && let Some(query) =
                     with_joins(self.builder, &unplanned.query, range, conditions_on(range, &keys))?
             {
-                planned = self.replan(range, &unplanned, query, &outer)?;
+                planned = self.replan(range, &unplanned, query, &outer, &Demand::default())?;
             }
             if let Some(planned) = planned
                 && let Some(sub) = path::cheapest_total(&planned.paths)
@@ -121,24 +123,40 @@ impl LevelPlanner<'_, '_> {
             {
                 let scan = self.subquery_scan(range, &planned.level, sub, clauses, Vec::new())?;
                 self.add(paths, Path { outer, rows: sub.rows.min(scan.rows), ..scan });
+                // The rows now depend on the join's columns too.
+                self.bases.get_mut(&range).expect("registered").cache_keys.clear();
             }
         }
         Ok(())
     }
 
+    /// The most promising come first. A LATERAL subquery runs for each row of what it refers to anyway.
+    fn subquery_drivers(&self, range: usize) -> Vec<RelSet> {
+        let lateral = &self.bases[&range].lateral;
+        if !lateral.is_empty() {
+            return vec![lateral.clone()];
+        }
+        let mut singles = self.drivers(range);
+        singles.sort_by(|a, b| self.loops_under(a).total_cmp(&self.loops_under(b)));
+        singles.truncate(MAX_SINGLE_DRIVERS);
+        let mut drivers = super::drivers::with_pairs(&singles);
+        drivers.sort_by_key(|outer| !singles.contains(outer));
+        drivers
+    }
+
     /// Plans a copy of the subquery that has conditions on `outer` inside; nothing if that plan must not be used.
-    fn replan(
+    pub(super) fn replan(
         &mut self,
         range: usize,
         unplanned: &Unplanned,
         query: Query,
         outer: &RelSet,
+        demand: &Demand,
     ) -> PgResult<Option<PlannedLevel>> {
         let (places, loops) = (self.builder.places_of(&unplanned.query), self.loops_under(outer));
         self.builder.restore_places(&unplanned.places);
         self.builder.replanning.push(Replanning { outer: outer.clone(), loops, can_fail: false });
-        let planned =
-            self.builder.plan_subquery(query, &self.builder.used_columns(range), &Default::default())?;
+        let planned = self.builder.plan_subquery(query, &self.builder.used_columns(range), demand)?;
         let can_fail = self.builder.replanning.pop().expect("just pushed").can_fail;
         // Whichever plan is chosen must find its entries where it has put them.
         let is_alike = self.builder.places_of(&unplanned.query) == places;

@@ -10,6 +10,7 @@ use crate::facts::Rewrite;
 use crate::planner::estimate::cost::Cost;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use crate::planner::path::{AggregateSpec, Path, PathKey, PathKind, order_satisfies};
+use crate::planner::prep::pushdown::{Pushed, Source, push_down};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
@@ -91,8 +92,8 @@ impl LevelPlanner<'_, '_> {
                 columns.any(|column| matches_column(range, column, &extreme.value))
             }),
             BaseKind::Tree { .. } => self.builder.ranges[range].sample.is_none(),
-            // Its plan can be made only once.
-            BaseKind::Subquery(_) => extremes.len() == 1,
+            // Any other than UNION ALL has been planned for one order.
+            BaseKind::Subquery(_) => extremes.len() == 1 || base.unplanned.is_some(),
             _ => false,
         };
         let is_volatile = base.restrictions.iter().any(|clause| properties::is_volatile(&clause.expr));
@@ -113,18 +114,17 @@ impl LevelPlanner<'_, '_> {
 
     fn ordered_scan(&mut self, range: usize, Extreme { value, key }: &Extreme) -> PgResult<Option<Rc<Path>>> {
         let not_null = Expr::IsNull { arg: Box::new(value.clone()), negated: true, row: false };
-        let not_null = Rc::new(self.make_clause(not_null, true, false, None, RelSet::new())?);
-        // The conditions may be there to keep the value from failing.
-        let can_fail = redoubt_analyze::visit::any(value, &mut |node, _| properties::can_fail(node));
-        let place = if can_fail { self.bases[&range].restrictions.len() } else { 0 };
-        self.bases.get_mut(&range).expect("registered").restrictions.insert(place, not_null);
         let fraction = std::mem::replace(&mut self.fraction, 1.0);
         let mut best = None;
         for nulls_first in [key.nulls_first, !key.nulls_first] {
             self.wanted_order = Vec::from_iter(
                 (!self.class_is_constant(key.class)).then_some(PathKey { nulls_first, ..*key }),
             );
-            self.plan_base(range)?;
+            match self.reopen_union(range, &not_null)? {
+                Some(Pushed::Wholly) => self.plan_base(range)?,
+                Some(_) => self.plan_base_with(range, &not_null)?,
+                None => break,
+            }
             let ordered = self.bases[&range]
                 .paths
                 .iter()
@@ -135,7 +135,48 @@ impl LevelPlanner<'_, '_> {
             }
         }
         (self.fraction, self.wanted_order) = (fraction, Vec::new());
-        self.bases.get_mut(&range).expect("registered").restrictions.remove(place);
         Ok(best)
     }
+
+    /// Makes a relation's paths under one more condition.
+    fn plan_base_with(&mut self, range: usize, not_null: &Expr) -> PgResult<()> {
+        let clause = Rc::new(self.make_clause(not_null.clone(), true, false, None, RelSet::new())?);
+        // The conditions may be there to keep the value from failing.
+        let can_fail = redoubt_analyze::visit::any(not_null, &mut |node, _| properties::can_fail(node));
+        let place = if can_fail { self.bases[&range].restrictions.len() } else { 0 };
+        self.bases.get_mut(&range).expect("registered").restrictions.insert(place, clause);
+        self.plan_base(range)?;
+        self.bases.get_mut(&range).expect("registered").restrictions.remove(place);
+        Ok(())
+    }
+
+    /// If the relation is UNION ALL, plans it again for the wanted order. Says how much of it tests `not_null`; nothing if it
+    /// has no plan for this extreme.
+    fn reopen_union(&mut self, range: usize, not_null: &Expr) -> PgResult<Option<Pushed>> {
+        let Some(unplanned) = self.bases.get_mut(&range).expect("registered").unplanned.take() else {
+            return Ok(Some(Pushed::Nowhere));
+        };
+        let mut query = unplanned.query.clone();
+        // Like a join's condition, this one is not written for the rows that a branch drops.
+        let pushed = if has_nested_subqueries(&query) {
+            Pushed::Nowhere
+        } else {
+            push_down(self.builder, &mut query, range, not_null, Source::Join)?
+        };
+        let demand = self.demand_on(&self.bases[&range], &query)?;
+        let planned = self.replan(range, &unplanned, query, &RelSet::new(), &demand)?;
+        let base = self.bases.get_mut(&range).expect("registered");
+        base.unplanned = Some(unplanned);
+        let Some(planned) = planned else { return Ok(None) };
+        base.kind = BaseKind::Subquery(Rc::new(planned));
+        Ok(Some(pushed))
+    }
+}
+
+/// Whether a branch reads more than tables. Pulling that up may put an expression that can fail in the place of a column.
+fn has_nested_subqueries(union: &Query) -> bool {
+    let is_table = |entry: &RangeTblEntry| matches!(entry.kind, RteKind::Relation { .. } | RteKind::Join);
+    let mut entries = union.rtable.iter();
+    entries
+        .any(|entry| matches!(&entry.kind, RteKind::Subquery(branch) if !branch.rtable.iter().all(is_table)))
 }

@@ -7,6 +7,7 @@ use crate::planner::inspect;
 use crate::planner::level::{JoinTree, Level, LevelPlanner, PlannedLevel};
 use crate::planner::path::{Path, PathKind};
 use crate::planner::prep::prepare;
+use crate::planner::prep::pushdown::is_plain_union_all;
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
 use redoubt_analyze::query::*;
@@ -37,7 +38,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             searched: RelSet::new(),
             extremes: Vec::new(),
             extreme_scans: Vec::new(),
-            demanded_order: Vec::new(),
+            demand: Default::default(),
             join_rels: FxHashMap::default(),
             partitioned: FxHashMap::default(),
         }
@@ -171,7 +172,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
                 Some(Distinct::All(keys) | Distinct::On(keys)) if query.sort.len() < keys.len() => {
                     keys.clone()
                 }
-                None if query.sort.is_empty() => self.demanded_order.clone(),
+                None if query.sort.is_empty() => return self.demanded_order(),
                 _ => query.sort.clone(),
             }
         };
@@ -221,24 +222,33 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         Ok(tree)
     }
 
-    /// Forgets the columns of tables that only the dropped outputs of subqueries read, so that an index may cover the rest.
+    /// Forgets the columns of tables and of UNION ALL that only the dropped outputs of subqueries read, so that an index may cover the rest.
     fn narrow_used_columns(&mut self, tree: &mut JoinTree) {
-        let Builder { ranges, used, .. } = &mut *self.builder;
+        let Builder { ranges, used, local_index, narrowed_unions, .. } = &mut *self.builder;
         if self.query.command != CommandType::Select
             || !ranges.iter().any(|range| matches!(range.kind, RangeKind::Subquery))
         {
             return;
         }
-        let tables: RelSet = self
-            .locals
-            .iter()
-            .filter(|range| matches!(ranges[*range].kind, RangeKind::Relation { .. }))
-            .collect();
-        tables.iter().for_each(|table| used.entry(table).or_default().retain(|attno| *attno <= 0));
+        let mut narrowed = RelSet::new();
+        for range in self.locals.iter() {
+            let is_union = matches!(&self.query.rtable[local_index[range]].kind, RteKind::Subquery(query) if is_plain_union_all(query));
+            if !is_union && !matches!(ranges[range].kind, RangeKind::Relation { .. }) {
+                continue;
+            }
+            narrowed.insert(range);
+            // An earlier plan of this level may still be chosen, and then asks which columns of a union to deliver.
+            if !narrowed_unions.contains(range) {
+                used.entry(range).or_default().retain(|attno| *attno <= 0);
+            }
+            if is_union {
+                narrowed_unions.insert(range);
+            }
+        }
         let mut note = |node: &Expr, _| {
             if let Expr::Var(var) = node
                 && var.attno > 0
-                && tables.contains(var.rt)
+                && narrowed.contains(var.rt)
             {
                 used.entry(var.rt).or_default().insert(var.attno);
             }

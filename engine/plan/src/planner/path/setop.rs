@@ -67,10 +67,14 @@ impl LevelPlanner<'_, '_> {
 
     /// UNION ALL: its branches in turn, or merged in the order that is wanted.
     fn union_all_paths(&mut self, tree: &SetOperation, result: usize) -> PgResult<Vec<Rc<Path>>> {
-        let keys =
-            if self.query.sort.is_empty() { self.demanded_order.clone() } else { self.query.sort.clone() };
-        let order = self.order_of(&keys, &self.query.target_list.clone())?.unwrap_or_default();
-        let demand = Demand { fraction: self.fraction, order: self.over_columns(&order, result)? };
+        let order = if self.query.sort.is_empty() {
+            self.demanded_order()?
+        } else {
+            self.order_of(&self.query.sort.clone(), &self.query.target_list.clone())?.unwrap_or_default()
+        };
+        self.wanted_order.clone_from(&order);
+        let keys = self.keys_over(&order, result)?;
+        let demand = Demand { fraction: self.fraction, range: result, order: keys, is_branch: true };
         let (mut leaves, mut branches, mut paths) = (Vec::new(), Vec::new(), Vec::new());
         union_children(tree, true, &mut leaves);
         for leaf in leaves {
