@@ -53,7 +53,7 @@ impl LevelPlanner<'_, '_> {
         let takes_expressions = is_union && self.builder.allows(Rewrite::OrderedAppend);
         let takes_all_rows = base.restrictions.is_empty() && self.keeps_scanned_rows();
         let order = self.keys_over(order, base.range)?.into_iter().take_while(|key| {
-            is_column(&key.expr) || takes_expressions && (takes_all_rows || !can_fail(&key.expr))
+            is_column(&key.expr) || takes_expressions && (takes_all_rows || !has_failing_part(&key.expr))
         });
         Ok(Demand { fraction, range: base.range, order: order.collect(), is_branch: false })
     }
@@ -72,7 +72,7 @@ impl LevelPlanner<'_, '_> {
         let mut order = Vec::new();
         for SortItem { expr, descending, nulls_first, operator } in self.demand.order.clone() {
             let Some(own) = computed_from(&expr, self.demand.range, &self.query.target_list) else { break };
-            if inspect::returns_set(&own) || can_fail(&expr) && !self.keeps_scanned_rows() {
+            if inspect::returns_set(&own) || has_failing_part(&expr) && !self.keeps_scanned_rows() {
                 break;
             }
             let key =
@@ -129,7 +129,7 @@ fn is_column(key: &Expr) -> bool {
     matches!(strip_relabel(key), Expr::Var(_))
 }
 
-fn can_fail(key: &Expr) -> bool {
+fn has_failing_part(key: &Expr) -> bool {
     visit::any(strip_relabel(key), &mut |node, _| properties::can_fail(node))
 }
 
