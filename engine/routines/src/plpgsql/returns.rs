@@ -283,5 +283,6 @@ fn check_columns(
 }
 
 fn without_tuples(tag: &str, origin: &Origin) -> PgError {
-    origin.blame(PgError::new(code::SYNTAX_ERROR, format!("{tag} query does not return tuples")))
+    let error = PgError::new(code::SYNTAX_ERROR, format!("{tag} query does not return tuples"));
+    if origin.text.trim().is_empty() { error } else { origin.blame(error) }
 }
