@@ -186,3 +186,12 @@ fn only_its_own_sessions_snapshots_keep_the_old_rows_of_a_temporary_table() {
         "or one that it may import"
     );
 }
+
+#[test]
+fn a_grant_that_has_waited_keeps_the_mark_of_a_new_index() {
+    let server = start("late-index", &[]);
+    server.psql("CREATE TABLE t (n int)");
+    let lock = "DO $$ BEGIN PERFORM FROM pg_class WHERE relname = 't' FOR UPDATE; END $$";
+    assert_eq!(answer_behind(server.port, lock, "GRANT SELECT ON t TO PUBLIC", "CREATE INDEX ON t (n)"), "");
+    assert_eq!(server.psql("SELECT relhasindex, relacl IS NULL FROM pg_class WHERE relname = 't'"), "t|f");
+}

@@ -290,6 +290,25 @@ impl<'a> PageStore<'a> {
     }
 }
 
+/// The `new` row of `pg_class` with `relhasindex`, if that was set in the `replaced` version after it was read as `old`.
+/// GRANT takes no lock that would keep CREATE INDEX out meanwhile, and `pg_dump` trusts the column.
+fn with_late_index(
+    catalog: &SystemCatalog,
+    heap: &Heap,
+    replaced: Tid,
+    old: &[Datum],
+    new: &[Datum],
+) -> PgResult<Option<Vec<Datum>>> {
+    let Some(at) = catalog.desc.position("relhasindex") else { return Ok(None) };
+    let is_set = |row: &[Datum]| matches!(row.get(at), Some(Datum::Bool(true)));
+    let (mut version, mut latest) = (FetchBuf::default(), Vec::new());
+    if is_set(old) || is_set(new) || !heap.fetch_any(replaced, &mut version)? {
+        return Ok(None);
+    }
+    deform(version.tuple(), &catalog.desc, at + 1, &mut latest)?;
+    Ok(is_set(&latest).then(|| [&new[..at], &latest[at..=at], &new[at + 1..]].concat()))
+}
+
 fn stored(value: &Datum) -> PgResult<Vec<u8>> {
     let mut bytes = Vec::new();
     redoubt_access::value::encode(value, &mut bytes).map(|()| bytes)
@@ -372,7 +391,11 @@ impl WriteStore for PageStore<'_> {
             page_index::insert(self, catalog, &heap, new, updated.tid)?;
         }
         self.changed(catalog, &[old, new])?;
-        Ok(row_id(updated.tid))
+        let id = row_id(updated.tid);
+        match with_late_index(catalog, &heap, tid, old, new)? {
+            Some(indexed) => self.update(catalog, id, new, &indexed),
+            None => Ok(id),
+        }
     }
 
     fn overwrite(
