@@ -13,3 +13,11 @@ CREATE TABLE low PARTITION OF ranges FOR VALUES FROM (1) TO (3);
 CREATE TABLE whole (x int, y text) PARTITION BY LIST ((whole));
 CREATE TABLE whole_one PARTITION OF whole FOR VALUES IN ('(1,a)');
 SELECT pg_get_partition_constraintdef(name) FROM unnest('{rest,whole_one}'::regclass[]) name;
+-- A merged column has the type of both sides, also when its view is made again from its definition.
+CREATE TABLE days AS SELECT date '2020-02-03' AS at;
+CREATE TABLE moments (at timestamp);
+CREATE VIEW spelled AS SELECT at::text, (SELECT at::varchar) AS within FROM days LEFT JOIN moments USING (at);
+CREATE VIEW by_day AS SELECT at::date, count(*) FROM days LEFT JOIN moments USING (at) GROUP BY at;
+SELECT pg_get_viewdef('spelled') AS spelled, pg_get_viewdef('by_day', true) AS by_day \gset
+:spelled
+:by_day

@@ -189,7 +189,7 @@ impl Printer<'_> {
         parent: &Expr,
         show_implicit: bool,
     ) -> PgResult<()> {
-        if !explicit && !show_implicit {
+        if !explicit && !show_implicit && !self.is_merged_cast(arg, ty.type_oid) {
             return self.paren(arg, false, parent);
         }
         // A cast to a length is made behind one to the type, which goes without saying.

@@ -4,6 +4,7 @@
 use super::Printer;
 use super::names::JoinColumn;
 use crate::query::*;
+use redoubt_functions::Oid;
 use std::sync::Arc;
 
 /// Names of relations by range-table index.
@@ -92,7 +93,29 @@ pub(super) fn visible(item: &FromItem, query: &Query, entries: &Entries) -> Vec<
     columns
 }
 
+/// The merged columns in an item that have another type than the side that they come from.
+pub(super) fn merged_casts(item: &FromItem, query: &Query) -> Vec<(Expr, Oid)> {
+    let FromItem::Join { left, right, rt, using, .. } = item else { return Vec::new() };
+    let mut casts = merged_casts(left, query);
+    casts.extend(merged_casts(right, query));
+    if !using.is_empty() {
+        let merged = join_columns(item, query).into_iter().zip(&query.rtable[*rt].columns).take(using.len());
+        let merged = merged.map(|((_, value), ty)| (value, ty.type_oid));
+        casts.extend(merged.filter(|(value, to)| value.ty().type_oid != *to));
+    }
+    casts
+}
+
 impl Printer<'_> {
+    /// Whether a cast is that of a merged column which is printed as its side's. Nothing would imply it in the text.
+    pub(super) fn is_merged_cast(&self, arg: &Expr, to: Oid) -> bool {
+        let side = uncast(arg);
+        let is_merged = self.scopes.iter().rev().enumerate().any(|(levels, scope)| {
+            scope.merged_casts.iter().any(|(value, merged)| *merged == to && same_value(value, side, levels))
+        });
+        is_merged && self.join_column(side).is_none()
+    }
+
     /// The join's column that an expression goes by, if it does.
     pub(super) fn join_column(&self, expr: &Expr) -> Option<JoinColumn> {
         if !matches!(expr, Expr::Var(_) | Expr::Coalesce { .. }) {

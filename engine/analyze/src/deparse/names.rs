@@ -1,6 +1,6 @@
 //! Names: of relations in scope, and of objects, qualified where they must be.
 
-use super::joins::visible;
+use super::joins::{merged_casts, visible};
 use super::{DeparseContext, Printer};
 use crate::default_expr::TableShape;
 use crate::query::{Expr, Query, RteKind, SortGroup, TargetEntry, Var, WindowClause};
@@ -26,6 +26,8 @@ pub(super) struct Scope {
     pub targets: Vec<TargetEntry>,
     /// Values that go by a join's column.
     pub join_columns: Vec<JoinColumn>,
+    /// Values that USING casts, each with the type of its merged column.
+    pub merged_casts: Vec<(Expr, Oid)>,
     /// The queries behind those entries that have columns of type `record`.
     pub sources: Vec<(usize, Query)>,
     /// The same for the WITH queries.
@@ -55,6 +57,7 @@ impl Scope {
             group_by: Vec::new(),
             targets: Vec::new(),
             join_columns: Vec::new(),
+            merged_casts: Vec::new(),
             sources: Vec::new(),
             cte_sources: Vec::new(),
             merge_action: None,
@@ -118,6 +121,7 @@ impl Printer<'_> {
             group_by: query.group_by.clone(),
             targets: if needs_targets { query.target_list.clone() } else { Vec::new() },
             join_columns,
+            merged_casts: query.jointree.items.iter().flat_map(|item| merged_casts(item, query)).collect(),
         }
     }
 
