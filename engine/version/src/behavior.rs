@@ -331,6 +331,8 @@ behaviors! {
         WithTiesPositions,
         /// The error about a unique index that a concurrent refresh has lost names the view.
         LostRefreshKeyNamesView,
+        /// The error about a concurrently dropped object gives its kind, not its name.
+        DroppedReferencesByKind,
     }
 }
 

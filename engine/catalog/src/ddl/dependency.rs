@@ -64,7 +64,14 @@ impl Ddl<'_> {
             let first = self.store.fixed(crate::store::Moment::First);
             for store in first.as_deref().into_iter().chain([self.store]) {
                 if object_row(store, object)?.is_some() {
-                    let described = Ddl::new(store, self.path).describe(object)?;
+                    let by_kind = redoubt_version::Behavior::DroppedReferencesByKind.is_on();
+                    let described = match object.class {
+                        class::PROC if by_kind => "referenced function".to_owned(),
+                        other if by_kind && other != class::ROLE => {
+                            format!("referenced {}", super::Identity::kind_of(other)?)
+                        }
+                        _ => Ddl::new(store, self.path).describe(object)?,
+                    };
                     return Err(PgError::new(
                         code::UNDEFINED_OBJECT,
                         format!("{described} was concurrently dropped"),
