@@ -50,6 +50,10 @@ ROLLBACK;
 SELECT p.id, l.id FROM picks p LEFT JOIN letters l ON l.id = p.id AND l.id > 500 ORDER BY 1;
 SELECT p.id, l.id FROM picks p FULL JOIN (SELECT * FROM letters WHERE id IS NULL) l USING (id) ORDER BY 1;
 SELECT min(id), max(id) FROM letters WHERE id IS NULL;
+-- Many ORs are not tried in all their combinations, and the last still rules out a branch.
+SELECT string_agg(format('(id > %s OR n < %1$s)', i), ' AND ') AS ors FROM generate_series(1, 100) i \gset
+SELECT count(*) FROM letters WHERE :ors;
+SELECT reads('SELECT * FROM letters WHERE ' || :'ors' || ' AND id IN (600, 601)') ~ 'past';
 
 -- From here on, branches are merged wherever they can be.
 SET enable_sort = off;

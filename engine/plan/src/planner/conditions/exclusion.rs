@@ -15,8 +15,8 @@ use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgResult, unless_transient};
-use redoubt_functions::Datum;
 use redoubt_functions::collation::nests_loose_domain;
+use redoubt_functions::{Datum, interrupts};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::rc::Rc;
@@ -28,6 +28,10 @@ const EQUAL: u8 = 3;
 const MAX_ELEMENTS: usize = 100;
 /// ORs that are taken apart at once.
 const MAX_DEPTH: usize = 3;
+/// Of more ORs than this, each is taken apart alone: the combinations grow with the cube of their number.
+const MAX_COMBINED: usize = 4;
+/// Conditions that are compared with all others.
+const MAX_COMPARED: usize = 16;
 
 /// Something that is known of every row.
 struct Known {
@@ -66,12 +70,19 @@ impl LevelPlanner<'_, '_> {
         if !looked_at || clauses.is_empty() {
             return Ok(false);
         }
+        let constraints = self.builder.ctx.catalog.table_constraints(relid)?;
+        // Most unions do not divide their rows by constraints, and should not pay for long lists.
+        let is_thorough = parent.is_some() || setting == ConstraintExclusion::On;
+        let is_cheap = |expr: &Expr| is_thorough || !matches!(expr, Expr::Or(_) | Expr::ScalarArrayOp { .. });
         let mut wanted = Vec::with_capacity(clauses.len());
         for clause in clauses.iter().filter(|clause| !properties::is_volatile(&clause.expr)) {
-            conjuncts(self.spelled_out(&clause.expr)?, &mut wanted);
+            if is_cheap(&clause.expr) || constraints.iter().any(|own| limits_values(&own.expr, &clause.expr))
+            {
+                conjuncts(self.spelled_out(&clause.expr)?, &mut wanted);
+            }
         }
         let mut known = Vec::new();
-        for constraint in self.builder.ctx.catalog.table_constraints(relid)? {
+        for constraint in constraints {
             let mut parts = Vec::new();
             conjuncts(over_range(&constraint.expr, range), &mut parts);
             parts.retain(|part| self.holds_for_stored_rows(part));
@@ -84,8 +95,9 @@ impl LevelPlanner<'_, '_> {
             }
         }
         // Conditions may contradict each other as well.
-        known.extend(wanted.iter().map(|expr| Known { expr: expr.clone(), never_null: true }));
-        self.contradict(&known, &wanted, MAX_DEPTH)
+        let compared = wanted.iter().filter(|expr| is_cheap(expr)).take(MAX_COMPARED);
+        known.extend(compared.map(|expr| Known { expr: expr.clone(), never_null: true }));
+        self.contradict(&known, &wanted, 0, MAX_DEPTH)
     }
 
     /// Whether a constraint is true of the rows that once passed it. `expires > now()` need not be.
@@ -147,8 +159,10 @@ impl LevelPlanner<'_, '_> {
         Ok(inspect::constant_bool(&expr) == Some(Some(false)))
     }
 
-    fn contradict(&self, known: &[Known], wanted: &[Expr], depth: usize) -> PgResult<bool> {
+    /// Takes apart the ORs from place `first` on.
+    fn contradict(&self, known: &[Known], wanted: &[Expr], first: usize, depth: usize) -> PgResult<bool> {
         for fact in known {
+            interrupts::check()?;
             if self.refutes(&fact.expr, fact.never_null, wanted)? {
                 return Ok(true);
             }
@@ -156,15 +170,19 @@ impl LevelPlanner<'_, '_> {
         if depth == 0 {
             return Ok(false);
         }
+        let is_or = |expr: &Expr| matches!(expr, Expr::Or(_));
+        let combines = wanted.iter().filter(|expr| is_or(expr)).count() <= MAX_COMBINED;
         // An OR is impossible if each of its arms is.
-        for (at, condition) in wanted.iter().enumerate() {
+        for (at, condition) in wanted.iter().enumerate().skip(first) {
             let Expr::Or(arms) = condition else { continue };
+            let beside = wanted[..at].iter().chain(&wanted[at + 1..]);
+            let mut others: Vec<Expr> = beside.filter(|expr| combines || !is_or(expr)).cloned().collect();
+            let (shared, next) = (others.len(), if combines { at } else { 0 });
             let mut possible = false;
             for arm in arms {
-                let mut others: Vec<Expr> = wanted.to_vec();
-                others.swap_remove(at);
+                others.truncate(shared);
                 conjuncts(arm.clone(), &mut others);
-                if !self.contradict(known, &others, depth - 1)? {
+                if !self.contradict(known, &others, next, depth - 1)? {
                     possible = true;
                     break;
                 }
@@ -226,12 +244,14 @@ impl LevelPlanner<'_, '_> {
             let of_null = |var: &Var| var.rt == null.rt && var.attno == null.attno;
             return Ok(inspect::rejects_nulls(wanted, &of_null));
         }
+        if operator_of(known).is_none() {
+            return Ok(false);
+        }
         if self.are_negations(known, wanted)? {
             return Ok(true);
         }
-        let (Some(a), Some(b)) = (self.comparison(known)?, self.comparison(wanted)?) else {
-            return Ok(false);
-        };
+        let Some(b) = self.comparison(wanted)? else { return Ok(false) };
+        let Some(a) = self.comparison(known)? else { return Ok(false) };
         if a.family != b.family || !same(&a.column, &b.column) {
             return Ok(false);
         }
@@ -304,6 +324,15 @@ impl LevelPlanner<'_, '_> {
             (false, _) => Expr::And(parts),
         }))
     }
+}
+
+/// Whether a constraint says more than NOT NULL of a column that the condition reads.
+fn limits_values(constraint: &Expr, condition: &Expr) -> bool {
+    let is_read = |attno: i16| {
+        visit::any(condition, &mut |node, _| matches!(node, Expr::Var(var) if var.attno == attno))
+    };
+    !matches!(constraint, Expr::IsNull { negated: true, .. })
+        && visit::any(constraint, &mut |node, _| matches!(node, Expr::Var(var) if is_read(var.attno)))
 }
 
 /// Whether no x is both `x one a` and `x other b`, where `order` is how a compares with b. Strategies are
