@@ -50,6 +50,13 @@ ROLLBACK;
 SELECT p.id, l.id FROM picks p LEFT JOIN letters l ON l.id = p.id AND l.id > 500 ORDER BY 1;
 SELECT p.id, l.id FROM picks p FULL JOIN (SELECT * FROM letters WHERE id IS NULL) l USING (id) ORDER BY 1;
 SELECT min(id), max(id) FROM letters WHERE id IS NULL;
+BEGIN;
+CREATE EXTENSION postgres_fdw;
+CREATE SERVER itself FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '127.0.0.1', port :'PORT', dbname :'DBNAME');
+CREATE USER MAPPING FOR CURRENT_USER SERVER itself;
+CREATE FOREIGN TABLE unchecked (n int NOT NULL) SERVER itself OPTIONS (table_name 'past');
+SELECT count(*) FROM unchecked WHERE n IS NULL UNION ALL SELECT 0;
+ROLLBACK;
 -- Many ORs are not tried in all their combinations, and the last still rules out a branch.
 SELECT string_agg(format('(id > %s OR n < %1$s)', i), ' AND ') AS ors FROM generate_series(1, 100) i \gset
 SELECT count(*) FROM letters WHERE :ors;

@@ -10,6 +10,7 @@ use crate::partition::SATISFIES_HASH;
 use crate::planner::inspect;
 use crate::planner::level::{BaseKind, LevelPlanner};
 use crate::planner::path::index_paths::over_range;
+use crate::range::RangeKind;
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
@@ -46,7 +47,13 @@ impl LevelPlanner<'_, '_> {
         match self.builder.ctx.settings.constraint_exclusion {
             ConstraintExclusion::On => true,
             ConstraintExclusion::Partition => {
-                self.demand.is_branch && self.from.len() == 1 && self.builder.allows(Rewrite::EmptyRelations)
+                // Nothing enforces a foreign table's constraints.
+                let is_local = |range: usize| {
+                    !matches!(self.builder.ranges[range].kind, RangeKind::Relation { relkind: 'f', .. })
+                };
+                self.demand.is_branch
+                    && self.from.singleton().is_some_and(is_local)
+                    && self.builder.allows(Rewrite::EmptyRelations)
             }
             ConstraintExclusion::Off => false,
         }
