@@ -57,6 +57,15 @@ CREATE USER MAPPING FOR CURRENT_USER SERVER itself;
 CREATE FOREIGN TABLE unchecked (n int NOT NULL) SERVER itself OPTIONS (table_name 'past');
 SELECT count(*) FROM unchecked WHERE n IS NULL UNION ALL SELECT 0;
 ROLLBACK;
+-- A snapshot may see rows that a later constraint forbids.
+CREATE TABLE drafts AS SELECT NULL::int AS n;
+CREATE TABLE spam AS SELECT -1 AS n;
+BEGIN ISOLATION LEVEL REPEATABLE READ;
+CREATE EXTENSION dblink;
+SELECT dblink_exec(format('host=127.0.0.1 port=%s dbname=%s user=postgres', :PORT, current_database()),
+    'DELETE FROM mail.drafts; ALTER TABLE mail.drafts ALTER n SET NOT NULL; DELETE FROM mail.spam; ALTER TABLE mail.spam ADD CHECK (n > 0)');
+SELECT count(*) FROM drafts WHERE n IS NULL UNION ALL SELECT count(*) FROM spam WHERE n < 0;
+ROLLBACK;
 -- Many ORs are not tried in all their combinations, and the last still rules out a branch.
 SELECT string_agg(format('(id > %s OR n < %1$s)', i), ' AND ') AS ors FROM generate_series(1, 100) i \gset
 SELECT count(*) FROM letters WHERE :ors;

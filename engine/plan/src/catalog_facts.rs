@@ -74,6 +74,12 @@ pub trait FactsHost {
     /// Those of reading pages.
     fn index_serves_snapshot(&self, index: &Index) -> PgResult<bool>;
 
+    /// Whether a table's constraints and bounds held as of the statement's snapshot, which may see rows that a later one forbids.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    fn constraints_serve_snapshot(&self, table: &Relation) -> PgResult<bool>;
+
     /// The implementation of an internal function by C symbol, those of upper layers included.
     fn function(&self, source: &str) -> Option<ScalarFn>;
 
@@ -382,7 +388,12 @@ impl PlanCatalog for CatalogFacts<'_> {
     }
 
     fn table_constraints(&self, relid: Oid) -> PgResult<Vec<TableConstraint>> {
-        self.constraints_of(&*self.relation(relid)?)
+        let table = self.relation(relid)?;
+        if self.host.constraints_serve_snapshot(&table)? {
+            self.constraints_of(&table)
+        } else {
+            Ok(Vec::new())
+        }
     }
 
     fn proc(&self, oid: Oid) -> PgResult<Option<Arc<ProcFacts>>> {

@@ -2,7 +2,8 @@
 
 use crate::older_formats::{Migration, may_have_old_keys};
 use crate::scope::StatementScope;
-use redoubt_catalog::{Index, Relation};
+use redoubt_catalog::rows::{PgAttribute, PgClass, PgConstraint};
+use redoubt_catalog::{Index, Relation, index_oids};
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, ScalarFn, SrfFn};
 use redoubt_plan::{FactsCache, FactsHost, SampledTable};
@@ -43,6 +44,22 @@ impl FactsHost for StatementScope<'_> {
     fn index_size(&self, index: &Index) -> PgResult<(u32, u32)> {
         let tree = index.open(self.engine())?;
         Ok((tree.nblocks(), u32::from(tree.height()?)))
+    }
+
+    fn constraints_serve_snapshot(&self, table: &Relation) -> PgResult<bool> {
+        let then = self.snapshot.lsn();
+        if self.store().lsn() <= then || self.catalog().state().is_some_and(|now| now.version <= then) {
+            return Ok(true);
+        }
+        let class: Vec<PgClass> = self.probe_at_snapshot(index_oids::CLASS_OID, table.oid)?;
+        let columns: Vec<PgAttribute> = self.probe_at_snapshot(index_oids::ATTRIBUTE_ATTNUM, table.oid)?;
+        let constraints: Vec<PgConstraint> =
+            self.probe_at_snapshot(index_oids::CONSTRAINT_CONRELID, table.oid)?;
+        let was_not_null = |attnum: i16| columns.iter().any(|old| old.attnum == attnum && old.attnotnull);
+        let was_valid = |oid: Oid| constraints.iter().any(|old| old.oid == oid && old.convalidated);
+        Ok(class.iter().all(|old| old.relpartbound == table.class.relpartbound)
+            && table.attributes.iter().all(|row| !row.attnotnull || was_not_null(row.attnum))
+            && table.constraints.iter().all(|row| !row.convalidated || was_valid(row.oid)))
     }
 
     fn index_serves_snapshot(&self, index: &Index) -> PgResult<bool> {

@@ -261,14 +261,20 @@ impl<'a> StatementScope<'a> {
 
     /// Whether the snapshot that rows are read with is older than a partition's pending detach.
     pub(crate) fn sees_attached(&self, partition: Oid) -> PgResult<bool> {
+        let rows: Vec<redoubt_catalog::rows::PgInherits> =
+            self.probe_at_snapshot(redoubt_catalog::index_oids::INHERITS_RELID, partition)?;
+        Ok(rows.iter().any(|row| !row.inhdetachpending))
+    }
+
+    /// A catalog's rows about an object, by the snapshot that tables are read with.
+    pub(crate) fn probe_at_snapshot<R: redoubt_catalog::rows::CatalogRow>(
+        &self,
+        index: Oid,
+        object: Oid,
+    ) -> PgResult<Vec<R>> {
         let (tx, shared) = (self.tx, &self.tx.facts.shared);
         let store = PageStore::new(&shared.engine, &shared.catalog, tx.catalog, tx.txn(), &self.snapshot);
-        let key = [redoubt_functions::Datum::Oid(partition)];
-        let rows: Vec<redoubt_catalog::rows::PgInherits> = tx
-            .catalog
-            .view_of(&store, self.snapshot.lsn())
-            .probe(redoubt_catalog::index_oids::INHERITS_RELID, &key)?;
-        Ok(rows.iter().any(|row| !row.inhdetachpending))
+        tx.catalog.view_of(&store, self.snapshot.lsn()).probe(index, &[redoubt_functions::Datum::Oid(object)])
     }
 
     /// A scope with the search path of this moment, if a function has set `search_path` or the role since this one was made.

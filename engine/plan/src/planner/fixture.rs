@@ -68,6 +68,10 @@ impl FactsHost for NoStorage {
         Ok((0, 0))
     }
 
+    fn constraints_serve_snapshot(&self, _: &Relation) -> PgResult<bool> {
+        Ok(true)
+    }
+
     fn index_serves_snapshot(&self, _: &Index) -> PgResult<bool> {
         Ok(true)
     }
