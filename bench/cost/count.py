@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import geometric_mean
 
-from servers import PostgreSQL, Redoubt, Server, run
+from servers import Cluster, PostgreSQL, Redoubt, Server, run
 
 HERE = Path(__file__).resolve().parent
 CEILINGS = HERE / "ceilings.json"
-SETS = ("core", "application", "tpcc")
+SETS = ("core", "application", "tpcc", "cluster")
 WRITING = ("update", "update_key", "insert_child", "upsert", "tpcb")
 # Background work makes the counts vary.
 HEADROOM = 1.15
@@ -40,17 +40,18 @@ class Load:
         return Load(path.stem.partition("-")[2], options, int(notes.get("transactions", 400)))
 
 
-def count_load(server: Server, load: Load, reports: Path) -> int:
+def count_load(server: Server, load: Load, reports: Path) -> Counts:
     """Connecting and planning drop out of the difference between a long and a short run."""
     few = max(load.transactions // 8, 10)
     short, long = ([*load.options, f"--transactions={n}"] for n in (few, few + load.transactions))
     server.pgbench(*long)
-    base, profile = server.profile(short), server.profile(long)
-    profile.subtract(base)
-    if profile.total() <= 0:
-        raise SystemExit(f"{load.name}: the long run cost no more than the short one")
-    (reports / f"{load.name}.txt").write_text(profile.report(load.transactions))
-    return profile.total() // load.transactions
+    base, parts = server.profile(short), server.profile(long)
+    for part, profile in parts.items():
+        profile.subtract(base[part])
+        if profile.total() <= 0:
+            raise SystemExit(f"{load.name}{part}: the long run cost no more than the short one")
+        (reports / f"{load.name}{part}.txt").write_text(profile.report(load.transactions))
+    return {load.name + part: profile.total() // load.transactions for part, profile in parts.items()}
 
 
 def count_set(new_server: Callable[[Path], Server], directory: Path, loads: list[Load], reports: Path) -> Counts:
@@ -63,7 +64,7 @@ def count_set(new_server: Callable[[Path], Server], directory: Path, loads: list
                 server.pgbench("--initialize", "--scale=2")
             server.psql("-c", "VACUUM ANALYZE")
         with server.running(is_counted=True):
-            return {load.name: count_load(server, load, reports) for load in loads}
+            return {name: count for load in loads for name, count in count_load(server, load, reports).items()}
 
 
 def count_postgresql(programs: Path, directory: Path, loads: list[Load], reports: Path) -> Counts:
@@ -114,9 +115,12 @@ def main() -> None:
     for name, loads in sets.items():
         if chosen := [load for load in loads if only & {name, load.name}]:
             directory = HERE / "loads" / name
-            theirs = count_postgresql(programs, directory, chosen, arguments.reports / "postgresql")
-            ours = count_set(lambda home: Redoubt(home, programs, binary), directory, chosen, arguments.reports)
-            show(name, theirs, ours)
+            if name == "cluster":
+                ours = count_set(lambda home: Cluster(home, programs, binary), directory, chosen, arguments.reports)
+                print(name, *(f"  {load:27} {count:10,}" for load, count in ours.items()), sep="\n")
+            else:
+                ours = count_set(lambda home: Redoubt(home, programs, binary), directory, chosen, arguments.reports)
+                show(name, count_postgresql(programs, directory, chosen, arguments.reports / "postgresql"), ours)
             counts |= ours
     if len(counts) == 1:
         print(*(arguments.reports / f"{next(iter(counts))}.txt").read_text().splitlines()[:31], sep="\n")

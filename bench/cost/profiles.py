@@ -21,6 +21,11 @@ class Profile:
         """Leaves out memset, for which callgrind may count an instruction for each byte."""
         return sum(count for name, count in self.own.items() if "__memset" not in name)
 
+    def add(self, other: "Profile") -> None:
+        self.own.update(other.own)
+        self.calls.update(other.calls)
+        self.below.update(other.below)
+
     def subtract(self, other: "Profile") -> None:
         self.own.subtract(other.own)
         self.calls.subtract(other.calls)

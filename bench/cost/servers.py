@@ -8,6 +8,7 @@ import struct
 import subprocess
 import time
 from abc import ABC, abstractmethod
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -16,6 +17,8 @@ import profiles
 from profiles import Profile
 
 WAIT_SECONDS = 600
+# The parts of a server that are counted apart, by what they add to the name of a load.
+Parts = dict[str, Profile]
 
 
 def run(*command: str | Path, user: str | None = None) -> str:
@@ -73,14 +76,18 @@ class Server(ABC):
     def pgbench(self, *arguments: str) -> None:
         run(self.programs / "pgbench", *arguments, self.address)
 
+    def processes(self) -> dict[int, str]:
+        """Each one's part."""
+        return {self.pid: ""}
+
     def is_idle(self) -> bool:
-        def used_seconds() -> float:
-            fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
+        def used_seconds(pid: int) -> float:
+            fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
             return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
-        before = used_seconds()
+        before = {pid: used_seconds(pid) for pid in self.processes()}
         time.sleep(1)
-        return used_seconds() - before < 0.1
+        return all(used_seconds(pid) - seconds < 0.1 for pid, seconds in before.items())
 
     @contextmanager
     def running(self, is_counted: bool) -> Iterator[None]:
@@ -103,7 +110,7 @@ class Server(ABC):
             process.wait()
 
     @abstractmethod
-    def profile(self, arguments: list[str]) -> Profile:
+    def profile(self, arguments: list[str]) -> Parts:
         """What a run of pgbench costs."""
 
 
@@ -114,14 +121,33 @@ class Redoubt(Server):
         super().__init__(home, programs, [binary, "start", "-c", "redoubt.io_method=portable"])
         self.callgrind.append("--instr-atstart=no")
 
-    def profile(self, arguments: list[str]) -> Profile:
-        run("vgdb", f"--pid={self.pid}", "-c", "instrumentation", "on", "-c", "zero")
+    def profile(self, arguments: list[str]) -> Parts:
+        processes, parts = self.processes(), defaultdict[str, Profile](Profile)
+        for pid in processes:
+            run("vgdb", f"--pid={pid}", "-c", "instrumentation", "on", "-c", "zero")
         self.pgbench(*arguments)
-        run("vgdb", f"--pid={self.pid}", "dump")
-        [dump] = self.home.glob(f"out.{self.pid}.*")
-        profile = profiles.read(dump)
-        dump.unlink()
-        return profile
+        for pid in processes:
+            run("vgdb", f"--pid={pid}", "dump")
+        for pid, part in processes.items():
+            [dump] = self.home.glob(f"out.{pid}.*")
+            parts[part].add(profiles.read(dump))
+            dump.unlink()
+        return parts
+
+
+class Cluster(Redoubt):
+    """A writer that caches hardly anything, and six node processes, which count together."""
+
+    def __init__(self, home: Path, programs: Path, binary: Path) -> None:
+        super().__init__(home, programs, binary)
+        self.callgrind.append("--trace-children=yes")
+        self.command.append("--processes")
+        for setting in ("shared_buffers=2MB", "redoubt.file_cache_size=0", "redoubt.log_lazy_size=16MB", "redoubt.shards=1"):
+            self.command += ["-c", setting]
+
+    def processes(self) -> dict[int, str]:
+        pids = [pid for listed in Path(f"/proc/{self.pid}/task").glob("*/children") for pid in listed.read_text().split()]
+        return {int(pid): ".nodes" if "\0node\0" in Path(f"/proc/{pid}/cmdline").read_text() else ".writer" for pid in pids}
 
 
 class PostgreSQL(Server):
@@ -140,9 +166,9 @@ class PostgreSQL(Server):
         run(programs / "initdb", "-D", home / "data", "-U", "postgres", "-A", "trust", "--locale=C.UTF-8", user=user)
         super().__init__(home, programs, [programs / "postgres", "-c", "jit=off", "-c", "log_connections=on"], user)
 
-    def profile(self, arguments: list[str]) -> Profile:
+    def profile(self, arguments: list[str]) -> Parts:
         self.pgbench(*arguments)
         login = [line for line in (self.home / "log").read_text().splitlines() if "connection authorized" in line][-1]
         pid = login.partition("[")[2].partition("]")[0]
         wait_until("the backend's end", lambda: not Path("/proc", pid).exists())
-        return profiles.read(self.home / f"out.{pid}")
+        return {"": profiles.read(self.home / f"out.{pid}")}
