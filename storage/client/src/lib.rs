@@ -7,6 +7,7 @@
 
 mod confirmation;
 mod core;
+mod decompression;
 mod disk_full;
 mod error;
 mod following;
@@ -28,6 +29,7 @@ mod transport;
 mod volume;
 mod waiters;
 
+pub use decompression::decompress;
 pub use disk_full::FreeingSpace;
 pub use error::{MetadataError, OpenError, VolumeError};
 pub use following::{Follower, STRETCH_BYTES, Stretch};

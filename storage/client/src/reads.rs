@@ -164,8 +164,7 @@ type Check<'a, T> = &'a dyn Fn(&[u8]) -> Option<T>;
 
 /// Checked here, whatever the node said: a page that rotted on the way is caught as well.
 pub(crate) fn checked_page(id: PageId, image: &[u8]) -> Option<Page> {
-    let mut page = Page::from_slice(image).ok()?;
-    page.unseal(id).ok().map(|()| page)
+    redoubt_protocol::served_page(Some(id), image, crate::decompress)
 }
 
 /// A read that has begun: whom it has asked, and whom it may ask yet.

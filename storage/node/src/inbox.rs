@@ -54,6 +54,11 @@ pub trait Outbound {
         None
     }
 
+    /// Whether an origin understands [`redoubt_protocol::PageParts`]. Releases up to 0.4.0 do not.
+    fn reads_page_parts(&self, _to: Origin) -> bool {
+        true
+    }
+
     /// The shard is about to work: a network that runs on its thread hands in what has come.
     fn before_turn(&self, _context: &mut Context<'_>) {}
 
@@ -94,9 +99,11 @@ pub struct Counters {
     pub log_writes: u64,
     /// Pages served.
     pub pages_served: u64,
+    /// Those of them that went as they are stored.
+    pub pages_served_in_parts: u64,
     /// The answers that they went in.
     pub reads_served: u64,
-    /// Their bytes, after row filters.
+    /// Their bytes, after row filters and without compression.
     pub bytes_served: u64,
     /// Records applied to images to make pages that were asked for.
     pub records_applied: u64,
@@ -139,6 +146,7 @@ impl std::iter::Sum for Counters {
         shards.fold(Self::default(), |a, b| Self {
             log_writes: a.log_writes + b.log_writes,
             pages_served: a.pages_served + b.pages_served,
+            pages_served_in_parts: a.pages_served_in_parts + b.pages_served_in_parts,
             reads_served: a.reads_served + b.reads_served,
             bytes_served: a.bytes_served + b.bytes_served,
             writer_saved_bytes: a.writer_saved_bytes + b.writer_saved_bytes,

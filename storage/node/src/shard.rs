@@ -26,6 +26,7 @@ mod reclaim;
 mod repair;
 mod salvage;
 mod scrub;
+mod serving;
 mod shedding;
 mod starting_over;
 mod states;

@@ -37,6 +37,7 @@ mod refusal;
 mod replacement;
 mod roster;
 mod segment;
+mod served_page;
 mod stored_page;
 mod survey;
 #[cfg(test)]
@@ -78,6 +79,7 @@ pub use refusal::{DISK_FULL_NOTICE, DISK_LOW_NOTICE, Refusal, USE_RESERVE_FOR, U
 pub use replacement::{NewSegment, ReplacementCore, ReplacementState};
 pub use roster::{Floors, Roster};
 pub use segment::{CompactOutput, ImageProgress, Output, Positions, RecordsFor, RestorePoint, SegmentCore};
+pub use served_page::{Decompress, PageParts, served_page};
 pub use stored_page::{MAX_STORED_PAGES, PageImages, StoredBlob, StoredPage};
 pub use survey::{StoredLayout, SurveyCore, Surveyed, VolumeLayout};
 pub use wall_clock::{ClockWatch, Crossing, Located, Stamp, elapsed_us, locate_time};

@@ -106,7 +106,7 @@ pub struct PageReply {
     pub from: Address,
     /// The request answered.
     pub request: RequestId,
-    /// The page, checksum set.
+    /// For [`crate::served_page`].
     pub image: SharedBytes,
 }
 
@@ -138,6 +138,7 @@ pub struct RangeReply {
     /// The request answered.
     pub request: RequestId,
     /// For each page a `u16` and so many bytes: the sealed page, or, if they are fewer, what the filter left of it.
+    /// Without a filter, fewer are its [`crate::PageParts`].
     pub parts: SharedBytes,
 }
 

@@ -433,7 +433,7 @@ fn read_batch(r: &mut Reader<'_>, body: &SharedBytes) -> Result<Option<RecordBat
 fn read_page_reply(from: Address, r: &mut Reader<'_>, body: &SharedBytes) -> Result<Message, DecodeError> {
     let request: RequestId = r.request()?;
     let image = read_rest(r, body)?;
-    if image.len() != PAGE_BYTES {
+    if image.is_empty() || image.len() > PAGE_BYTES {
         return Err(DecodeError::OutOfRange { field: "page image length", value: image.len() as u64 });
     }
     Ok(Message::PageReply(PageReply { from, request, image }))

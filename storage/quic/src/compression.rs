@@ -1,6 +1,7 @@
 //! Frames with pages or missed records travel compressed (`storage/protocol/MESSAGES.md`). Most pages then fit a packet or two instead of six.
 
 use redoubt_node::pages::transfer::whole_form;
+use redoubt_page::PAGE_BYTES;
 use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PROTOCOL_VERSION, PageImages, StoredPage};
 
 use crate::error::LinkError;
@@ -14,7 +15,8 @@ const MAX_PLAIN_BYTES: usize = 4 << 20;
 
 /// Appends the frame of such a message, if it gets shorter by an eighth. Says whether it has.
 pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
-    if !matches!(message, Message::PageReply(_) | Message::RangeReply(_) | Message::Fill(_)) {
+    let is_whole_page = matches!(message, Message::PageReply(reply) if reply.image.len() == PAGE_BYTES);
+    if !is_whole_page && !matches!(message, Message::RangeReply(_) | Message::Fill(_)) {
         return false;
     }
     let plain = message.to_bytes();

@@ -88,14 +88,16 @@ impl Dialler {
 
     /// One of its connections has opened. Returns whether the node is up from now on.
     pub(crate) fn on_opened(&mut self, endpoint: &Endpoint) -> bool {
-        let are_open = self.links.iter().all(|link| endpoint.links.get(link).is_some_and(Link::is_open));
+        let are_open = self.links.iter().all(|link| endpoint.links.get(*link).is_some_and(Link::is_open));
         are_open && !std::mem::replace(&mut self.is_up, true)
     }
 
     /// Ends all of its connections. Returns whether the node was up.
     pub(crate) fn hang_up(&mut self, endpoint: &mut Endpoint, now: Instant) -> bool {
         for link in self.links.drain(..) {
-            endpoint.links.entry(link).and_modify(|link| link.close(LinkError::Closed));
+            if let Some(link) = endpoint.links.get_mut(link) {
+                link.close(LinkError::Closed);
+            }
         }
         if self.is_up {
             self.down_since = now;
@@ -139,7 +141,8 @@ mod tests {
             while !dialler
                 .links
                 .iter()
-                .any(|link| endpoint.links[link].connection.remote_address().port() == port)
+                .filter_map(|link| endpoint.links.get(*link))
+                .any(|link| link.connection.remote_address().port() == port)
             {
                 assert!(Instant::now() < deadline, "port {port} is not dialled");
                 dialler.look(&mut endpoint, &resolver, Instant::now());

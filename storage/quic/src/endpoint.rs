@@ -1,7 +1,7 @@
 //! The connections of one socket. It has no thread and makes no system call: its owner hands in datagrams and the
 //! time, and sends what comes out.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
@@ -13,6 +13,7 @@ use crate::admission::Admitted;
 use crate::config;
 use crate::error::{LinkError, QuicError};
 use crate::link::{Link, News, Stage};
+use crate::links::Links;
 use crate::socket::{Incoming, MAX_CALL_BYTES, Outgoing, Socket};
 use crate::tls::{Identity, MemberName};
 
@@ -27,10 +28,12 @@ pub(crate) struct Endpoint {
     accepting: ServerConfig,
     own: MemberName,
     admitted: Admitted,
+    /// Its version when the idle connections were last checked.
+    admitted_version: u64,
     incarnation: u64,
     /// By a number that is not used again.
-    pub(crate) links: BTreeMap<Origin, Link>,
-    origins: HashMap<ConnectionHandle, Origin>,
+    pub(crate) links: Links,
+    origins: BTreeMap<ConnectionHandle, Origin>,
     last_origin: u64,
 }
 
@@ -54,9 +57,10 @@ impl Endpoint {
             accepting,
             own: identity.name(),
             admitted: identity.admitted().clone(),
+            admitted_version: 0,
             incarnation: incarnation.unwrap_or_default(),
-            links: BTreeMap::new(),
-            origins: HashMap::new(),
+            links: Links::default(),
+            origins: BTreeMap::new(),
             last_origin: 0,
         })
     }
@@ -79,7 +83,7 @@ impl Endpoint {
         self.last_origin += 1;
         let origin = Origin::new(self.last_origin);
         self.origins.insert(link.handle, origin);
-        self.links.insert(origin, link);
+        self.links.insert(origin, Box::new(link));
         origin
     }
 
@@ -92,7 +96,13 @@ impl Endpoint {
                 self.take(event, now, answer)
             });
         }
-        for link in self.links.values_mut() {
+        let version = self.admitted.version();
+        if std::mem::replace(&mut self.admitted_version, version) != version
+            || self.links.idle_until().is_some_and(|until| until <= now)
+        {
+            self.links.activate_all();
+        }
+        for (_, link) in self.links.active_mut() {
             if link.deadline.take_if(|deadline| *deadline <= now).is_some() {
                 link.connection.handle_timeout(now);
                 link.advance(now);
@@ -104,7 +114,7 @@ impl Endpoint {
     fn take(&mut self, event: DatagramEvent, now: Instant, answer: &mut Vec<u8>) -> Option<Transmit> {
         match event {
             DatagramEvent::ConnectionEvent(handle, event) => {
-                let link = self.links.get_mut(self.origins.get(&handle)?)?;
+                let link = self.links.get_mut(*self.origins.get(&handle)?)?;
                 link.connection.handle_event(event);
                 link.advance(now);
                 None
@@ -133,8 +143,8 @@ impl Endpoint {
 
     /// The next thing that became of a connection, and where its other end is.
     pub(crate) fn next_news(&mut self) -> Option<(Origin, SocketAddr, News)> {
-        let (origin, link) = self.links.iter_mut().find(|(_, link)| !link.news.is_empty())?;
-        Some((*origin, link.connection.remote_address(), link.news.pop_front()?))
+        let (origin, link) = self.links.active_mut().find(|(_, link)| !link.news.is_empty())?;
+        Some((origin, link.connection.remote_address(), link.news.pop_front()?))
     }
 
     /// Makes the datagrams that are due. Returns when to come back, if that is before `latest`.
@@ -145,7 +155,7 @@ impl Endpoint {
         mut latest: Instant,
     ) -> Instant {
         let now = Instant::now();
-        self.links.retain(|_, link| {
+        self.links.retain_active(now, |link| {
             if link.is_touched {
                 link.write();
                 while let Some(event) = link.connection.poll_endpoint_events() {
@@ -169,13 +179,14 @@ impl Endpoint {
             latest = latest.min(if is_due { now } else { link.deadline.unwrap_or(latest) });
             is_due || !link.connection.is_drained()
         });
-        latest
+        self.links.idle_until().map_or(latest, |until| until.min(latest))
     }
 
     /// Ends every connection, and tells the other ends so.
     pub(crate) fn close(&mut self, socket: &Socket) {
         let mut outgoing = Outgoing::default();
-        self.links.values_mut().for_each(|link| link.close(LinkError::Closed));
+        self.links.activate_all();
+        self.links.active_mut().for_each(|(_, link)| link.close(LinkError::Closed));
         self.transmit(socket, &mut outgoing, Instant::now());
         socket.send(&mut outgoing);
     }

@@ -83,7 +83,9 @@ impl FrameReader {
     /// head promises.
     pub(crate) fn push(&mut self, mut bytes: &[u8], messages: &mut Vec<Message>) -> Result<(), LinkError> {
         loop {
-            let body_bytes = self.frame.first_chunk().map(body_length).transpose()?;
+            // A head that has come in one piece spares the frame a second allocation.
+            let begun = if self.frame.is_empty() { bytes } else { &self.frame };
+            let body_bytes = begun.first_chunk().map(body_length).transpose()?;
             let missing = FRAME_HEADER_BYTES + body_bytes.unwrap_or(0) - self.frame.len();
             if missing == 0 {
                 let frame = expand(std::mem::take(&mut self.frame))?;

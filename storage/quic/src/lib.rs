@@ -16,6 +16,7 @@ mod error;
 mod frames;
 mod inbound;
 mod link;
+mod links;
 mod packing;
 mod server;
 mod socket;

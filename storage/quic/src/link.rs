@@ -20,9 +20,12 @@ use redoubt_protocol::Message;
 use crate::admission::Admitted;
 use crate::error::LinkError;
 use crate::frames::{FrameReader, FrameWriter};
-use crate::tls::{MemberName, has_compression, names, peer_chain};
+use crate::tls::{MemberName, agreed_version, names, peer_chain};
 
 const MAGIC: [u8; 4] = *b"RdQL";
+/// The versions of a connection that brought compressed frames, and pages in parts.
+const COMPRESSION_VERSION: u8 = 4;
+const PAGE_PARTS_VERSION: u8 = 5;
 const GREETING_BYTES: usize = 32;
 /// How long a member may take to connect and say who it is.
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
@@ -85,6 +88,7 @@ pub(crate) struct Link {
     streams: [Stream; Lane::ALL.len()],
     /// A node of release 0.3.0 or before has no third stream.
     pub(crate) lane_for_ranges: Lane,
+    pub(crate) reads_page_parts: bool,
 }
 
 #[derive(Default)]
@@ -111,6 +115,7 @@ impl Link {
             admitted_version: 0,
             streams: Default::default(),
             lane_for_ranges: Lane::Reads,
+            reads_page_parts: false,
         }
     }
 
@@ -192,8 +197,9 @@ impl Link {
                 .set_priority(priority)
                 .map_err(|_| LinkError::Closed)?;
         }
-        let compresses = has_compression(&self.connection);
-        self.streams.iter_mut().for_each(|stream| stream.writer.compresses = compresses);
+        let version = agreed_version(&self.connection);
+        self.streams.iter_mut().for_each(|stream| stream.writer.compresses = version >= COMPRESSION_VERSION);
+        self.reads_page_parts = version >= PAGE_PARTS_VERSION;
         self.stage = Stage::Open;
         self.news.push_back(News::Opened(other));
         Ok(())
@@ -222,6 +228,12 @@ impl Link {
 
     pub(crate) fn is_open(&self) -> bool {
         matches!(self.stage, Stage::Open)
+    }
+
+    /// Whether only a datagram, a timer or a new message can give it work.
+    pub(crate) fn is_idle(&self) -> bool {
+        let is_waiting = |stream: &Stream| stream.may_have_bytes || stream.writer.is_blocked;
+        self.is_open() && !self.is_touched && self.news.is_empty() && !self.streams.iter().any(is_waiting)
     }
 
     /// Whether a stream may have bytes that were not read.

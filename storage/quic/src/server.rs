@@ -134,7 +134,7 @@ struct Member {
 impl Outbound for ShardServer {
     fn deliver(&self, to: Origin, messages: &mut Vec<Message>) {
         let network = &mut *self.0.borrow_mut();
-        let (Some(member), Some(link)) = (network.members.get_mut(&to), network.endpoint.links.get_mut(&to))
+        let (Some(member), Some(link)) = (network.members.get_mut(&to), network.endpoint.links.get_mut(to))
         else {
             // It has gone. Whoever it was asks again.
             return messages.clear();
@@ -154,6 +154,10 @@ impl Outbound for ShardServer {
             peers.push(Dialler::new(node));
         }
         peers.iter().find(|peer| peer.node == node)?.link_for(pg)
+    }
+
+    fn reads_page_parts(&self, to: Origin) -> bool {
+        self.0.borrow().endpoint.links.get(to).is_some_and(|link| link.reads_page_parts)
     }
 
     fn before_turn(&self, context: &mut Context<'_>) {
@@ -177,13 +181,11 @@ impl Outbound for ShardServer {
         network.watch.arm(context, deadline);
         // The turn may have made room for what was left on a stream.
         let Network { members, endpoint, .. } = network;
-        let is_left = |(origin, member): (&Origin, &Member)| {
-            endpoint
-                .links
-                .get(origin)
-                .is_some_and(|link| Lane::ALL.iter().any(|lane| member.may_read(link, *lane)))
+        let is_left = |(origin, link): (Origin, &Link)| {
+            let mut readable = Lane::ALL.into_iter().filter(|lane| link.is_readable(*lane));
+            readable.any(|lane| members.get(&origin).is_some_and(|member| member.may_read(link, lane)))
         };
-        if members.iter().any(is_left) {
+        if endpoint.links.active().any(is_left) {
             context.waker().wake_by_ref();
         }
     }
@@ -226,20 +228,24 @@ impl Network {
                 }
             }
         }
-        self.peers.iter_mut().for_each(|peer| peer.look(&mut self.endpoint, &self.resolver, now));
+        self.peers
+            .iter_mut()
+            .filter(|peer| !peer.is_up())
+            .for_each(|peer| peer.look(&mut self.endpoint, &self.resolver, now));
     }
 
     /// Gives the shard the messages that it has room for.
     fn hand_in(&mut self) {
-        for (origin, member) in &mut self.members {
-            let Some(link) = self.endpoint.links.get_mut(origin) else { continue };
+        let is_readable = |link: &Link| Lane::ALL.into_iter().any(|lane| link.is_readable(lane));
+        for (origin, link) in self.endpoint.links.active_mut().filter(|(_, link)| is_readable(link)) {
+            let Some(member) = self.members.get_mut(&origin) else { continue };
             for lane in Lane::ALL {
                 while member.may_read(link, lane) {
                     let is_allowed = |message: &Message| {
                         member.is_asked && lane == Lane::Changes || may_say(member.name, lane, message)
                     };
                     link.receive(lane, READ_BYTES, is_allowed, &mut self.messages);
-                    member.take(lane, &mut self.messages, &self.shard, *origin);
+                    member.take(lane, &mut self.messages, &self.shard, origin);
                 }
             }
         }

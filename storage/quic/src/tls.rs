@@ -30,7 +30,7 @@ use crate::admission::{Admitted, fingerprint};
 use crate::error::QuicError;
 
 /// The versions of a connection, newest first. Two members use the first that both have. 3 is release 0.3.0's.
-const ALPN: [&[u8]; 2] = [b"redoubt-storage/4", b"redoubt-storage/3"];
+const ALPN: [&[u8]; 3] = [b"redoubt-storage/5", b"redoubt-storage/4", b"redoubt-storage/3"];
 const AUTHORITY: &str = "ca";
 const SEPARATOR: &str = "\x0c";
 
@@ -284,12 +284,12 @@ pub(crate) fn peer_chain(connection: &quinn_proto::Connection) -> Vec<Certificat
     identity.and_then(|identity| identity.downcast().ok()).map_or_else(Vec::new, |chain| *chain)
 }
 
-/// Whether both ends of a connection have version 4, which brought compressed frames.
-pub(crate) fn has_compression(connection: &quinn_proto::Connection) -> bool {
+/// The newest version that both ends of a connection have.
+pub(crate) fn agreed_version(connection: &quinn_proto::Connection) -> u8 {
     let agreed = connection.crypto_session().handshake_data();
     let agreed =
         agreed.and_then(|agreed| agreed.downcast::<quinn_proto::crypto::rustls::HandshakeData>().ok());
-    agreed.is_some_and(|agreed| agreed.protocol.as_deref() == Some(ALPN[0]))
+    agreed.and_then(|agreed| agreed.protocol?.last()?.checked_sub(b'0')).unwrap_or(0)
 }
 
 /// Whether a chain that has been verified is that of this member.

@@ -218,7 +218,7 @@ impl Shared {
                     .iter()
                     .find(|(dialler, _)| dialler.node == node)
                     .and_then(|(dialler, _)| dialler.link_for(pg));
-                link.and_then(|link| endpoint.links.get(&link))
+                link.and_then(|link| endpoint.links.get(link))
                     .is_some_and(|link| !link.is_blocked(Lane::Changes))
             };
             let load = Load { wanted: &wanted, pace, max_bytes: LOAD_BYTES };
@@ -239,7 +239,7 @@ impl Connections {
             // It has joined the cluster since this transport started.
             return self.nodes.push((Dialler::new(node), vec![message]));
         };
-        let link = dialler.link_for(message.address().pg).and_then(|link| self.endpoint.links.get_mut(&link));
+        let link = dialler.link_for(message.address().pg).and_then(|link| self.endpoint.links.get_mut(link));
         match (link, &message) {
             (Some(link), Message::ReadPage(_)) => link.send(Lane::Reads, &message),
             (Some(link), Message::ReadRange(_)) => link.send(link.lane_for_ranges, &message),
@@ -253,13 +253,17 @@ impl Connections {
     }
 
     fn write(&mut self) {
-        self.endpoint.links.values_mut().filter(|link| link.is_touched).for_each(|link| link.write());
+        self.endpoint
+            .links
+            .active_mut()
+            .filter(|(_, link)| link.is_touched)
+            .for_each(|(_, link)| link.write());
     }
 
     /// How many batches fill the round trip to a majority of the nodes. Over loopback that time is only processors'.
     fn batches_per_round_trip(&self) -> usize {
         let connections =
-            self.endpoint.links.values().filter(|link| link.is_open()).map(|link| &link.connection);
+            self.endpoint.links.all().filter(|link| link.is_open()).map(|link| &link.connection);
         let remote = connections.filter(|connection| !connection.remote_address().ip().is_loopback());
         let paths = remote.map(|connection| connection.stats().path);
         let mut batches: Vec<usize> = paths.map(|path| batches_for(path.min_rtt, path.rtt)).collect();
@@ -268,7 +272,7 @@ impl Connections {
     }
 
     fn blocked_links(&self) -> usize {
-        self.endpoint.links.values().filter(|link| link.is_blocked(Lane::Changes)).count()
+        self.endpoint.links.active().filter(|(_, link)| link.is_blocked(Lane::Changes)).count()
     }
 
     /// Makes the datagrams that are due; returns when there will be more to do, if that is before `latest`.
@@ -354,7 +358,7 @@ impl Listener<'_> {
         let (now, blocked) = (Instant::now(), connections.blocked_links());
         connections.endpoint.advance(now, &mut self.incoming, &mut self.outgoing);
         connections.keep_connected(&self.shared.receiver, &self.resolver, now);
-        for link in connections.endpoint.links.values_mut() {
+        for (_, link) in connections.endpoint.links.active_mut() {
             Lane::ALL
                 .into_iter()
                 .for_each(|lane| link.receive(lane, usize::MAX, may_hear, &mut self.messages));

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use redoubt_node::pages::blob::decompress;
 use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, VolumeEpoch, apply_op, finish};
 use redoubt_protocol::{
     Address, History, Membership, MembershipCore, Message, NewRecord, NodeId, NodePool, OpeningCore,
@@ -230,9 +231,8 @@ impl Compute {
         match message {
             Message::PageReply(reply) => {
                 let Some(read) = self.reads.remove(&reply.request) else { return Some(Heard::Nothing) };
-                let mut found = Page::from_slice(&reply.image).expect("an image of a page's length");
-                let sealed = found.unseal(read.page);
-                assert!(sealed.is_ok(), "{:?} sent page {} damaged", reply.from, read.page);
+                let found = redoubt_protocol::served_page(Some(read.page), &reply.image, decompress)
+                    .unwrap_or_else(|| panic!("{:?} sent page {} damaged", reply.from, read.page));
                 let expected = truth.page_at(&self.history, read.page, read.at);
                 assert!(
                     found == expected,

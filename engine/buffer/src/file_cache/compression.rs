@@ -2,14 +2,13 @@
 
 use parking_lot::Mutex;
 use redoubt_page::PAGE_BYTES;
-use zstd::bulk::{Compressor, Decompressor};
+use zstd::bulk::Compressor;
 
 /// The fastest level that also shortens text and digits that do not repeat.
 const ZSTD_LEVEL: i32 = 1;
 
 /// Contexts that are not in use. One for each thread would take 200 kB for every session that waits for a page.
 static COMPRESSORS: Mutex<Vec<Compressor<'static>>> = Mutex::new(Vec::new());
-static DECOMPRESSORS: Mutex<Vec<Decompressor<'static>>> = Mutex::new(Vec::new());
 
 /// Its value is added to the length in a slot.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,13 +37,9 @@ impl Codec {
     }
 
     pub(super) fn decompress(self, compressed: &[u8], page: &mut [u8; PAGE_BYTES]) -> Option<usize> {
-        if self == Self::Lz4 {
-            return lz4_flex::block::decompress_into(compressed, page).ok();
+        match self {
+            Self::Lz4 => lz4_flex::block::decompress_into(compressed, page).ok(),
+            Self::Zstd => redoubt_client::decompress(compressed, page),
         }
-        let spare = DECOMPRESSORS.lock().pop();
-        let mut context = spare.unwrap_or_default();
-        let length = context.decompress_to_buffer(compressed, &mut page[..]).ok();
-        DECOMPRESSORS.lock().push(context);
-        length
     }
 }

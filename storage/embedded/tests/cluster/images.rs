@@ -93,6 +93,37 @@ fn noise(random: &mut Seeded, len: usize) -> Vec<u8> {
 }
 
 #[test]
+fn readers_put_image_delta_and_records_together() {
+    const MANY: u64 = 400;
+    let (mut random, mut model) = (Seeded::new(1), Model::default());
+    let options = EmbeddedOptions { segment_pages: 512, ..small_options() };
+    let (volume, cluster) =
+        EmbeddedCluster::create_on(ForgettingStorage::new(), options).expect("a new cluster");
+    let pages = Vec::from_iter((0..MANY).map(PageId::new));
+    for round in 0..5 {
+        for page in &pages {
+            // The deltas of even pages are worth compressing.
+            let text = match (round, page.get() % 2) {
+                (0, _) => noise(&mut random, 5000),
+                (_, 0) => vec![round; 300],
+                _ => noise(&mut random, 30),
+            };
+            let last = model.put(&volume, &[*page], &text);
+            volume.wait_durable_blocking(last).expect("durable");
+            volume.set_read_floor(last);
+        }
+    }
+    let (before, at) = (cluster.counters(), volume.vdl());
+    for (page, read) in pages.iter().zip(volume.read_pages(&pages, at)) {
+        assert!(read.expect("readable") == model.page_at(*page, at), "page {page}");
+    }
+    let after = cluster.counters();
+    assert!(before.deltas_written > 0 && after.records_applied > before.records_applied, "{after:?}");
+    assert!(after.pages_served_in_parts - before.pages_served_in_parts >= MANY, "{after:?}");
+    model.check_all(&volume, at);
+}
+
+#[test]
 fn small_changes_of_many_pages_stay_redo() {
     const MANY: u64 = 1500;
     let (storage, mut random, mut model) = (ForgettingStorage::new(), Seeded::new(1), Model::default());

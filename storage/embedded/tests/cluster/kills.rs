@@ -2,6 +2,7 @@
 
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_node::ShardOptions;
 use redoubt_page::{Lsn, PageId};
 
 use crate::model::{Model, small_options};
@@ -23,13 +24,14 @@ impl Seeded {
 }
 
 /// Mini-transactions over two or three groups between kills; after each kill everything is checked.
-fn run(seed: u64, max_steps: u64) {
+fn run(seed: u64, max_steps: u64, max_text_bytes: u64, fresh_bytes: usize) {
     let mut random = Seeded::new(seed);
     let storage = ForgettingStorage::new();
     let mut model = Model::default();
     // Every other seed has another number of shards at every start.
     let options = |start: u64| EmbeddedOptions {
         shards: 1 + (seed % 2 * (seed + start) % 3) as usize,
+        shard: ShardOptions { fresh_bytes, ..small_options().shard },
         ..small_options()
     };
     let (mut volume, mut cluster) =
@@ -37,7 +39,7 @@ fn run(seed: u64, max_steps: u64) {
     for kill in 0..4 {
         let mut acknowledged = volume.vdl();
         for step in 0..random.below(max_steps) {
-            let text = vec![b'a' + (step % 26) as u8; 1 + random.below(700) as usize];
+            let text = vec![b'a' + (step % 26) as u8; 1 + random.below(max_text_bytes) as usize];
             // Always one page in group 0 and one in group 1, so that a half would show.
             let mut pages = vec![PageId::new(random.below(16)), PageId::new(16 + random.below(16))];
             if random.below(4) == 0 {
@@ -74,7 +76,7 @@ fn run(seed: u64, max_steps: u64) {
 #[test]
 fn nothing_acknowledged_is_lost_and_no_half_is_kept() {
     for seed in 0..100 {
-        run(seed, 60);
+        run(seed, 60, 700, 1024);
     }
 }
 
@@ -82,6 +84,14 @@ fn nothing_acknowledged_is_lost_and_no_half_is_kept() {
 #[test]
 fn nor_when_the_log_goes_round() {
     for seed in 100..112 {
-        run(seed, 3000);
+        run(seed, 3000, 700, 1024);
+    }
+}
+
+/// Records that fill their pages are made into images from memory, ahead of their chunk.
+#[test]
+fn nor_during_a_load() {
+    for seed in 200..208 {
+        run(seed, 300, 7800, 512 << 10);
     }
 }

@@ -103,6 +103,11 @@ impl Blob {
     }
 }
 
+/// For [`redoubt_protocol::served_page`].
+pub fn decompress(frame: &[u8], contents: &mut [u8; PAGE_BYTES]) -> Option<usize> {
+    DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress_to_buffer(frame, &mut contents[..])).ok()
+}
+
 fn compress(contents: &[u8]) -> Option<Vec<u8>> {
     if contents.len() < MIN_COMPRESSED_BYTES {
         return None;

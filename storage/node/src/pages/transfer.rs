@@ -1,9 +1,10 @@
 //! Pages on their way from one store to another. Image and delta travel as they are stored, and are decompressed only
 //! for the receiver's check.
 
+use futures_util::future::join;
 use redoubt_io::{PageDevice, SHIPMENT_BYTES};
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
-use redoubt_protocol::{StoredBlob, StoredPage};
+use redoubt_protocol::{PageParts, StoredBlob, StoredPage};
 
 use super::blob::{Blob, BlobRef, Encoding};
 use super::entry::Entry;
@@ -41,6 +42,25 @@ impl<D: PageDevice> PageStore<D> {
         }
         stored.retain(|page| page.lsn > above);
         Ok(stored)
+    }
+
+    /// An entry's image and delta, and `later` records up to `lsn`, as encoded [`PageParts`]. The caller holds a `Reading` from
+    /// before it got the entry. Nothing if a blob is damaged, or the page would be no longer than its parts.
+    pub(crate) async fn read_parts(
+        &self,
+        page: PageId,
+        entry: Entry,
+        later: &[u8],
+        lsn: Lsn,
+    ) -> Option<Vec<u8>> {
+        let (image, delta) = join(self.read_part(page, entry.image), self.read_part(page, entry.delta)).await;
+        let (image, delta) = (image.ok()??, delta.ok()?);
+        let delta_if = |is_compressed: bool| match &delta {
+            Some(delta) if (delta.encoding == Encoding::Zstd) == is_compressed => &delta.bytes[..],
+            _ => &[],
+        };
+        let records = &[delta_if(false), later].concat();
+        PageParts { lsn, image: &image.bytes, compressed_records: delta_if(true), records }.encode()
     }
 }
 

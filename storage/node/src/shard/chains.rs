@@ -91,6 +91,19 @@ impl<S: Storage> Shard<S> {
         }
     }
 
+    /// Whether a read that takes so many records leads to an image, for which the page has to be made here.
+    pub(super) fn should_apply_for_read(&self, page: PageId, records: usize) -> bool {
+        records >= READ_CHAIN || self.chains.borrow().read_once.contains(&page) && !self.handle.is_written()
+    }
+
+    /// The reader of a page was sent so many records to apply.
+    pub(super) fn note_records_served(&self, page: PageId, records: usize) {
+        self.count(|counters| counters.records_applied += records as u64);
+        if records > 0 && !self.handle.is_written() {
+            self.chains.borrow_mut().read_once.insert(page);
+        }
+    }
+
     /// Makes images of the pages whose chains are long, as far as images may go.
     pub(super) async fn shorten_chains(&self) -> Result<(), ShardError> {
         let long = self.chains.borrow_mut().take_long();

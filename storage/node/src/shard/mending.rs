@@ -8,12 +8,13 @@ use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
-use redoubt_protocol::{Message, Origin, PageReply, ReadPage, RequestId, SegmentCore};
+use redoubt_protocol::{Message, Origin, PageReply, ReadPage, RequestId, SegmentCore, served_page};
 
 use super::Shard;
 use super::read_loop::Job;
 use crate::error::ShardError;
 use crate::log::lookup::Found;
+use crate::pages::blob::decompress;
 use crate::pages::error::StoreError;
 
 /// Pages that are asked for at a look, or wait to be stored.
@@ -76,10 +77,9 @@ impl<S: Storage> Shard<S> {
     }
 
     pub(super) fn take_page(&self, reply: &PageReply) {
-        let Ok(image) = Page::from_slice(&reply.image) else { return };
-        if let Some(wanted) = self.mending.borrow_mut().get_mut(&image.page_id())
-            && image.verify(image.page_id()).is_ok()
-        {
+        let Some(mut image) = served_page(None, &reply.image, decompress) else { return };
+        if let Some(wanted) = self.mending.borrow_mut().get_mut(&image.page_id()) {
+            image.seal(image.page_id());
             wanted.given.get_or_insert((image, Lsn::new(reply.request.get())));
             self.background_wanted.set();
         }

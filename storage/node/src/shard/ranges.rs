@@ -7,8 +7,8 @@ use redoubt_page::{PAGE_BYTES, Page, PageId};
 use redoubt_protocol::{Message, Origin, RangeReply, ReadPage, ReadRange, Refusal};
 
 use super::Shard;
-use super::materialise::MakeError;
 use super::read_loop::Job;
+use super::serving::sealed;
 use crate::error::ShardError;
 use crate::signal::step_back;
 
@@ -37,13 +37,16 @@ impl<S: Storage> Shard<S> {
     ) -> Result<(), ShardError> {
         let ReadRange { first, wanted, filter } = range;
         let work = &self.handle.work;
-        let make = async |page| (page, self.make_page(work, slot, first.to.pg, page, first.read_point).await);
-        let encode = async |(page, made): (PageId, Result<Page, MakeError>)| match (made, filter.clone()) {
-            (Ok(image), Some(filter)) => (page, Ok(work.run(move || filtered(page, image, &filter)).await)),
-            (made, _) => (page, made.map(|image| whole(page, image))),
+        let part_of = async |page| match filter.clone() {
+            Some(filter) => {
+                let image = self.make_page(work, slot, first.to.pg, page, first.read_point).await?;
+                Ok(work.run(move || filtered(page, image, &filter)).await)
+            }
+            None => self.page_to_serve(work, slot, to, ReadPage { page, ..first }).await,
         };
-        let pages = stream::iter(ReadRange::pages(first.page, wanted)).map(make).buffered(PAGES_AT_ONCE);
-        let mut pages = pages.map(encode).buffered(work.width());
+        let pages = stream::iter(ReadRange::pages(first.page, wanted));
+        let mut pages =
+            pages.map(async |page| (page, part_of(page).await)).buffered(PAGES_AT_ONCE.max(work.width()));
         let whole_pages = if filter.is_some() { 1 } else { wanted.count_ones() as usize };
         let (mut parts, mut count) = (Vec::with_capacity(whole_pages * (2 + PAGE_BYTES)), 0);
         while let Some((page, made)) = pages.next().await {
@@ -58,7 +61,7 @@ impl<S: Storage> Shard<S> {
                 step_back().await;
             }
         }
-        self.count_served(count, parts.len());
+        self.count_served(count, if filter.is_some() { parts.len() } else { whole_pages * (2 + PAGE_BYTES) });
         let reply = RangeReply { from: first.to, request: first.request, parts: parts.into() };
         self.outgoing.borrow_mut().push(to, Message::RangeReply(reply));
         Ok(())
@@ -76,10 +79,5 @@ impl<S: Storage> Shard<S> {
 /// The rows that pass, or the whole page if the filter declines it.
 fn filtered(page: PageId, image: Page, filter: &RowFilter) -> Vec<u8> {
     let mut rows = Vec::with_capacity(PAGE_BYTES);
-    if filter.run(&image, &mut rows) { rows } else { whole(page, image) }
-}
-
-fn whole(page: PageId, mut image: Page) -> Vec<u8> {
-    image.seal(page);
-    (image.into_box() as Box<[u8]>).into_vec()
+    if filter.run(&image, &mut rows) { rows } else { sealed(page, image) }
 }

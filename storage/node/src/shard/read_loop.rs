@@ -154,14 +154,11 @@ impl<S: Storage> Shard<S> {
 
     async fn serve_page(&self, slot: usize, to: Origin, read: ReadPage) -> Result<(), ShardError> {
         // Somebody waits for this one page, and a queue would cost more than making it.
-        let made = self.make_page(PageWork::INLINE, slot, read.to.pg, read.page, read.read_point).await;
-        match made {
-            Ok(mut image) => {
-                image.seal(read.page);
-                let image = SharedBytes::from((image.into_box() as Box<[u8]>).into_vec());
-                let reply = PageReply { from: read.to, request: read.request, image };
-                self.outgoing.borrow_mut().push(to, Message::PageReply(reply));
+        match self.page_to_serve(PageWork::INLINE, slot, to, read).await {
+            Ok(image) => {
                 self.count_served(1, PAGE_BYTES);
+                let reply = PageReply { from: read.to, request: read.request, image: image.into() };
+                self.outgoing.borrow_mut().push(to, Message::PageReply(reply));
             }
             Err(error) => self.refuse_unmade(slot, to, read, error)?,
         }

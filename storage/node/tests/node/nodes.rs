@@ -11,6 +11,7 @@ use std::task::Poll;
 use redoubt_io::forgetting::ForgettingStorage;
 use redoubt_node::log::position::LogId;
 use redoubt_node::log::ring::{Log, LogShape};
+use redoubt_node::pages::blob::decompress;
 use redoubt_node::{Counters, Outbound, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
 use redoubt_page::{
     Lsn, MembershipEpoch, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, VolumeEpoch,
@@ -306,8 +307,7 @@ impl Nodes {
         let Some(Message::PageReply(reply)) = reply else {
             panic!("node {node} does not serve page {page}: {:?} {:?}", self.heard, self.ended);
         };
-        let mut found = Page::from_slice(&reply.image).expect("a page");
-        found.unseal(page).expect("undamaged");
+        let found = redoubt_protocol::served_page(Some(page), &reply.image, decompress).expect("undamaged");
         let expected = &self.pages[&page];
         assert!(
             found == *expected,

@@ -1,0 +1,17 @@
+//! Decompressing pages on the threads that wait for them.
+
+use parking_lot::Mutex;
+use redoubt_page::PAGE_BYTES;
+use zstd::bulk::Decompressor;
+
+/// Contexts that are not in use. One for each thread would take 100 kB for every session that waits for a page.
+static SPARE: Mutex<Vec<Decompressor<'static>>> = Mutex::new(Vec::new());
+
+/// Returns the length of a zstd frame's contents. Nothing if it is damaged or longer than a page.
+pub fn decompress(frame: &[u8], contents: &mut [u8; PAGE_BYTES]) -> Option<usize> {
+    let spare = SPARE.lock().pop();
+    let mut context = spare.unwrap_or_default();
+    let length = context.decompress_to_buffer(frame, &mut contents[..]).ok();
+    SPARE.lock().push(context);
+    length
+}

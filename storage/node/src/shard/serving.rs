@@ -1,0 +1,71 @@
+//! A page for an answer. Most go as they are stored, with the log's few records above them, and their reader puts them
+//! together: the node neither decompresses them nor compresses them again for the network.
+
+use std::rc::Rc;
+
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, Page, PageId, PgId, RecordRef};
+use redoubt_protocol::{Origin, ReadPage};
+
+use super::Shard;
+use super::materialise::MakeError;
+use crate::page_work::PageWork;
+use crate::pages::blob::Encoding;
+
+impl<S: Storage> Shard<S> {
+    /// The bytes for [`redoubt_protocol::served_page`].
+    pub(super) async fn page_to_serve(
+        &self,
+        work: &PageWork,
+        slot: usize,
+        to: Origin,
+        read: ReadPage,
+    ) -> Result<Vec<u8>, MakeError> {
+        let (pg, page, upto) = (read.to.pg, read.page, read.read_point);
+        if self.outbound.reads_page_parts(to)
+            && let Some(parts) = self.page_parts(slot, pg, page, upto).await
+        {
+            self.count(|counters| counters.pages_served_in_parts += 1);
+            return Ok(parts);
+        }
+        Ok(sealed(page, self.make_page(work, slot, pg, page, upto).await?))
+    }
+
+    /// Nothing if the page is better made here, or anything is wrong: making it finds out what.
+    async fn page_parts(&self, slot: usize, pg: PgId, page: PageId, upto: Lsn) -> Option<Vec<u8>> {
+        if self.cache.borrow_mut().get(page).is_some() {
+            return None;
+        }
+        let (contained, store) = (self.contained(slot, pg), Rc::clone(&self.nodes[slot].store.borrow()));
+        let _reading = store.begin_reading();
+        let entry = store.entry(page).await.ok()??;
+        entry.image.filter(|image| image.encoding == Encoding::Zstd)?;
+        let mut lsn = entry.lsn().filter(|lsn| *lsn <= upto)?;
+        let found = self.find_records(pg, page, lsn, upto).await.ok()?;
+        if !found.is_empty() && self.should_apply_for_read(page, found.len()) {
+            return None;
+        }
+        let (mut later, mut is_linked) = (Vec::new(), true);
+        let gather = |record: &RecordRef<'_>| {
+            is_linked &= std::mem::replace(&mut lsn, record.header().lsn) == record.header().prev_page_lsn;
+            later.extend_from_slice(record.bytes());
+            Ok(())
+        };
+        let records = self.for_each_record(slot, pg, &found, gather).await.ok()?;
+        drop(found);
+        let parts = store.read_parts(page, entry, &later, lsn).await?;
+        // Rule 21.
+        let is_complete = !self.nodes[slot].needs_rebuild.get()
+            && !self.is_bare(pg)
+            && self.contained(slot, pg) == contained;
+        (is_linked && is_complete).then(|| {
+            self.note_records_served(page, records);
+            parts
+        })
+    }
+}
+
+pub(super) fn sealed(page: PageId, mut image: Page) -> Vec<u8> {
+    image.seal(page);
+    (image.into_box() as Box<[u8]>).into_vec()
+}

@@ -1,0 +1,72 @@
+//! A page in the answer to a read: sealed, or in the parts that the node stores.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, apply, records};
+
+/// Decompresses a zstd frame, and returns the length of its contents. Nothing if it is damaged or longer.
+pub type Decompress = fn(&[u8], &mut [u8; PAGE_BYTES]) -> Option<usize>;
+
+/// A page that its reader puts together.
+#[derive(Clone, Copy, Debug)]
+pub struct PageParts<'a> {
+    /// Its LSN with all records applied.
+    pub lsn: Lsn,
+    /// A sealed image, compressed.
+    pub image: &'a [u8],
+    /// The first records above it, compressed; perhaps empty.
+    pub compressed_records: &'a [u8],
+    /// The others.
+    pub records: &'a [u8],
+}
+
+impl<'a> PageParts<'a> {
+    /// Nothing unless it is shorter than a page, which tells it from a sealed one.
+    pub fn encode(&self) -> Option<Vec<u8>> {
+        let length = |part: &[u8]| u16::try_from(part.len()).ok().map(u16::to_le_bytes);
+        let (lsn, lengths) =
+            (self.lsn.get().to_le_bytes(), [length(self.image)?, length(self.compressed_records)?]);
+        let bytes =
+            [&lsn, lengths.as_flattened(), self.image, self.compressed_records, self.records].concat();
+        (bytes.len() < PAGE_BYTES).then_some(bytes)
+    }
+
+    fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let (lsn, rest) = bytes.split_first_chunk()?;
+        let (image_bytes, rest) = rest.split_first_chunk()?;
+        let (compressed_bytes, rest) = rest.split_first_chunk()?;
+        let (image, rest) = rest.split_at_checked(u16::from_le_bytes(*image_bytes).into())?;
+        let (compressed_records, records) =
+            rest.split_at_checked(u16::from_le_bytes(*compressed_bytes).into())?;
+        Some(Self { lsn: Lsn::new(u64::from_le_bytes(*lsn)), image, compressed_records, records })
+    }
+
+    fn assemble(&self, decompress: Decompress) -> Option<Page> {
+        let mut image = Box::new([0; PAGE_BYTES]);
+        decompress(self.image, &mut image).filter(|bytes| *bytes == PAGE_BYTES)?;
+        let mut page = unsealed(Page::from_box(image))?;
+        let mut apply_all = |bytes: &[u8]| {
+            records(bytes).try_for_each(|record| apply(&mut page, &record.ok()?).ok().map(drop))
+        };
+        if !self.compressed_records.is_empty() {
+            let mut plain = [0; PAGE_BYTES];
+            let length = decompress(self.compressed_records, &mut plain)?;
+            apply_all(plain.get(..length)?)?;
+        }
+        apply_all(self.records)?;
+        (page.lsn() == self.lsn).then_some(page)
+    }
+}
+
+/// The page of an answer, checked and unsealed. Nothing if it is damaged, or not the `expected` one.
+pub fn served_page(expected: Option<PageId>, bytes: &[u8], decompress: Decompress) -> Option<Page> {
+    let page = match bytes.len() {
+        PAGE_BYTES => unsealed(Page::from_slice(bytes).ok()?),
+        _ => PageParts::decode(bytes)?.assemble(decompress),
+    };
+    page.filter(|page| expected.is_none_or(|id| page.page_id() == id))
+}
+
+fn unsealed(mut page: Page) -> Option<Page> {
+    page.unseal(page.page_id()).ok().map(|()| page)
+}
