@@ -105,7 +105,7 @@ pub struct Counters {
     pub reads_served: u64,
     /// Their bytes, after row filters and without compression.
     pub bytes_served: u64,
-    /// Records applied to images to make pages that were asked for.
+    /// Records applied to images to make pages that were asked for, here or by their readers.
     pub records_applied: u64,
     /// Index entries read to find the records that peers and recoveries asked for.
     pub records_listed: u64,

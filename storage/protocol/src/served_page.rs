@@ -26,13 +26,19 @@ impl<'a> PageParts<'a> {
         let length = |part: &[u8]| u16::try_from(part.len()).ok().map(u16::to_le_bytes);
         let (lsn, lengths) =
             (self.lsn.get().to_le_bytes(), [length(self.image)?, length(self.compressed_records)?]);
-        let bytes =
-            [&lsn, lengths.as_flattened(), self.image, self.compressed_records, self.records].concat();
+        let mut bytes =
+            [&[0; 4][..], &lsn, lengths.as_flattened(), self.image, self.compressed_records, self.records]
+                .concat();
+        let (checksum, rest) = bytes.split_first_chunk_mut()?;
+        *checksum = crc32fast::hash(rest).to_le_bytes();
         (bytes.len() < PAGE_BYTES).then_some(bytes)
     }
 
     fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let (lsn, rest) = bytes.split_first_chunk()?;
+        let (_, rest) = bytes
+            .split_first_chunk()
+            .filter(|(checksum, rest)| **checksum == crc32fast::hash(rest).to_le_bytes())?;
+        let (lsn, rest) = rest.split_first_chunk()?;
         let (image_bytes, rest) = rest.split_first_chunk()?;
         let (compressed_bytes, rest) = rest.split_first_chunk()?;
         let (image, rest) = rest.split_at_checked(u16::from_le_bytes(*image_bytes).into())?;

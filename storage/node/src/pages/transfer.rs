@@ -115,12 +115,44 @@ fn received(stored: &StoredPage) -> [Option<Blob>; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::pages::blob::decompress;
     use redoubt_page::{
         Op, OpsBuf, PageKind, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish,
     };
+    use redoubt_protocol::served_page;
+
+    /// Of a page with a plain delta.
+    fn check_parts(stored: &StoredPage) {
+        let [image, records] =
+            [&stored.image, &stored.delta].map(|blob| &blob.as_ref().expect("stored").bytes[..]);
+        let parts = PageParts { lsn: stored.lsn, image, compressed_records: &[], records };
+        let read = |bytes: &[u8]| served_page(Some(stored.page), bytes, decompress);
+        let good = parts.encode().expect("short");
+        assert!(read(&good).is_some_and(|page| Some(page) == checked(stored)));
+        assert!(served_page(Some(PageId::MAX), &good, decompress).is_none());
+        for at in 0..good.len() {
+            let mut flipped = good.clone();
+            flipped[at] ^= 1;
+            assert!(read(&flipped).is_none() && read(&good[..at]).is_none(), "byte {at}");
+        }
+        let too_long = &zstd::bulk::compress(&[0; PAGE_BYTES + 1], 1).expect("compressed");
+        for bad in [
+            PageParts { records: &[], ..parts },
+            PageParts { records: image, ..parts },
+            PageParts { image: too_long, ..parts },
+            PageParts { compressed_records: too_long, ..parts },
+        ] {
+            assert!(read(&bad.encode().expect("short")).is_none(), "{bad:?}");
+        }
+        let filling = vec![0; PAGE_BYTES - good.len() + records.len()];
+        assert!(
+            PageParts { records: &filling, ..parts }.encode().is_none(),
+            "it would pass for a sealed page"
+        );
+    }
 
     #[test]
-    fn a_delta_counts_in_both_forms() {
+    fn a_delta_counts_in_all_forms() {
         let (id, before, lsn) = (PageId::new(4), Lsn::new(8), Lsn::new(9));
         let mut page = Page::absent(id);
         apply_op(&mut page, &Op::Initialise { kind: PageKind::new(7), special: &[] }).expect("a new page");
@@ -138,6 +170,7 @@ mod tests {
         };
         encode_record(&header, ops.as_bytes(), &mut record);
         let stored = StoredPage { lsn, delta: Some(sent(Blob::plain(record))), ..stored_form(page) };
+        check_parts(&stored);
         let update = PageUpdate::of_peer(&stored).expect("sound");
         let taken = assemble(id, Entry::at(update.lsn), update.image, update.delta).expect("it reads back");
         for page in [taken, whole_form(&stored).expect("sound")] {

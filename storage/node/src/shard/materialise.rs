@@ -98,6 +98,15 @@ impl<S: Storage> Shard<S> {
         segment.map_or(Lsn::ZERO, |segment| node.store.borrow().applied(segment))
     }
 
+    /// A page that is complete to less than the images cannot be brought on: what it lacks may be gone.
+    pub(super) fn cached_page(&self, page: PageId, contained: Lsn, upto: Lsn) -> Option<Rc<CachedPage>> {
+        self.cache
+            .borrow_mut()
+            .get(page)
+            .filter(|cached| (contained..=upto).contains(&cached.complete_to))
+            .cloned()
+    }
+
     async fn try_make_page(
         &self,
         work: &PageWork,
@@ -107,11 +116,7 @@ impl<S: Storage> Shard<S> {
         upto: Lsn,
         contained: Lsn,
     ) -> Result<(Page, usize), MakeError> {
-        let cached = self.cache.borrow_mut().get(page).cloned();
-        // A page that is complete to less than the images cannot be brought on: what it lacks may be gone.
-        let is_usable =
-            |cached: &Rc<CachedPage>| cached.complete_to <= upto && cached.complete_to >= contained;
-        if let Some(cached) = cached.filter(is_usable) {
+        if let Some(cached) = self.cached_page(page, contained, upto) {
             if cached.complete_to == upto {
                 return Ok((cached.page.clone(), 0));
             }

@@ -45,8 +45,7 @@ impl<S: Storage> Shard<S> {
             None => self.page_to_serve(work, slot, to, ReadPage { page, ..first }).await,
         };
         let pages = stream::iter(ReadRange::pages(first.page, wanted));
-        let mut pages =
-            pages.map(async |page| (page, part_of(page).await)).buffered(PAGES_AT_ONCE.max(work.width()));
+        let mut pages = pages.map(async |page| (page, part_of(page).await)).buffered(PAGES_AT_ONCE);
         let whole_pages = if filter.is_some() { 1 } else { wanted.count_ones() as usize };
         let (mut parts, mut count) = (Vec::with_capacity(whole_pages * (2 + PAGE_BYTES)), 0);
         while let Some((page, made)) = pages.next().await {

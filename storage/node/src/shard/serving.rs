@@ -1,10 +1,10 @@
 //! A page for an answer. Most go as they are stored, with the log's few records above them, and their reader puts them
-//! together: the node neither decompresses them nor compresses them again for the network.
+//! together: the node does not decompress them.
 
 use std::rc::Rc;
 
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, Page, PageId, PgId, RecordRef};
+use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, PgId, RecordRef};
 use redoubt_protocol::{Origin, ReadPage};
 
 use super::Shard;
@@ -33,10 +33,10 @@ impl<S: Storage> Shard<S> {
 
     /// Nothing if the page is better made here, or anything is wrong: making it finds out what.
     async fn page_parts(&self, slot: usize, pg: PgId, page: PageId, upto: Lsn) -> Option<Vec<u8>> {
-        if self.cache.borrow_mut().get(page).is_some() {
+        let (contained, store) = (self.contained(slot, pg), Rc::clone(&self.nodes[slot].store.borrow()));
+        if self.cached_page(page, contained, upto).is_some() {
             return None;
         }
-        let (contained, store) = (self.contained(slot, pg), Rc::clone(&self.nodes[slot].store.borrow()));
         let _reading = store.begin_reading();
         let entry = store.entry(page).await.ok()??;
         entry.image.filter(|image| image.encoding == Encoding::Zstd)?;
@@ -53,12 +53,16 @@ impl<S: Storage> Shard<S> {
         };
         let records = self.for_each_record(slot, pg, &found, gather).await.ok()?;
         drop(found);
+        let stored_bytes: usize = entry.blobs().map(|blob| usize::from(blob.len)).sum();
+        if !is_linked || stored_bytes + later.len() >= PAGE_BYTES {
+            return None;
+        }
         let parts = store.read_parts(page, entry, &later, lsn).await?;
         // Rule 21.
         let is_complete = !self.nodes[slot].needs_rebuild.get()
             && !self.is_bare(pg)
             && self.contained(slot, pg) == contained;
-        (is_linked && is_complete).then(|| {
+        is_complete.then(|| {
             self.note_records_served(page, records);
             parts
         })

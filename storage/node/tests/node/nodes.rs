@@ -19,8 +19,8 @@ use redoubt_page::{
 };
 use redoubt_protocol::{
     Address, Append, AskImages, AskStatus, BatchBuilder, CreateSegment, Epochs, Fill, FillSource, History,
-    Member, Membership, Message, NodeId, Origin, ReadPage, RecordBatch, RequestId, Seal, SegmentId, VolumeId,
-    WriteHistory, Zone,
+    Member, Membership, Message, NodeId, Origin, ReadPage, ReadRange, RecordBatch, RequestId, Seal,
+    SegmentId, VolumeId, WriteHistory, Zone,
 };
 
 use crate::poll::{now, step};
@@ -29,6 +29,7 @@ use crate::poll::{now, step};
 pub const NODES: u16 = 6;
 const PG: PgId = PgId::new(0);
 const WRITER: Origin = Origin::new(1);
+const OLD_READER: Origin = Origin::new(2);
 
 type Running = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 
@@ -38,6 +39,10 @@ pub struct IntoList(pub Rc<RefCell<Vec<Message>>>);
 impl Outbound for IntoList {
     fn deliver(&self, _to: Origin, messages: &mut Vec<Message>) {
         self.0.borrow_mut().append(messages);
+    }
+
+    fn reads_page_parts(&self, to: Origin) -> bool {
+        to != OLD_READER
     }
 }
 
@@ -381,4 +386,36 @@ fn a_new_group_does_not_replace_one_with_records() {
         membership: Arc::new(Membership::uniform(MembershipEpoch::new(1), vec![member]).expect("one member")),
     })));
     assert!(matches!(nodes.heard[..], [Message::Refused(_)]), "{:?}", nodes.heard);
+}
+
+#[test]
+fn a_reader_of_an_older_release_gets_whole_pages() {
+    let mut nodes = Nodes::new(12);
+    nodes.put(7, 100, &all(), true);
+    while nodes.counters().chunks_recycled == 0 {
+        nodes.put(0, 2500, &all(), true);
+    }
+    let (epochs, at) = (Epochs { volume: nodes.epoch, membership: MembershipEpoch::new(1) }, nodes.vdl());
+    let first = ReadPage {
+        to: address(0),
+        request: RequestId::new(9),
+        epochs,
+        page: PageId::new(7),
+        read_point: at,
+        pg_tail: at,
+    };
+    for from in [WRITER, OLD_READER] {
+        for read in
+            [Message::ReadPage(first), Message::ReadRange(ReadRange { first, wanted: 1, filter: None })]
+        {
+            nodes.handle.send(from, read);
+            nodes.go_on();
+            let bytes = match &nodes.heard[..] {
+                [Message::PageReply(reply)] => reply.image.len(),
+                [Message::RangeReply(reply)] => reply.parts.len() - size_of::<u16>(),
+                other => panic!("{other:?}"),
+            };
+            assert_eq!(bytes == redoubt_page::PAGE_BYTES, from == OLD_READER, "{bytes} bytes");
+        }
+    }
 }
