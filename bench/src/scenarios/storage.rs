@@ -21,6 +21,9 @@ const PAIRS: [[PeerName; 2]; 2] =
     [[PeerName::Embedded, PeerName::PgSingle], [PeerName::Processes, PeerName::PgQuorum]];
 
 const CLIENTS: &str = "-c256";
+/// Scripts, each with the ceiling of an embedded server's reads from the device for a transaction.
+const WRITES: (&str, f64) = (TPCB, 1.5);
+const READS: (&str, f64) = (SELECT_ONLY, 1.2);
 
 /// What a peer, its clients and the kernel's cache have together: for one server, two fifths of the data's size.
 pub(super) fn memory_bytes(name: PeerName, scale: u32) -> u64 {
@@ -59,14 +62,14 @@ fn measure_peer(run: &mut Run<'_>, name: PeerName) -> Result<[f64; 2], String> {
     if name.is_redoubt() {
         base_backups(run, &peer)?;
     }
-    let round = |round| measure_load(run, &peer, &format!("TPC-B, round {round}"), TPCB);
+    let round = |round| measure_load(run, &peer, &format!("TPC-B, round {round}"), WRITES);
     let rates = (1..=rounds).map(round).collect::<Result<Vec<_>, _>>()?;
     let writes = mean(&rates[rates.len() / 2..]);
     let data_mb = peer.sql(run.suite, "SELECT pg_database_size('postgres') / 1e6")?;
     run.note(&format!("{name}: data, MB"), &[data_mb.parse().map_err(|_| format!("no size: {data_mb}"))?]);
     note_sizes(run, &peer, "under load");
     run.tps(peer.port(), &[SELECT_ONLY, CLIENTS])?;
-    let reads = measure_load(run, &peer, "-S", SELECT_ONLY)?;
+    let reads = measure_load(run, &peer, "-S", READS)?;
     if name.is_redoubt() {
         let wait_s = (seconds * rounds).min(60);
         peer.sql(run.suite, "DROP TABLE pgbench_accounts")?;
@@ -104,11 +107,21 @@ fn base_backups(run: &mut Run<'_>, peer: &Peer) -> Result<(), String> {
 }
 
 /// Returns the rate.
-fn measure_load(run: &mut Run<'_>, peer: &Peer, name: &str, script: &str) -> Result<f64, String> {
+fn measure_load(
+    run: &mut Run<'_>,
+    peer: &Peer,
+    name: &str,
+    (script, most_reads): (&str, f64),
+) -> Result<f64, String> {
     let (load, costs) = with_costs(peer, || run.logged_load(peer.port(), &[script, CLIENTS]))?;
     run.note(&format!("{}: {name}, tps; p99, ms", peer.name), &[load.tps, load.latency_ms[2]]);
     let each = costs.map(|cost| cost / load.transactions as f64);
     run.note(&format!("{}: {name}, for a transaction: reads; kB read; written; us", peer.name), &each);
+    if peer.name == PeerName::Embedded && each[0] > most_reads {
+        return Err(format!(
+            "{name} takes more than {most_reads} reads; does a tenth of the free disk hold the file cache?"
+        ));
+    }
     Ok(load.tps)
 }
 

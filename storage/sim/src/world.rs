@@ -197,7 +197,8 @@ impl World {
             lazy_chunks: if plan.is_tight { 1 } else { ROOMY_CHUNKS as usize },
             cached_pages: 16,
             cached_blocks: 4,
-            fresh_bytes: 4096,
+            // The larger size takes long records for a load.
+            fresh_bytes: if seed % 7 == 6 { 128 << 10 } else { 4096 },
             cached_index_nodes: 4,
             scrub_nudges: 0,
             cipher: (seed % 4 == 3).then_some(redoubt_crypto::Cipher::new([3; 32])),
