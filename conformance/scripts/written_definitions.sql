@@ -21,3 +21,8 @@ CREATE VIEW by_day AS SELECT at::date, count(*) FROM days LEFT JOIN moments USIN
 SELECT pg_get_viewdef('spelled') AS spelled, pg_get_viewdef('by_day', true) AS by_day \gset
 :spelled
 :by_day
+CREATE TABLE short_codes AS SELECT 'ab'::varchar(5) AS code;
+CREATE TABLE long_codes (code varchar(9));
+CREATE VIEW by_code AS SELECT upper(code) FROM short_codes LEFT JOIN long_codes USING (code) GROUP BY code;
+SELECT pg_get_viewdef('by_code') AS by_code \gset
+:by_code

@@ -93,15 +93,16 @@ pub(super) fn visible(item: &FromItem, query: &Query, entries: &Entries) -> Vec<
     columns
 }
 
-/// The merged columns in an item that have another type than the side that they come from.
+/// The merged columns in an item that have another type or length than the side that they come from.
 pub(super) fn merged_casts(item: &FromItem, query: &Query) -> Vec<(Expr, Oid)> {
     let FromItem::Join { left, right, rt, using, .. } = item else { return Vec::new() };
     let mut casts = merged_casts(left, query);
     casts.extend(merged_casts(right, query));
     if !using.is_empty() {
         let merged = join_columns(item, query).into_iter().zip(&query.rtable[*rt].columns).take(using.len());
-        let merged = merged.map(|((_, value), ty)| (value, ty.type_oid));
-        casts.extend(merged.filter(|(value, to)| value.ty().type_oid != *to));
+        let cast = merged
+            .filter(|((_, value), to)| (value.ty().type_oid, value.ty().typmod) != (to.type_oid, to.typmod));
+        casts.extend(cast.map(|((_, value), to)| (value, to.type_oid)));
     }
     casts
 }
