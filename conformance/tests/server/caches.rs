@@ -78,7 +78,9 @@ fn pages_come_from_the_file_cache_and_return_to_it_after_a_start() {
     check(&running, "22000", false, "read before");
     running.0.kill();
 
-    let running = start(&dir, "redoubt.file_cache_size=10MB");
+    let warm_starts = || Server::log(&dir).matches("caches are warm").count();
+    let (before, running) = (warm_starts(), start(&dir, "redoubt.file_cache_size=10MB"));
+    wait_until("it is warm again", || warm_starts() > before);
     running.0.psql("SELECT count(*) FROM t");
     check(&running, "22000", false, "twice its size, compressed");
     running.0.kill();
