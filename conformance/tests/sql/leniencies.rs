@@ -87,6 +87,23 @@ fn a_label_is_renamed_beside_indexes_that_read_it_and_deferred_checks() {
     assert_eq!(answer(sql), "still");
 }
 
+#[test]
+fn only_the_last_statement_returns_rows_if_an_earlier_one_does_not_fit() {
+    let server = Server::start(&scratch_dir("leniency").join("data"));
+    server.psql(
+        "CREATE FUNCTION counted(q text) RETURNS SETOF int LANGUAGE plpgsql AS
+             'DECLARE n int; BEGIN RETURN NEXT 0; RETURN QUERY EXECUTE q; GET DIAGNOSTICS n = ROW_COUNT; RETURN NEXT n; END'",
+    );
+    for (text, expected) in [
+        ("SELECT 8; SELECT 9", "{0,8,9,2}"),
+        ("RESET work_mem; SELECT 8; SELECT 9", "{0,9,1}"),
+        ("SELECT 8; RESET work_mem; SELECT 9", "{0,9,1}"),
+        ("SELECT 7; SELECT true; SELECT 8; SELECT 9", "{0,9,1}"),
+    ] {
+        assert_eq!(server.psql(&format!("SELECT ARRAY(SELECT counted('{text}'))")), expected, "{text}");
+    }
+}
+
 /// `scripts/strict.out` has PostgreSQL's refusals of the same statements.
 #[test]
 fn what_strict_mode_refuses_is_accepted_by_default() {

@@ -79,20 +79,30 @@ impl<'s> Machine<'s> {
     }
 
     /// Takes those statements out of the text of an EXECUTE, and says how many rows they have returned.
+    /// If one of them does not fit, PostgreSQL refuses the text. Then none returns rows.
     fn return_all_but_last(&mut self, dynamic: &mut Dynamic) -> PgResult<u64> {
-        let (earlier, mut count) = (dynamic.statements.len().saturating_sub(1), 0);
+        let earlier = dynamic.statements.len().saturating_sub(1);
+        let (rows_before, mut all_fit) = (self.results.len(), true);
         for statement in Vec::from_iter(dynamic.statements.drain(..earlier)) {
             let is_strict = self.caller.tx.refuses(Leniency::DiscardedReturnQueries);
-            match self.start_part(dynamic, &statement)? {
-                Some(rows) if is_strict || self.returned_row(&described(&rows.columns())).is_ok() => {
-                    count += self.return_stream(rows)?;
+            let Some(rows) = self.start_part(dynamic, &statement)? else {
+                if is_strict {
+                    return Err(without_tuples(&statement.kind.tag(), &dynamic.origin));
                 }
-                Some(rows) => self.discard_rows(rows, dynamic)?,
-                None if is_strict => return Err(without_tuples(&statement.kind.tag(), &dynamic.origin)),
-                None => {}
+                all_fit = false;
+                continue;
+            };
+            all_fit &= is_strict || matches!(self.returned_row(&described(&rows.columns())), Ok(Some(_)));
+            if all_fit {
+                self.return_stream(rows)?;
+            } else {
+                self.discard_rows(rows, dynamic)?;
             }
         }
-        Ok(count)
+        if !all_fit {
+            self.results.truncate(rows_before);
+        }
+        Ok((self.results.len() - rows_before) as u64)
     }
 
     /// The type and columns of the function's rows, if they are known. A query's columns must match them.
