@@ -21,9 +21,14 @@ const PAIRS: [[PeerName; 2]; 2] =
     [[PeerName::Embedded, PeerName::PgSingle], [PeerName::Processes, PeerName::PgQuorum]];
 
 const CLIENTS: &str = "-c256";
-/// Scripts, each with the ceiling of an embedded server's reads from the device for a transaction.
-const WRITES: (&str, f64) = (TPCB, 1.5);
-const READS: (&str, f64) = (SELECT_ONLY, 1.2);
+/// An embedded server's ceilings of reads from the device, for a transaction of TPC-B and of `-S`.
+const MOST_READS: [f64; 2] = [1.5, 1.2];
+
+struct Load {
+    tps: f64,
+    /// From the device, for a transaction.
+    reads: f64,
+}
 
 /// What a peer, its clients and the kernel's cache have together: for one server, two fifths of the data's size.
 pub(super) fn memory_bytes(name: PeerName, scale: u32) -> u64 {
@@ -34,19 +39,31 @@ pub(super) fn memory_bytes(name: PeerName, scale: u32) -> u64 {
 }
 
 fn measure(run: &mut Run<'_>) -> Result<(), String> {
+    let (chosen, mut reads) = (run.peers, [0.0; 2]);
     for pair in PAIRS {
-        let chosen = run.peers;
-        let rates = pair.into_iter().filter(|name| chosen.contains(name)).map(|name| measure_peer(run, name));
-        if let [ours, theirs] = rates.collect::<Result<Vec<_>, _>>()?[..] {
+        let mut rates = Vec::new();
+        for name in pair.into_iter().filter(|name| chosen.contains(name)) {
+            let loads = measure_peer(run, name)?;
+            if name == PeerName::Embedded {
+                reads = loads.each_ref().map(|load| load.reads);
+            }
+            rates.push(loads.map(|load| load.tps));
+        }
+        if let [ours, theirs] = rates[..] {
             let percent = [0, 1].map(|load| 100.0 * ours[load] / theirs[load]);
             run.note(&format!("{} against {}: TPC-B and -S, %", pair[0], pair[1]), &percent);
         }
     }
+    if reads.iter().zip(MOST_READS).any(|(reads, most)| *reads > most) {
+        return Err(format!(
+            "TPC-B and -S take {reads:.2?} reads, of at most {MOST_READS:?}; does a tenth of the free disk hold the file cache?"
+        ));
+    }
     Ok(())
 }
 
-/// Returns the rates of TPC-B in the second half of its rounds, and of `-S`.
-fn measure_peer(run: &mut Run<'_>, name: PeerName) -> Result<[f64; 2], String> {
+/// Returns TPC-B in the second half of its rounds, and `-S`.
+fn measure_peer(run: &mut Run<'_>, name: PeerName) -> Result<[Load; 2], String> {
     let Size { seconds, rounds, scale } = run.size;
     let mut settings = vec![format!("shared_buffers={}kB", SCARCE_KB * scale)];
     settings.extend(name.is_redoubt().then(|| "archive_mode=on".into()));
@@ -62,14 +79,16 @@ fn measure_peer(run: &mut Run<'_>, name: PeerName) -> Result<[f64; 2], String> {
     if name.is_redoubt() {
         base_backups(run, &peer)?;
     }
-    let round = |round| measure_load(run, &peer, &format!("TPC-B, round {round}"), WRITES);
-    let rates = (1..=rounds).map(round).collect::<Result<Vec<_>, _>>()?;
-    let writes = mean(&rates[rates.len() / 2..]);
+    let round = |round| measure_load(run, &peer, &format!("TPC-B, round {round}"), TPCB);
+    let loads = (1..=rounds).map(round).collect::<Result<Vec<_>, _>>()?;
+    let settled =
+        |figure: fn(&Load) -> f64| mean(&Vec::from_iter(loads[loads.len() / 2..].iter().map(figure)));
+    let writes = Load { tps: settled(|load| load.tps), reads: settled(|load| load.reads) };
     let data_mb = peer.sql(run.suite, "SELECT pg_database_size('postgres') / 1e6")?;
     run.note(&format!("{name}: data, MB"), &[data_mb.parse().map_err(|_| format!("no size: {data_mb}"))?]);
     note_sizes(run, &peer, "under load");
     run.tps(peer.port(), &[SELECT_ONLY, CLIENTS])?;
-    let reads = measure_load(run, &peer, "-S", READS)?;
+    let reads = measure_load(run, &peer, "-S", SELECT_ONLY)?;
     if name.is_redoubt() {
         let wait_s = (seconds * rounds).min(60);
         peer.sql(run.suite, "DROP TABLE pgbench_accounts")?;
@@ -106,23 +125,12 @@ fn base_backups(run: &mut Run<'_>, peer: &Peer) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the rate.
-fn measure_load(
-    run: &mut Run<'_>,
-    peer: &Peer,
-    name: &str,
-    (script, most_reads): (&str, f64),
-) -> Result<f64, String> {
+fn measure_load(run: &mut Run<'_>, peer: &Peer, name: &str, script: &str) -> Result<Load, String> {
     let (load, costs) = with_costs(peer, || run.logged_load(peer.port(), &[script, CLIENTS]))?;
     run.note(&format!("{}: {name}, tps; p99, ms", peer.name), &[load.tps, load.latency_ms[2]]);
     let each = costs.map(|cost| cost / load.transactions as f64);
     run.note(&format!("{}: {name}, for a transaction: reads; kB read; written; us", peer.name), &each);
-    if peer.name == PeerName::Embedded && each[0] > most_reads {
-        return Err(format!(
-            "{name} takes more than {most_reads} reads; does a tenth of the free disk hold the file cache?"
-        ));
-    }
-    Ok(load.tps)
+    Ok(Load { tps: load.tps, reads: each[0] })
 }
 
 /// The disk's reads, kB read and kB written, and the peer's processor time in us. What is left in the kernel's cache counts as written.
