@@ -63,25 +63,35 @@ pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<Repair, String> {
     load.arg("--latency-limit=1000").args(pgbench::connection(&peer));
     let _load = Owned::start(load, &home.join("load.log"))?;
 
-    let name = format!("node-{NODE}");
-    let (images, bytes) = largest_file(&dir.join(&name))?;
+    let (images, bytes) = largest_file(&dir.join(format!("node-{NODE}")))?;
     let copy_seconds = copy(&images, &home.join("copy"))?;
-    let lost = segment_numbers(&status(&dir), NODE);
-    kill_9(&dir, &name);
-    std::fs::remove_dir_all(dir.join(&name)).map_err(|error| format!("{name}: {error}"))?;
-    output_of(&mut Command::new("sync"))?;
+    let lost = empty_node(&dir)?;
     let commits = || -> Result<f64, String> {
         let count = peer.sql(suite, "SELECT count(*) FROM pgbench_history")?;
         count.parse().map_err(|_| format!("not a count: {count}"))
     };
     let (before, started) = (commits()?, Instant::now());
-    let _node = Member::start(&dir, &["--node", &NODE.to_string(), "-c", lazy]);
-    wait_for(&dir, |status| {
-        is_complete(status, NODE) && segment_numbers(status, NODE).iter().all(|s| !lost.contains(s))
-    })?;
+    let _node = refill_node(&dir, &lost, &["-c", lazy])?;
     let repair_seconds = started.elapsed().as_secs_f64();
     let tps = (commits()? - before) / repair_seconds;
     Ok(Repair { mib: bytes as f64 / f64::from(1 << 20), copy_seconds, repair_seconds, tps })
+}
+
+/// Kills node 1 and deletes its directory. Returns the numbers of its segments.
+pub fn empty_node(dir: &Path) -> Result<Vec<u64>, String> {
+    let (name, lost) = (format!("node-{NODE}"), segment_numbers(&status(dir), NODE));
+    kill_9(dir, &name);
+    std::fs::remove_dir_all(dir.join(&name)).map_err(|error| format!("{name}: {error}"))?;
+    output_of(&mut Command::new("sync")).map(|_| lost)
+}
+
+/// Starts that node, and waits until its new segments count in quorums.
+pub fn refill_node(dir: &Path, lost: &[u64], arguments: &[&str]) -> Result<Member, String> {
+    let node = Member::start(dir, &[&["--node", &NODE.to_string()], arguments].concat());
+    wait_for(dir, |status| {
+        is_complete(status, NODE) && segment_numbers(status, NODE).iter().all(|s| !lost.contains(s))
+    })?;
+    Ok(node)
 }
 
 fn wait_for(dir: &Path, is_so: impl Fn(&Value) -> bool) -> Result<(), String> {

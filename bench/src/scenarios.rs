@@ -10,6 +10,7 @@ mod postgis;
 mod readers;
 mod serverless;
 mod storage;
+mod volume;
 mod zones;
 
 use crate::figures::percentile;
@@ -24,7 +25,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// All of them.
-pub const SCENARIOS: [Scenario; 10] = [
+pub const SCENARIOS: [Scenario; 11] = [
     archive::SCENARIO,
     bulk::SCENARIO,
     costs::SCENARIO,
@@ -34,6 +35,7 @@ pub const SCENARIOS: [Scenario; 10] = [
     readers::SCENARIO,
     serverless::SCENARIO,
     storage::SCENARIO,
+    volume::SCENARIO,
     zones::SCENARIO,
 ];
 

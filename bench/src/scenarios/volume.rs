@@ -1,0 +1,71 @@
+//! A volume that grows by rounds: its memory and its start after `kill -9` at each size, then the repair of a node.
+
+use super::{Run, Scenario, Size, member_pid};
+use crate::accounting::memory_kb;
+use crate::peer::{Peer, PeerName, output_of};
+use crate::{recovery, repair};
+use redoubt_conformance::members::kill_9;
+
+pub const SCENARIO: Scenario =
+    Scenario { name: "volume", size: Size { seconds: 5, rounds: 8, scale: 50 }, measure };
+
+/// The caches are full after the first round. A node that is killed stays away.
+const SETTINGS: [&str; 4] = [
+    "shared_buffers=256MB",
+    "redoubt.file_cache_size=512MB",
+    "redoubt.column_cache=0",
+    "restart_after_crash=off",
+];
+/// The sample has 100 MB, which compress to about a fifth.
+const TABLES: &str =
+    "CREATE TABLE sample AS SELECT n, rpad(string_agg(md5(n || '.' || part), ''), 960) AS body
+    FROM generate_series(1, 100000) n, generate_series(1, 12) part GROUP BY n ORDER BY n;
+    CREATE TABLE copies (copy int, n int, body text, PRIMARY KEY (copy, n))";
+
+fn measure(run: &mut Run<'_>) -> Result<(), String> {
+    let Size { seconds, rounds, scale } = run.size;
+    let mut peer = run.start(PeerName::Processes, "redoubt", &SETTINGS)?;
+    output_of(run.client("pgbench", peer.port()).args(["-iq", "-s8"]))?;
+    peer.sql(run.suite, TABLES)?;
+    for round in 1..=rounds {
+        run.timed(&format!("round {round}: load"), |run| {
+            ((round - 1) * scale + 1..=round * scale).try_for_each(|copy| {
+                peer.sql(run.suite, &format!("INSERT INTO copies SELECT {copy}, * FROM sample")).map(drop)
+            })
+        })?;
+        let data_gb = peer.sql(run.suite, "SELECT round(pg_database_size('postgres') / 1e9, 1)")?;
+        note_memory(run, &peer, &format!("{data_gb} GB, loaded"))?;
+        let ready_s = recovery::measure(run.suite, &mut peer, seconds, 8)?;
+        run.note(&format!("{data_gb} GB: from kill -9 to an answer, s"), &[ready_s]);
+        note_memory(run, &peer, &format!("{data_gb} GB, started"))?;
+    }
+    let dir = peer.home.join("data");
+    let lost = repair::empty_node(&dir)?;
+    let _node = run.timed("repair of node 1", |_| repair::refill_node(&dir, &lost, &[]))?;
+    // These have the only other images of its pages.
+    kill_9(&dir, "node-3");
+    kill_9(&dir, "node-5");
+    run.timed("a scan of all rows", |run| check_rows(run, &peer, rounds * scale))
+}
+
+fn note_memory(run: &mut Run<'_>, peer: &Peer, when: &str) -> Result<(), String> {
+    let nodes = (1..=6).map(|id| member_pid(peer, &format!("node-{id}"))).collect::<Result<Vec<_>, _>>()?;
+    let memory_mib =
+        [&[member_pid(peer, "writer")?][..], &nodes].map(|pids| memory_kb(pids) as f64 / 1024.0);
+    run.note(&format!("{when}: memory of the writer; of six nodes, MiB"), &memory_mib);
+    Ok(())
+}
+
+fn check_rows(run: &Run<'_>, peer: &Peer, copies: u32) -> Result<(), String> {
+    let sums =
+        |rows: &str| peer.sql(run.suite, &format!("SELECT count(*), sum(hash # n # copy) FROM {rows}"));
+    let found = sums("(SELECT copy, n, hashtext(body) AS hash FROM copies) hashed")?;
+    let expected = sums(&format!(
+        "(SELECT n, hashtext(body) AS hash FROM sample OFFSET 0) hashed, generate_series(1, {copies}) copy"
+    ))?;
+    if found == expected {
+        Ok(())
+    } else {
+        Err(format!("the rows' count and sum are {found}, not {expected}"))
+    }
+}
