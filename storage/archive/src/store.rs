@@ -9,6 +9,7 @@
 mod conditional;
 mod destroying;
 mod downloads;
+mod uncached;
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -395,7 +396,7 @@ impl Store {
             // The store flushes nothing by itself.
             let staged = ObjectPath::from(format!("{INCOMING}/{}", path.as_ref().replace('/', "-")));
             self.wait(self.objects.put(&staged, object.into()))?;
-            File::open(root.join(staged.as_ref()))?.sync_all()?;
+            uncached::flush(&root.join(staged.as_ref()))?;
             self.wait(self.objects.rename(&staged, &path))?;
             File::open(folder)?.sync_all()
         };
@@ -406,7 +407,7 @@ impl Store {
         let path = name.to_string();
         let read = match &self.backend {
             // A clone's sessions come here, on whose threads the store would hand the work to the server's runtime.
-            Backend::Directory(root) => fs::read(root.join(path)),
+            Backend::Directory(root) => uncached::read(&root.join(path)),
             Backend::Bucket(client, _) => self.download(client, name).map_err(io::Error::from),
         };
         read.map_err(|error| match error.kind() {

@@ -1,0 +1,67 @@
+//! Objects in a directory leave the kernel's cache after each use.
+//!
+//! They would displace the file cache and the nodes' deltas there, and a scrub or a drill would check memory instead of the disk.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use rustix::fs::{Advice, fadvise};
+
+pub(super) fn flush(path: &Path) -> io::Result<()> {
+    let file = File::open(path)?;
+    file.sync_all()?;
+    evict(&file);
+    Ok(())
+}
+
+pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+    file.read_to_end(&mut bytes)?;
+    evict(&file);
+    Ok(bytes)
+}
+
+fn evict(file: &File) {
+    let _only_advice = fadvise(file, 0, None, Advice::DontNeed);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::location::{Location, Place};
+    use crate::name::Name;
+    use crate::store::Store;
+
+    /// What the disk reads for this thread meanwhile, as far as the kernel counts it.
+    fn read_bytes<T>(work: impl FnOnce() -> T) -> usize {
+        let so_far = || {
+            let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
+            counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok()).unwrap_or(0)
+        };
+        let before = so_far();
+        work();
+        so_far() - before
+    }
+
+    #[test]
+    fn every_read_of_an_object_goes_to_the_disk() {
+        let (dir, mut content) = (tempfile::tempdir().expect("a directory"), vec![0; 4 << 20]);
+        getrandom::fill(&mut content).expect("random bytes");
+        let path = dir.path().join("plain");
+        std::fs::write(&path, &content).expect("written");
+        let plain = File::open(&path).expect("opened");
+        plain.sync_all().expect("flushed");
+        fadvise(&plain, 0, None, Advice::DontNeed).expect("advised");
+        if read_bytes(|| std::fs::read(&path)) < content.len() / 2 {
+            println!("SKIPPED: TMPDIR is on no disk whose reads the kernel counts");
+            return;
+        }
+        let store = Store::open(Location(Place::Directory(dir.path().into()))).expect("opened");
+        store.put(&Name::default(), &content).expect("stored");
+        for turn in 0..2 {
+            let bytes = read_bytes(|| assert!(store.get(&Name::default()).expect("read") == content));
+            assert!(bytes >= content.len() / 2, "{bytes} bytes in turn {turn}");
+        }
+    }
+}
