@@ -11,3 +11,5 @@ SELECT all_of('SELECT 1; VALUES (2), ($1)');
 SELECT all_of('SELECT 1; TABLE t');
 SELECT all_of('INSERT INTO t VALUES ($1) RETURNING -n; TABLE t');
 SELECT all_of('');
+CREATE FUNCTION voids() RETURNS SETOF void LANGUAGE plpgsql AS $$BEGIN RETURN QUERY EXECUTE 'SELECT pg_sleep(0); SELECT pg_sleep(0)'; END$$;
+SELECT count(*) FROM voids();

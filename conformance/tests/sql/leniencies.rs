@@ -102,6 +102,10 @@ fn only_the_last_statement_returns_rows_if_an_earlier_one_does_not_fit() {
     ] {
         assert_eq!(server.psql(&format!("SELECT ARRAY(SELECT counted('{text}'))")), expected, "{text}");
     }
+    let whole_rows = "CREATE TYPE pair AS (a int, b int); CREATE DOMAIN d AS pair;
+        CREATE FUNCTION pairs(q text) RETURNS SETOF d LANGUAGE plpgsql AS 'BEGIN RETURN QUERY EXECUTE q; END';
+        SELECT pairs('SELECT (1, 2)::d; SELECT (3, 4)::d')";
+    assert_eq!(server.psql(whole_rows), "(3,4)");
 }
 
 /// `scripts/strict.out` has PostgreSQL's refusals of the same statements.

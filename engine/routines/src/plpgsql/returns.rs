@@ -92,7 +92,7 @@ impl<'s> Machine<'s> {
                 all_fit = false;
                 continue;
             };
-            all_fit &= is_strict || matches!(self.returned_row(&described(&rows.columns())), Ok(Some(_)));
+            all_fit &= is_strict || self.fits_result(&described(&rows.columns()))?;
             if all_fit {
                 self.return_stream(rows)?;
             } else {
@@ -103,6 +103,18 @@ impl<'s> Machine<'s> {
             self.results.truncate(rows_before);
         }
         Ok((self.results.len() - rows_before) as u64)
+    }
+
+    /// Whether PostgreSQL takes these columns for the function's.
+    fn fits_result(&mut self, given: &TupleDesc) -> PgResult<bool> {
+        let is_accepted = matches!(self.returned_row(given), Ok(Some(_)));
+        match self.function.shape {
+            Shape::Void => Ok(matches!(&given.attrs[..], [only] if only.type_oid == types::VOID)),
+            // For a domain over a row type it wants the row's columns.
+            Shape::Scalar(oid) if is_accepted => self
+                .look_up(|catalog| Ok(catalog.type_info_must(catalog.base_type(oid, -1)?.0)?.typtype != 'c')),
+            _ => Ok(is_accepted),
+        }
     }
 
     /// The type and columns of the function's rows, if they are known. A query's columns must match them.
