@@ -112,7 +112,7 @@ impl OwnedFolder {
                     garbage.extend(owner.listing.filter(|_| listing.is_none()));
                     garbage.extend(catalog.remove_merged());
                     let (store, previous) =
-                        (Store::open(place(folder))?, catalog.of(Kind::Log).next_back().copied());
+                        (Store::open(place(folder))?.uncached(), catalog.of(Kind::Log).next_back().copied());
                     let name = folder_name(folder);
                     return Ok(Self { name, store, catalog, garbage, previous, listing, core });
                 }

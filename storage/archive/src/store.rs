@@ -9,7 +9,7 @@
 mod conditional;
 mod destroying;
 mod downloads;
-mod uncached;
+mod files;
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -76,6 +76,8 @@ pub(crate) struct Store {
     keys: Option<Arc<MasterKeys>>,
     /// Where objects of a bucket are kept once they have been read.
     pub(crate) downloads: Option<PathBuf>,
+    /// Its files leave the kernel's cache after each use.
+    is_uncached: bool,
 }
 
 #[derive(Clone)]
@@ -102,8 +104,16 @@ impl Store {
             })
         };
         let (objects, prefix, backend) = connect().map_err(|error| location.failed(error))?;
-        let store =
-            Self { objects, prefix, backend, location, merged: Arc::default(), keys: None, downloads: None };
+        let store = Self {
+            objects,
+            prefix,
+            backend,
+            location,
+            merged: Arc::default(),
+            keys: None,
+            downloads: None,
+            is_uncached: false,
+        };
         Ok(if IS_PATIENT.load(Ordering::Relaxed) { store.with_patience() } else { store })
     }
 
@@ -121,7 +131,7 @@ impl Store {
     pub(crate) fn open_afresh(location: Location) -> Result<Self> {
         let keys = redoubt_crypto::is_on().then(MasterKeys::read_current).transpose();
         let keys = keys.map_err(|error| location.failed(error))?.map(Arc::new);
-        Ok(Self { keys, ..Self::open(location)?.with_patience() })
+        Ok(Self { keys, ..Self::open(location)?.with_patience().uncached() })
     }
 
     /// Nothing for a directory that is missing.
@@ -396,7 +406,7 @@ impl Store {
             // The store flushes nothing by itself.
             let staged = ObjectPath::from(format!("{INCOMING}/{}", path.as_ref().replace('/', "-")));
             self.wait(self.objects.put(&staged, object.into()))?;
-            uncached::flush(&root.join(staged.as_ref()))?;
+            self.flush_file(&root.join(staged.as_ref()))?;
             self.wait(self.objects.rename(&staged, &path))?;
             File::open(folder)?.sync_all()
         };
@@ -407,7 +417,7 @@ impl Store {
         let path = name.to_string();
         let read = match &self.backend {
             // A clone's sessions come here, on whose threads the store would hand the work to the server's runtime.
-            Backend::Directory(root) => uncached::read(&root.join(path)),
+            Backend::Directory(root) => self.read_file(&root.join(path)),
             Backend::Bucket(client, _) => self.download(client, name).map_err(io::Error::from),
         };
         read.map_err(|error| match error.kind() {

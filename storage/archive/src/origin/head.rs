@@ -130,6 +130,7 @@ impl HeadKeeper {
         let work = move || {
             let _alone = MOVING.lock();
             if let Err(error) = Store::open(archive)
+                .map(Store::uncached)
                 .and_then(|store| next.run(&Archive { store, catalog, owner: Owner::default() }))
             {
                 tracing::warn!(%error, "the log could not be sorted for clones, which take longer until it is");
@@ -182,7 +183,7 @@ impl Move {
 
     fn advance(&self, archive: &Archive) -> Result<()> {
         let plan = archive.plan(&Target::Latest)?;
-        let (base, source) = (plan.base(), Source::open(archive.location(), &plan.base())?);
+        let (base, source) = (plan.base(), Source::of(archive.store.clone(), &plan.base()));
         let start = source.checkpoint(&plan).map_or_else(|| Index::of_base(&archive.store, base), Ok)?;
         let log = archive.log_of(&plan, &base);
         if log.iter().filter(|log| log.upto > start.1).map(|log| archive.catalog.bytes_of(log)).sum::<u64>()
@@ -190,7 +191,7 @@ impl Move {
         {
             return Ok(());
         }
-        let store = Store::create(location(archive.location(), &base))?;
+        let store = Store::create(location(archive.location(), &base))?.uncached();
         store.clear_incoming()?;
         let scratch = store.location.directory().map_or_else(std::env::temp_dir, Into::into);
         let head = Origin::at(store, Some(source), start, &scratch)?;

@@ -1,6 +1,4 @@
-//! Objects in a directory leave the kernel's cache after each use.
-//!
-//! They would displace the file cache and the nodes' deltas there, and a scrub or a drill would check memory instead of the disk.
+//! The files of a store in a directory, and the kernel's cache.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -8,30 +6,40 @@ use std::path::Path;
 
 use rustix::fs::{Advice, fadvise};
 
-pub(super) fn flush(path: &Path) -> io::Result<()> {
-    let file = File::open(path)?;
-    file.sync_all()?;
-    evict(&file);
-    Ok(())
-}
+use super::Store;
 
-pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
-    file.read_to_end(&mut bytes)?;
-    evict(&file);
-    Ok(bytes)
-}
+impl Store {
+    /// For a writer's background work, whose objects would displace the file cache and the nodes' deltas in the kernel's cache.
+    /// Clones and standbys read their objects again and again, and need that cache.
+    pub(crate) fn uncached(self) -> Self {
+        Self { is_uncached: true, ..self }
+    }
 
-fn evict(file: &File) {
-    let _only_advice = fadvise(file, 0, None, Advice::DontNeed);
+    pub(super) fn flush_file(&self, path: &Path) -> io::Result<()> {
+        let file = File::open(path)?;
+        file.sync_all()?;
+        self.close(file);
+        Ok(())
+    }
+
+    pub(super) fn read_file(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+        file.read_to_end(&mut bytes)?;
+        self.close(file);
+        Ok(bytes)
+    }
+
+    fn close(&self, file: File) {
+        if self.is_uncached {
+            let _only_advice = fadvise(file, 0, None, Advice::DontNeed);
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::location::{Location, Place};
     use crate::name::Name;
-    use crate::store::Store;
 
     /// What the disk reads for this thread meanwhile, as far as the kernel counts it.
     fn read_bytes<T>(work: impl FnOnce() -> T) -> usize {
@@ -45,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn every_read_of_an_object_goes_to_the_disk() {
+    fn every_read_of_an_uncached_store_goes_to_the_disk() {
         let (dir, mut content) = (tempfile::tempdir().expect("a directory"), vec![0; 4 << 20]);
         getrandom::fill(&mut content).expect("random bytes");
         let path = dir.path().join("plain");
@@ -57,7 +65,7 @@ mod tests {
             println!("SKIPPED: TMPDIR is on no disk whose reads the kernel counts");
             return;
         }
-        let store = Store::open(Location(Place::Directory(dir.path().into()))).expect("opened");
+        let store = Store::open(dir.path().to_owned().into()).expect("opened").uncached();
         store.put(&Name::default(), &content).expect("stored");
         for turn in 0..2 {
             let bytes = read_bytes(|| assert!(store.get(&Name::default()).expect("read") == content));
