@@ -91,6 +91,9 @@ await divideBy('Client', '127.0.0.1');
 await divideBy('Instance', 'instance-1', 'instance-2');
 await divideBy('Wait', 'Lock:transactionid');
 for (const reading of [/Memory[\d.]+ [MG]B/, /Reader lag[\d.]+ m?s/, /Free disk[\d.]+ [MGT]B/]) await see(reading, 'figure');
+for (const chart of ['Commits per second', 'Statement latency', 'Commit latency', 'Processor', 'Cache hits', 'Storage reads per second']) {
+  await see(new RegExp(`${chart}\\d`), 'figure');
+}
 await picture('load');
 
 // The left of the period is before the cluster's start.

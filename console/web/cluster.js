@@ -1,6 +1,6 @@
 // The pages Cluster and Backups, from the JSON of `redoubt ctl`.
 import { ask, button, chip, code, counted, dialog, element, empty, section, table, tile } from './elements.js';
-import { bytes } from './units.js';
+import { bytes, lsn } from './units.js';
 
 const forbidden = title => [section(title, empty('This page is for members of pg_monitor.'))];
 const field = (label, name) => element('label', {}, label, element('input', { name, required: true }));
@@ -77,7 +77,7 @@ export function clusterPage({ about, status }) {
       'From node': group => part(group, 'leaving')?.node,
       'To node': group => part(group, 'joining')?.node,
       'Step': group => group.change.step,
-      'Complete up to': group => `${part(group, 'joining')?.scl ?? 0} of ${group.change.join_point}`,
+      'Complete up to': group => `${lsn(part(group, 'joining')?.scl ?? 0)} of ${lsn(group.change.join_point)}`,
     })),
     section('Instances', table(instancesOf(status), 'None is running.', {
       'Name': row => row.id ? `instance-${row.id}` : 'this server',

@@ -78,6 +78,12 @@ fn summary(status: &Status, writer: &WriterStatus) -> String {
     out.extend(writer.copies.map(|copies| row("copies", copies)));
     out.extend(writer.tolerates.map(|left| row("survives", survival(status.mode, writer.copies, left))));
     out += &row("durable", format!("up to LSN {}", lsn(writer.vdl)));
+    if writer.damaged_reads > 0 {
+        out += &row(
+            "damage",
+            format!("met in {} of this writer's reads; check the nodes' disks", writer.damaged_reads),
+        );
+    }
     out.extend(writer.origin_lsn.map(|at| row("origin", format!("at LSN {}; not detached yet", lsn(at)))));
     out += &match &writer.archiver {
         None => row("archive", "off: there are no backups without archive_mode = on"),

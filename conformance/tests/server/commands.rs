@@ -162,6 +162,7 @@ fn members_that_are_missing_are_named_and_those_started_by_hand_are_stopped() {
     let server = shell.start("data", "--copies=3 --processes --readers=1 -credoubt.writer_lease_ms=60s");
     shell.wait_for("redoubt status", "healthy");
     shell.check_reload(&server);
+    shell.check("redoubt ctl reload", 0, "server signaled");
     shell.check("redoubt backup", 1, "set it in postgresql.conf");
     for (member, remedy) in
         [("instance-2", "redoubt reader --id 2 -D data"), ("node-3", "redoubt node --id 3 -D data")]

@@ -390,3 +390,45 @@ impl Findings {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[track_caller]
+    fn check(writer: Value, verdict: Verdict, problems: &[&str]) {
+        let writer: WriterStatus = serde_json::from_value(writer).expect("a writer's report");
+        let mut findings = Findings {
+            dir: "data".into(),
+            topology: Topology::Embedded,
+            verdict: Verdict::Healthy,
+            troubles: Vec::new(),
+        };
+        findings.check_volume(&writer);
+        findings.check_archive(&writer.archiver.clone().unwrap_or_default(), 60);
+        findings.check_nodes(&Status { writer: Some(writer), ..Status::default() });
+        let found = Vec::from_iter(findings.troubles.iter().map(|trouble| trouble.problem.as_str()));
+        assert_eq!((findings.verdict, &found[..]), (verdict, problems));
+    }
+
+    #[test]
+    fn a_writers_troubles_are_named_and_the_worst_gives_the_verdict() {
+        use Verdict::{Degraded, Healthy, Unavailable};
+        check(json!({ "archiver": { "lag_ms": 360_000 } }), Healthy, &[]);
+        check(json!({ "archiver": { "lag_ms": 361_000 } }), Degraded, &["the archive is 361 s behind"]);
+        check(
+            json!({ "disk_full": true, "groups": [{ "change": {} }, {}] }),
+            Unavailable,
+            &["the disk is full, and writes fail", "segments are being replaced in 1 of 2 groups"],
+        );
+        check(
+            json!({ "tolerates": { "writes": -1, "data": 0 } }),
+            Unavailable,
+            &["there is no write quorum, and commits wait"],
+        );
+        let group =
+            json!({ "segments": [{ "node": 1, "ready": true }, { "node": 2, "failed": "no space" }] });
+        check(json!({ "groups": [group, group] }), Degraded, &["node 2 takes no writes: no space"]);
+    }
+}
