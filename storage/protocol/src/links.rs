@@ -86,6 +86,13 @@ impl Links {
         self.waiting.len() < MAX_WAITING_EXTENTS
     }
 
+    /// Leaves those of a batch's missing parts that may be taken, and returns whether the batch may. The part that follows SCL
+    /// always has room: nothing else ends the wait of the others.
+    pub(crate) fn keep_what_has_room(&self, parts: &mut Vec<RecordBatch>) -> bool {
+        parts.retain(|part| self.has_room() || part.summary().prev_pg_lsn() == self.scl);
+        self.has_room() || !parts.is_empty()
+    }
+
     /// The usual case: a batch goes on from the newest record, or leaves a gap after it. All of it is missing then.
     #[inline]
     pub(crate) fn is_extended_by(&self, summary: &BatchSummary) -> bool {

@@ -362,7 +362,7 @@ impl SegmentCore {
         let mut parts = Vec::new();
         if self.links.missing(batch, &mut parts).is_err() {
             self.refuse(from, RequestId::new(0), Refusal::BadRecords);
-        } else if !self.links.has_room() {
+        } else if !self.links.keep_what_has_room(&mut parts) {
             self.refuse(from, RequestId::new(0), Refusal::TooManyGaps);
         } else if parts.is_empty() {
             // All of it is held. Tell what is durable, in case the earlier answer was lost.

@@ -114,6 +114,22 @@ fn what_waits_makes_room_for_what_it_waits_for() {
 }
 
 #[test]
+fn a_gap_closes_however_much_waits_behind_it() {
+    let (mut core, most) = (segment(), crate::links::MAX_WAITING_EXTENTS as u64);
+    (10..10 + most).for_each(|record| append(&mut core, record - 1, record, record));
+    persisted(&mut core, most);
+    said(&mut core);
+    append(&mut core, 9 + most, 10 + most, 10 + most);
+    append(&mut core, 4, 5, 9);
+    check(&mut core, "no@1 TooManyGaps, no@1 TooManyGaps");
+    append(&mut core, 0, 1, 4);
+    persisted(&mut core, most + 1);
+    append(&mut core, 4, 5, 9);
+    persisted(&mut core, most + 2);
+    assert_eq!(core.scl(), lsn(9 + most));
+}
+
+#[test]
 fn a_part_of_the_images_is_not_all_of_them() {
     let said_by = |planted| {
         let mut core = segment();

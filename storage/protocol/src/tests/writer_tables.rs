@@ -252,6 +252,21 @@ fn what_is_lost_is_sent_again() {
 }
 
 #[test]
+fn nothing_is_sent_again_to_a_segment_that_needs_its_peers_first() {
+    let mut core = writer();
+    append(&mut core, &[1]);
+    (1..=6).for_each(|s| _ = appends(&mut core, s));
+    acks(&mut core, 1..=5, 51);
+    append(&mut core, &[2]);
+    assert_eq!(ranges(&mut core, 6), [(52, 52)]);
+    (0..2).for_each(|_| core.on_tick());
+    assert_eq!(ranges(&mut core, 6), [], "it lacks 51, which the writer has released");
+    ack(&mut core, 6, 51);
+    (0..2).for_each(|_| core.on_tick());
+    assert_eq!(ranges(&mut core, 6), [(52, 52)]);
+}
+
+#[test]
 fn batches_wait_for_slower_segments_within_bounds() {
     for (max_straggler_bytes, expected) in [(0, vec![]), (1 << 20, vec![(51, 51)])] {
         let mut core = WriterCore::open(WriterStart { max_straggler_bytes, ..start() });

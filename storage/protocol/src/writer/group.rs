@@ -263,10 +263,14 @@ impl Group {
 
     pub(super) fn on_tick(&mut self) {
         let (first_seq, last) = (self.first_seq, self.last);
+        let released = self.kept.front().map_or(Lsn::ZERO, |batch| batch.summary().prev_pg_lsn());
         for link in &mut self.links {
             if link.on_tick() {
-                // Sent again from above its SCL on; `next_batch` skips what it has.
-                link.next_seq = first_seq;
+                // Sent again from above its SCL on; `next_batch` skips what it has. Behind a gap that only peers can close,
+                // that would repeat all kept batches at every other tick, in vain.
+                if link.scl >= released {
+                    link.next_seq = first_seq;
+                }
                 // What it lacks may not be here any more. It is told whom to tell when a peer has filled it.
                 link.announce |= link.scl < last;
             }
