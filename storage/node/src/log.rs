@@ -4,6 +4,7 @@ pub mod active;
 pub mod block;
 pub mod boxcar;
 pub mod bytes;
+pub(crate) mod changed;
 pub mod entry;
 pub mod error;
 pub mod fresh;

@@ -130,7 +130,11 @@ impl<S: Storage> Log<S> {
     }
 
     /// The entries of one index block of a full chunk; made again from a scan when they are damaged.
-    async fn index_block(&self, chunk: &Rc<Chunk>, block: usize) -> Result<Rc<Vec<IndexEntry>>, LogError> {
+    pub(super) async fn index_block(
+        &self,
+        chunk: &Rc<Chunk>,
+        block: usize,
+    ) -> Result<Rc<Vec<IndexEntry>>, LogError> {
         let at = match &*chunk.index.borrow() {
             ChunkIndex::Sealed(index) => index.block_at(block),
             ChunkIndex::Open(_) => panic!("only a sealed chunk has index blocks"),

@@ -13,6 +13,7 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
 
 use super::Shard;
+use super::coalesce::Waiting;
 use super::imaging::Wanted;
 use crate::error::ShardError;
 use crate::log::page_hash::PageHash;
@@ -132,7 +133,7 @@ impl<S: Storage> Shard<S> {
 
     /// How far a group's images may go now, if some node can make any.
     pub(super) fn present_limit(&self, pg: PgId) -> Option<Lsn> {
-        let held = self.furthest(pg, Lsn::ZERO).ok()?.filter(|_| !self.is_bare(pg))?;
+        let held = self.furthest(pg, Lsn::ZERO, Waiting::Kept).ok()?.filter(|_| !self.is_bare(pg))?;
         let known = self.nodes.iter().filter_map(|node| self.known_to_stay(node, pg)).min()?;
         Some(held.min(known).min(self.pinned(pg).unwrap_or(Lsn::MAX)))
     }

@@ -48,6 +48,14 @@ pub(super) enum Blocked {
     Pin,
 }
 
+/// What has become of the records that wait for a gap to close.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Waiting {
+    Kept,
+    /// Those that are left wait for space, so they are in no chunk.
+    Forgotten,
+}
+
 impl<S: Storage> Shard<S> {
     /// Works whenever there is something to do in the background, until the handle is closed.
     pub(super) async fn background_loop(&self) -> Result<(), ShardError> {
@@ -173,7 +181,12 @@ impl<S: Storage> Shard<S> {
     /// yet.
     pub(super) async fn coalesce_oldest(&self, urge: Urge) -> Result<bool, ShardError> {
         let Some(chunk) = self.log.full_chunks().into_iter().next() else { return Ok(false) };
-        let mut limits = match self.limits(&chunk) {
+        let mut limits = self.limits(&chunk, Waiting::Kept);
+        if matches!(limits, Err(Blocked::Gap)) && self.starved.get() {
+            self.forget_waiting();
+            limits = self.limits(&chunk, Waiting::Forgotten);
+        }
+        let mut limits = match limits {
             Ok(limits) => limits,
             Err(Blocked::Positions(lsn)) => {
                 // A newer VDL or read floor is needed. When it has been persisted, this is tried again.
@@ -188,9 +201,6 @@ impl<S: Storage> Shard<S> {
             Err(Blocked::Pin) => return Ok(false),
             Err(Blocked::Gap) => {
                 self.awaits_progress.set(true);
-                if self.starved.get() && self.forget_waiting() {
-                    self.background_wanted.set();
-                }
                 return Ok(false);
             }
         };
@@ -211,6 +221,14 @@ impl<S: Storage> Shard<S> {
             self.note_recycled();
         }
         Ok(is_free)
+    }
+
+    /// Whether the end of all transfers of pages may free space. Under a load that is merely faster than coalescing it does not.
+    pub(super) fn may_pins_hold_space(&self) -> bool {
+        let is_pinned = |chunk: &Chunk| matches!(self.limits(chunk, Waiting::Forgotten), Err(Blocked::Pin));
+        self.reclaim.is_disk_low.get()
+            || self.is_store_full.get()
+            || self.log.full_chunks().first().is_some_and(|chunk| is_pinned(chunk))
     }
 
     /// Bare segments get no images. Returns whether they have shed all that counts in the chunk.
@@ -243,14 +261,13 @@ impl<S: Storage> Shard<S> {
     }
 
     /// The log is full, and what waits in it for a gap to close keeps it so, although closing the gap takes space as
-    /// well. Returns whether anything was given up.
-    fn forget_waiting(&self) -> bool {
+    /// well.
+    fn forget_waiting(&self) {
         let mut any = false;
         for node in &self.nodes {
             node.segments.borrow_mut().values_mut().for_each(|core| any |= core.forget_waiting());
         }
         self.is_cramped.set(self.is_cramped.get() || any);
-        any
     }
 
     /// Half of the log is free: there is room again for records that wait.
@@ -267,10 +284,10 @@ impl<S: Storage> Shard<S> {
     ///
     /// A segment that holds less than its neighbours in the shard does not hold them up: it is given their images,
     /// and counts from there.
-    fn limits(&self, chunk: &Chunk) -> Result<Limits, Blocked> {
+    fn limits(&self, chunk: &Chunk, waiting: Waiting) -> Result<Limits, Blocked> {
         let mut limits = Limits::new();
         for (pg, _, high) in chunk.ranges() {
-            let Some(best) = self.furthest(pg, high)? else { continue };
+            let Some(best) = self.furthest(pg, high, waiting)? else { continue };
             // Above that there is nothing but what was voided, or never counted anywhere.
             let needed = high.min(best);
             for node in &self.nodes {
@@ -293,13 +310,13 @@ impl<S: Storage> Shard<S> {
 
     /// The highest SCL of a group among the nodes whose images can be gone on from. Nothing when no node holds the
     /// group; blocked while somebody holds records up to `high` that none of these can link.
-    pub(super) fn furthest(&self, pg: PgId, high: Lsn) -> Result<Option<Lsn>, Blocked> {
+    pub(super) fn furthest(&self, pg: PgId, high: Lsn, waiting: Waiting) -> Result<Option<Lsn>, Blocked> {
         let (mut best, mut top): (Option<Lsn>, Lsn) = (None, Lsn::ZERO);
         for node in self.nodes.iter().filter(|node| !node.has_retired(pg)) {
             let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
             let Some(core) = by_group.get(&pg).and_then(|segment| segments.get(segment)) else { continue };
-            let waits = core.waiting().map(|(first, last, _)| if first <= high { last } else { Lsn::ZERO });
-            top = waits.fold(top.max(core.scl()), Lsn::max);
+            let waits = core.waiting().take_while(|(first, ..)| waiting == Waiting::Kept && *first <= high);
+            top = waits.map(|(_, last, _)| last).fold(top.max(core.scl()), Lsn::max);
             if !node.needs_rebuild.get() {
                 best = best.max(Some(core.scl()));
             }
@@ -348,17 +365,22 @@ impl<S: Storage> Shard<S> {
             wanted.needed = wanted.needed.max(needed);
         };
         let group_of = |page: PageId| self.pg_of(page).filter(|pg| limits.contains_key(pg));
-        // A record above its limit must not begin to count while the others are looked at.
-        let may_yield =
-            chunk.ranges().iter().all(|(pg, _, high)| limits.get(pg).is_none_or(|limit| high <= limit));
+        // A record that begins to count from now on has been written again, to a later chunk.
+        let scls: BTreeMap<PgId, Vec<Lsn>> = limits
+            .keys()
+            .map(|pg| (*pg, (0..self.nodes.len()).map(|slot| self.scl_of(slot, *pg)).collect()))
+            .collect();
         for (count, entry) in (1_usize..).zip(self.log.entries(chunk).await?) {
-            if may_yield && count.is_multiple_of(ENTRIES_PER_TURN) {
+            if count.is_multiple_of(ENTRIES_PER_TURN) {
                 step_back().await;
             }
             let Some(pg) = group_of(entry.page) else { continue };
             if entry.lsn > limits[&pg] {
                 // Giving up the chunk would lose it.
-                let is_counted = entry.copies.slots().any(|slot| self.counts(slot, pg, entry.lsn));
+                let is_counted = entry
+                    .copies
+                    .slots()
+                    .any(|slot| entry.lsn <= scls[&pg][slot] && !self.is_voided(slot, pg, entry.lsn));
                 assert!(!is_counted, "record {} counts and is above the limit", entry.lsn);
                 continue;
             }
@@ -374,6 +396,7 @@ impl<S: Storage> Shard<S> {
             if !later.ranges().iter().any(|(pg, low, _)| is_lower(pg, *low)) {
                 continue;
             }
+            step_back().await;
             for entry in self.log.entries(&later).await? {
                 let Some(pg) = group_of(entry.page) else { continue };
                 if is_lower(&pg, entry.lsn) && !self.is_voided_anywhere(pg, entry.lsn) {
@@ -384,12 +407,12 @@ impl<S: Storage> Shard<S> {
         Ok((pages, applied))
     }
 
-    /// Whether the segment of a node holds this record, linked to all before it: whoever asks it is promised it.
-    fn counts(&self, slot: usize, pg: PgId, lsn: Lsn) -> bool {
+    /// Up to where a node's segment holds all records: whoever asks it is promised them.
+    fn scl_of(&self, slot: usize, pg: PgId) -> Lsn {
         let node = &self.nodes[slot];
         let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment));
-        core.is_some_and(|core| lsn <= core.scl() && !core.control().history.is_voided(lsn))
+        core.map_or(Lsn::ZERO, SegmentCore::scl)
     }
 
     /// Has it written to the log how far the page stores have come, before the records are given up that an older

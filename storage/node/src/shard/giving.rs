@@ -3,7 +3,7 @@
 //! The machine decides what is given (`storage/protocol`, `segment/images.rs`); here the pages are made, a message
 //! at a time and one ahead, in the read loop. For so long no durable image may pass the point as of which they are: the background
 //! loop asks `pinned`. A peer that stops asking is forgotten after some looks, and so is everybody when records
-//! wait for space: whoever asks on begins anew then, as of a later point.
+//! wait for space that a pin may hold: whoever asks on begins anew then, as of a later point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -19,6 +19,7 @@ use super::Shard;
 use super::materialise::MakeError;
 use super::read_loop::Job;
 use crate::error::ShardError;
+use crate::log::changed::ChangedPages;
 use crate::pages::error::StoreError;
 use crate::pages::transfer::stored_form;
 
@@ -30,7 +31,6 @@ const MADE_PAGES: usize = 32;
 const MADE_AT_ONCE: usize = 16;
 /// The most stored pages that are looked at for one.
 const LOOK_PAGES: usize = 1024;
-const _: () = assert!(MADE_PAGES < LOOK_PAGES, "`collect_images` would skip pages that are only in the log");
 /// A peer that has not asked for so many looks has gone. In a cluster of processes there are six in a second.
 const PATIENCE_LOOKS: u64 = 30;
 /// A segment that lacks records of more than so many chunks is given pages, even if all of the records are left: a page
@@ -59,8 +59,8 @@ pub(super) struct Giving {
     waiting: Option<(Origin, Images)>,
     /// The message after the one that was sent last.
     ahead: Option<Images>,
-    /// The pages with records in the log that are no part of the images, once that was looked up.
-    in_log: Option<Rc<BTreeSet<PageId>>>,
+    /// The next pages with records in the log that are no part of the images.
+    in_log: Option<Rc<ChangedPages>>,
 }
 
 impl<S: Storage> Shard<S> {
@@ -169,10 +169,11 @@ impl<S: Storage> Shard<S> {
         let Some(end) = node.segments.borrow().get(&offer.from).map(|core| core.control().pages().end) else {
             return Ok(None);
         };
-        let in_log = self.changed_in_log(slot, offer).await?;
+        let changed = self.changed_in_log(slot, offer, end).await?;
+        let (in_log, known_end) = (&changed.pages, changed.range.end);
         let store = Rc::clone(&node.store.borrow());
         let first = offer.first_page.get();
-        let stored = match store.page_ids_in(first..end, LOOK_PAGES).await {
+        let stored = match store.page_ids_in(first..known_end, LOOK_PAGES).await {
             Ok(stored) => stored,
             Err(StoreError::Lost(_)) => {
                 self.lose_store(slot);
@@ -181,10 +182,9 @@ impl<S: Storage> Shard<S> {
             Err(error) => return Err(error.into()),
         };
         let full = stored.last().filter(|_| stored.len() == LOOK_PAGES);
-        let stop = full.map_or(end, |last| last.get() + 1);
-        // The message ends long before the last of so many pages in the log: see `MADE_PAGES`.
+        let stop = full.map_or(known_end, |last| last.get() + 1);
         let mut pages = stored;
-        pages.extend(in_log.range(offer.first_page..).take_while(|page| page.get() < stop).take(LOOK_PAGES));
+        pages.extend(in_log.range(offer.first_page..).take_while(|page| page.get() < stop));
         pages.sort();
         pages.dedup();
         let most_pages = (self.options.cached_pages / 8).clamp(1, MESSAGE_PAGES);
@@ -201,7 +201,7 @@ impl<S: Storage> Shard<S> {
             };
             let (some, later) = rest.split_at(rest.iter().take(room).take_while(may_be_made).count());
             made_count = made_count.min(MADE_PAGES);
-            let made = self.images_of(slot, offer, some, &in_log).await;
+            let made = self.images_of(slot, offer, some, in_log).await;
             // Nothing held newer images back while nobody asked.
             if self.contained(slot, pg) > offer.at {
                 return Ok(None);
@@ -255,26 +255,26 @@ impl<S: Storage> Shard<S> {
         Ok(images)
     }
 
-    /// The pages with records in the log above the images and at or below the point; looked up once per peer and point.
-    async fn changed_in_log(&self, slot: usize, offer: &Images) -> Result<Rc<BTreeSet<PageId>>, ShardError> {
+    /// From the offer's first page on, enough for some messages of those with records above the images and at or below the point.
+    async fn changed_in_log(
+        &self,
+        slot: usize,
+        offer: &Images,
+        end: u64,
+    ) -> Result<Rc<ChangedPages>, ShardError> {
         let is_it = |g: &&mut Giving| (g.segment, g.asker, g.at) == (offer.from, offer.to.segment, offer.at);
+        let (pg, first) = (offer.to.pg, offer.first_page.get());
         let known = self.giving.borrow_mut().iter_mut().find(is_it).and_then(|g| g.in_log.clone());
-        if let Some(known) = known {
+        if let Some(known) = known.filter(|known| known.range.contains(&first)) {
             return Ok(known);
         }
-        let (pg, contained) = (offer.to.pg, self.contained(slot, offer.to.pg));
-        let range =
-            self.nodes[slot].segments.borrow().get(&offer.from).map_or(0..0, |core| core.control().pages());
-        let mut pages = BTreeSet::new();
-        for chunk in self.log.chunks_with(pg, contained, offer.at) {
-            let mut entries = self.log.entries_in(&chunk, &range).await?;
-            entries.retain(|entry| {
-                entry.lsn > contained && entry.lsn <= offer.at && entry.copies.contains(slot)
-            });
-            entries.dedup_by_key(|entry| entry.page);
-            pages.extend(entries.iter().map(|entry| entry.page));
-        }
-        let pages = Rc::new(pages);
+        let (contained, most) =
+            (self.contained(slot, pg), (self.options.cached_pages / 4).clamp(1, LOOK_PAGES));
+        let chunks = self.log.chunks_with(pg, contained, offer.at);
+        let found = self.log.changed_pages(chunks, first..end, most, |entry| {
+            entry.lsn > contained && entry.lsn <= offer.at && entry.copies.contains(slot)
+        });
+        let pages = Rc::new(found.await?);
         if let Some(giving) = self.giving.borrow_mut().iter_mut().find(is_it) {
             giving.in_log = Some(Rc::clone(&pages));
         }
@@ -290,14 +290,14 @@ impl<S: Storage> Shard<S> {
         self.nodes.iter().filter_map(of_node).min()
     }
 
-    /// Forgets peers that do not ask any more; all of them when records wait for space that images would free. Each pin
+    /// Forgets peers that do not ask any more; all of them when records wait for space that a pin may hold. Each pin
     /// then moves to the lowest point that is still asked for.
     pub(super) fn forget_givings(&self) {
-        let (looks, is_starved) = (self.handle.looks(), self.starved.get());
         let mut giving = self.giving.borrow_mut();
         if giving.is_empty() {
             return;
         }
+        let (looks, is_starved) = (self.handle.looks(), self.starved.get() && self.may_pins_hold_space());
         let sources: BTreeSet<SegmentId> = giving.iter().map(|g| g.segment).collect();
         giving.retain(|g| g.is_making || (!is_starved && looks <= g.asked_at + PATIENCE_LOOKS));
         let mut lowest = BTreeMap::new();

@@ -138,6 +138,21 @@ fn a_recovery_says_what_is_durable_to_a_full_log() {
     assert_eq!(nodes.scl(0), nodes.last);
 }
 
+/// The oldest chunk holds records that wait for a gap, and the gap's own records fill the rest of the log. The next of those,
+/// which waits for space, must not hold that chunk.
+#[test]
+fn a_gap_that_is_longer_than_the_log_closes() {
+    let mut nodes = Nodes::new(6);
+    (0..400).for_each(|n| nodes.put(n % 3, LONG, &[], true));
+    (0..100).for_each(|n| nodes.put(n % 3, LONG, &all(), true));
+    for _ in 0..1000 {
+        nodes.copy(nodes.vdl());
+        nodes.announce(&all());
+    }
+    assert_eq!(nodes.scl(0), nodes.last, "{:?}", nodes.counters());
+    (0..3).for_each(|page| nodes.check(0, page));
+}
+
 /// Peers without room for the pages begin again and again. The point of their first attempt must not hold images back, and with
 /// them the space that a DROP frees.
 #[test]
@@ -154,4 +169,21 @@ fn a_transfer_that_begins_anew_releases_its_old_point() {
     }
     assert!(nodes.counters().chunks_recycled > 0, "{:?}", nodes.counters());
     (0..3).for_each(|page| nodes.check(0, page));
+}
+
+/// A long load keeps the log full. Transfers would never end if that alone made them begin anew.
+#[test]
+fn a_full_log_ends_a_transfer_only_for_the_space_that_it_holds() {
+    let mut nodes = Nodes::new(12);
+    (0..150).for_each(|n| nodes.put(n % 3, LONG, &all(), false));
+    let chunks_before = nodes.counters().chunks_in_use;
+    nodes.begin_transfer(0, 1);
+    while nodes.scl(0) == nodes.last {
+        nodes.put(nodes.last.get() % 3, LONG, &all(), false);
+    }
+    (0..10).for_each(|_| nodes.announce(&all()));
+    assert!((1..=chunks_before).contains(&nodes.counters().chunks_recycled), "{:?}", nodes.counters());
+    (0..400).for_each(|n| nodes.put(n % 3, LONG, &all(), true));
+    (0..10).for_each(|_| nodes.announce(&all()));
+    assert_eq!(nodes.scl(0), nodes.last);
 }

@@ -1,0 +1,69 @@
+//! Which pages have records in the log, a stretch at a time. The indexes of a full log have tens of millions of entries.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::rc::Rc;
+
+use redoubt_io::Storage;
+use redoubt_page::PageId;
+
+use super::entry::IndexEntry;
+use super::error::LogError;
+use super::ring::{Chunk, ChunkIndex, Log};
+use crate::signal::step_back;
+
+/// Blocks of indexes that are read before the shard's other work has its turn.
+const BLOCKS_PER_TURN: usize = 64;
+
+/// All pages of a range that have records.
+pub(crate) struct ChangedPages {
+    pub range: Range<u64>,
+    pub pages: BTreeSet<PageId>,
+}
+
+impl ChangedPages {
+    /// Shortens the range if it would have more than `most` pages.
+    fn add<'a>(&mut self, entries: impl Iterator<Item = &'a IndexEntry>, most: usize) {
+        let mut previous = None;
+        for page in entries.map(|entry| entry.page).filter(|page| previous.replace(*page) != Some(*page)) {
+            if self.range.contains(&page.get()) && self.pages.insert(page) && self.pages.len() > most {
+                self.range.end = self.pages.pop_last().expect("one was just added").get();
+            }
+        }
+    }
+}
+
+impl<S: Storage> Log<S> {
+    /// The first `most` pages of a range that have wanted records in these chunks.
+    pub(crate) async fn changed_pages(
+        &self,
+        chunks: Vec<Rc<Chunk>>,
+        range: Range<u64>,
+        most: usize,
+        is_wanted: impl Fn(&&IndexEntry) -> bool,
+    ) -> Result<ChangedPages, LogError> {
+        let mut changed = ChangedPages { range, pages: BTreeSet::new() };
+        let mut blocks_read = 0_usize;
+        for chunk in chunks {
+            let blocks = match &*chunk.index.borrow() {
+                ChunkIndex::Sealed(index) => index.blocks_in(&changed.range),
+                ChunkIndex::Open(index) => {
+                    changed.add(index.sorted_in(&changed.range).iter().filter(&is_wanted), most);
+                    continue;
+                }
+            };
+            for block in blocks {
+                let entries = self.index_block(&chunk, block).await?;
+                changed.add(entries.iter().filter(&is_wanted), most);
+                blocks_read += 1;
+                if blocks_read.is_multiple_of(BLOCKS_PER_TURN) {
+                    step_back().await;
+                }
+                if entries.last().is_some_and(|last| last.page.get() >= changed.range.end) {
+                    break;
+                }
+            }
+        }
+        Ok(changed)
+    }
+}
