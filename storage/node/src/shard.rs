@@ -47,6 +47,7 @@ use redoubt_protocol::{History, NodeId, Origin, SegmentCore, SegmentId};
 
 use crate::error::ShardError;
 use crate::inbox::{Counters, Outbound, ShardHandle};
+use crate::log::position::Lap;
 use crate::log::ring::Log;
 use crate::lru::Lru;
 use crate::pages::store::{PageStore, StoreOptions};
@@ -182,6 +183,8 @@ pub struct Shard<S: Storage> {
     write_wanted: Signal,
     /// The write loop waits for space.
     starved: Cell<bool>,
+    /// This lap and later ones may hold the beginning of a batch whose end is not written yet.
+    unfinished_from: Cell<Option<Lap>>,
     /// The last attempt to make images of a chunk found no room for them.
     is_store_full: Cell<bool>,
     /// The nudge at which writers were last told that the disk is full.

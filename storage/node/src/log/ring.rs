@@ -452,6 +452,11 @@ impl<S: Storage> Log<S> {
         self.ring.borrow().chunks.iter().map(Rc::clone).collect()
     }
 
+    /// The lap that was begun last.
+    pub fn newest_lap(&self) -> Option<Lap> {
+        self.ring.borrow().chunks.iter().next_back().map(|chunk| chunk.lap)
+    }
+
     /// Chunks that could still be begun: free ones and those the log may grow by, if the device has room.
     pub fn chunks_left(&self) -> usize {
         let ring = self.ring.borrow();

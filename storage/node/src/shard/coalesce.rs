@@ -52,7 +52,7 @@ pub(super) enum Blocked {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Waiting {
     Kept,
-    /// Those that are left wait for space, so they are in no chunk.
+    /// Those that are left wait for space, and no part of them is in the chunk.
     Forgotten,
 }
 
@@ -184,7 +184,8 @@ impl<S: Storage> Shard<S> {
         let mut limits = self.limits(&chunk, Waiting::Kept);
         if matches!(limits, Err(Blocked::Gap)) && self.starved.get() {
             self.forget_waiting();
-            limits = self.limits(&chunk, Waiting::Forgotten);
+            let is_finished = Some(chunk.lap) < self.unfinished_from.get();
+            limits = self.limits(&chunk, if is_finished { Waiting::Forgotten } else { Waiting::Kept });
         }
         let mut limits = match limits {
             Ok(limits) => limits,

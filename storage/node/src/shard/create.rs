@@ -192,6 +192,7 @@ impl<S: Storage> Shard<S> {
             are_stores_settled: Default::default(),
             asked: Default::default(),
             starved: Default::default(),
+            unfinished_from: Default::default(),
             is_cramped: Default::default(),
             switch_noted: Default::default(),
             checkpoint: Default::default(),

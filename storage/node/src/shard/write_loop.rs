@@ -30,6 +30,7 @@ impl<S: Storage> Shard<S> {
     /// Takes messages and persists what they ask for, until the handle is closed.
     pub(super) async fn write_loop(&self) -> Result<(), ShardError> {
         let (mut changes, mut completed) = (Changes::default(), Vec::new());
+        self.unfinished_from.set(self.log.newest_lap());
         loop {
             // While records wait for space, no more of them are fetched.
             let max_bytes = if self.starved.get() { 0 } else { self.load_bytes() };
@@ -331,6 +332,9 @@ impl<S: Storage> Shard<S> {
 
     /// Tells the machines what is durable, and takes what follows from it.
     fn complete(&self, completed: &mut Vec<Completed>) {
+        if completed.iter().any(|done| matches!(done, Completed::Records(..))) {
+            self.unfinished_from.set(self.log.newest_lap());
+        }
         // One flush completes many intents of a segment; the last stands for all, and is answered once.
         completed.sort_unstable();
         for at in 0..completed.len() {

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -244,12 +245,28 @@ impl Nodes {
     /// Appends one record, to these nodes, that puts `bytes` bytes on a page. Unless it has a floor, the nodes may make
     /// no images of what they hold.
     pub fn put(&mut self, page: u64, bytes: usize, nodes: &[usize], has_floor: bool) {
+        self.add_record(page, &vec![b'a' + (self.last.get() % 26) as u8; bytes]);
+        self.append(nodes, has_floor, self.records.last().cloned());
+    }
+
+    /// Appends so many records to all nodes, in one batch that packing does not shorten.
+    pub fn put_batch(&mut self, count: usize, bytes: usize) {
+        let mut batch = Vec::new();
+        for record in 0..count {
+            let noise =
+                (0..bytes).map(|at| BuildHasherDefault::<DefaultHasher>::new().hash_one((record, at)) as u8);
+            self.add_record(0, &Vec::from_iter(noise));
+            batch.extend_from_slice(self.records.last().expect("it was added").bytes());
+        }
+        self.append(&all(), true, Some(RecordBatch::parse(batch.into()).expect("they are linked")));
+    }
+
+    fn add_record(&mut self, page: u64, text: &[u8]) {
         let page = PageId::new(page);
         let image = self.pages.entry(page).or_insert_with(|| Page::absent(page));
         let (prev_page_lsn, mut ops) = (image.lsn(), OpsBuf::new());
-        let text = vec![b'a' + (self.last.get() % 26) as u8; bytes];
         let begin = Op::Initialise { kind: PageKind::new(7), special: &[] };
-        for op in [begin, Op::InsertItem { slot: 0, bytes: &text, shift: true }] {
+        for op in [begin, Op::InsertItem { slot: 0, bytes: text, shift: true }] {
             apply_op(image, &op).expect("the operation fits");
             ops.push(&op);
         }
@@ -268,7 +285,6 @@ impl Nodes {
         batch.push(&header, ops.as_bytes());
         self.last = lsn;
         self.records.extend(batch.take());
-        self.append(nodes, has_floor, self.records.last().cloned());
     }
 
     /// A recovery copies the next record to each node that lacks one, and says up to where everything is durable.

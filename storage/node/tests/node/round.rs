@@ -153,6 +153,17 @@ fn a_gap_that_is_longer_than_the_log_closes() {
     (0..3).for_each(|page| nodes.check(0, page));
 }
 
+/// The whole batch would be acknowledged when its end is written.
+#[test]
+fn the_beginning_of_a_batch_that_waits_for_space_is_not_given_up() {
+    let mut nodes = Nodes::new(6);
+    nodes.put(0, LONG, &all(), true);
+    nodes.put_batch(400, LONG);
+    (0..20).for_each(|_| nodes.announce(&all()));
+    let counters = nodes.counters();
+    assert_eq!((counters.chunks_in_use >= 4, counters.chunks_recycled, nodes.scl(0).get()), (true, 0, 1));
+}
+
 /// Peers without room for the pages begin again and again. The point of their first attempt must not hold images back, and with
 /// them the space that a DROP frees.
 #[test]
