@@ -571,6 +571,7 @@ impl SegmentCore {
             self.join_if_reached();
         }
         self.coalesced = self.coalesced.max(upto);
+        self.abandon_outdated_images();
         self.check_order();
     }
 

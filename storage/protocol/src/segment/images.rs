@@ -327,6 +327,13 @@ impl SegmentCore {
         self.receiving = None;
     }
 
+    /// A tail that has shed up to the point of a transfer has no use for its pages.
+    pub(super) fn abandon_outdated_images(&mut self) {
+        if self.is_tail() {
+            self.receiving.take_if(|r| r.committing.is_none() && r.pg_tail <= self.coalesced);
+        }
+    }
+
     /// The images and the positions that came with `CommitImages` are durable, in one.
     pub fn on_images_committed(&mut self, token: ControlToken) {
         if let Some(receiving) = self.receiving.as_mut().filter(|r| r.committing == Some(token)) {

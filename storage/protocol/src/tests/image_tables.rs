@@ -190,3 +190,17 @@ fn a_source_that_answers_late_is_given_more_time() {
     };
     assert_eq!((1..10).find(is_committed), Some(4));
 }
+
+#[test]
+fn a_tail_ends_a_transfer_once_it_has_shed_as_far() {
+    // Whether the last message has come, how far the tail sheds, and whether the transfer goes on.
+    for (is_complete, shed, goes_on) in [(false, 29, true), (false, 30, false), (true, 30, true)] {
+        let mut core = tail();
+        core.note_no_room();
+        while core.tail_questions().iter().all(|(_, question)| matches!(question, Message::AskStatus(_))) {}
+        core.on_message(OTHER, images_of(0, (!is_complete).then_some(1)));
+        assert!(core.image_progress().is_some(), "it stands in");
+        core.on_coalesced(lsn(shed));
+        assert_eq!(core.image_progress().is_some(), goes_on, "{is_complete} {shed}");
+    }
+}

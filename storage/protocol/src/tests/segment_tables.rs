@@ -48,6 +48,17 @@ pub(super) fn segment() -> SegmentCore {
     SegmentCore::restore(control, RestorePoint::default())
 }
 
+/// The same as a tail.
+pub(super) fn tail() -> SegmentCore {
+    let members =
+        (1..=6).rev().map(|s| crate::Member { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
+    let membership = Membership::full_and_tail(MembershipEpoch::new(1), members.collect()).expect("overlaps");
+    let control = ControlState::created(&create(3, Arc::new(membership))).expect("a member");
+    let core = SegmentCore::restore(control, RestorePoint::default());
+    assert!(core.is_tail());
+    core
+}
+
 pub(super) fn append_at(volume: u64, vdl: u64, batch: Option<RecordBatch>) -> Append {
     Append {
         to: address(),
