@@ -115,6 +115,8 @@ pub struct Load {
     completes: Vec<Option<Intent>>,
     /// How many groups at the front may use space that is kept back from records.
     urgent_count: usize,
+    /// The beginning of the first batch is in the log already.
+    pub is_partly_written: bool,
 }
 
 #[inline]
@@ -285,6 +287,9 @@ impl Load {
     /// Takes off the first `count` groups, which are durable, and says what that completes.
     pub fn complete(&mut self, count: usize, completed: &mut Vec<Completed>) {
         self.groups.drain(..count);
+        if count > self.urgent_count {
+            self.is_partly_written = self.completes[count - 1].is_none();
+        }
         self.urgent_count = self.urgent_count.saturating_sub(count);
         for intent in self.completes[..count].iter().flatten() {
             for slot in intent.copies.slots() {
@@ -320,5 +325,23 @@ mod tests {
         let load = pending.take();
         assert_eq!(Vec::from_iter(load.groups.iter().map(|group| group.body[0])), [1, 2]);
         assert_eq!(load.urgent_count(), 2);
+    }
+
+    #[test]
+    fn a_batch_is_partly_written_from_its_first_group_to_its_last() {
+        let (mut pending, segment, pg) = (Pending::default(), SegmentId::new(1), PgId::new(0));
+        let content = Content::Records { pg, batch: None, positions: Positions::default() };
+        let intent = Intent::of(0, segment, 1, content);
+        let group = || intent.group(BlockKind::Records, pg, None, SharedBytes::from(Vec::new()));
+        let groups = vec![group(), group()];
+        pending.carry(Load { groups, completes: vec![None, Some(intent)], ..Load::default() });
+        // Each write begins with a promise.
+        for (record_groups, expected) in [(0, false), (1, true), (0, true), (1, false)] {
+            pending.push_switch(0, vec![1]);
+            let mut load = pending.take();
+            load.complete(1 + record_groups, &mut Vec::new());
+            assert_eq!(load.is_partly_written, expected);
+            pending.carry(load);
+        }
     }
 }

@@ -92,6 +92,7 @@ impl<S: Storage> Shard<S> {
                 self.is_store_full.set(false);
                 self.note_switches().await;
                 self.note_applied(shed);
+                self.drop_what_nobody_wants();
                 self.deliver();
             }
             Err(StoreError::Full) => {

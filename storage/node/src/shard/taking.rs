@@ -189,7 +189,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Pages whose source fell silent, or whose segment was given up.
-    fn drop_what_nobody_wants(&self) {
+    pub(super) fn drop_what_nobody_wants(&self) {
         let is_wanted = |(slot, segment): &(usize, SegmentId)| {
             let segments = self.nodes[*slot].segments.borrow();
             segments.get(segment).is_some_and(|core| core.image_progress().is_some())

@@ -319,6 +319,10 @@ impl<S: Storage> Shard<S> {
             }
             self.count(|counters| counters.log_writes += u64::from(count > 0));
             load.complete(count, completed);
+            if !load.is_partly_written || completed.iter().any(|done| matches!(done, Completed::Records(..)))
+            {
+                self.unfinished_from.set(self.log.newest_lap());
+            }
             let (is_done, is_urgent) = (load.groups.is_empty(), load.urgent_count() > 0);
             self.pending.borrow_mut().carry(load);
             self.complete(completed);
@@ -332,9 +336,6 @@ impl<S: Storage> Shard<S> {
 
     /// Tells the machines what is durable, and takes what follows from it.
     fn complete(&self, completed: &mut Vec<Completed>) {
-        if completed.iter().any(|done| matches!(done, Completed::Records(..))) {
-            self.unfinished_from.set(self.log.newest_lap());
-        }
         // One flush completes many intents of a segment; the last stands for all, and is answered once.
         completed.sort_unstable();
         for at in 0..completed.len() {
