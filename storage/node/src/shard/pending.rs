@@ -328,10 +328,9 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_partly_written_from_its_first_group_to_its_last() {
+    fn an_intent_is_partly_written_from_its_first_group_to_its_last() {
         let (mut pending, segment, pg) = (Pending::default(), SegmentId::new(1), PgId::new(0));
-        let content = Content::Records { pg, batch: None, positions: Positions::default() };
-        let intent = Intent::of(0, segment, 1, content);
+        let intent = Intent::of(0, segment, 1, Content::Items { items: Vec::new(), reason: Reason::Promise });
         let group = || intent.group(BlockKind::Records, pg, None, SharedBytes::from(Vec::new()));
         let groups = vec![group(), group()];
         pending.carry(Load { groups, completes: vec![None, Some(intent)], ..Load::default() });
