@@ -50,8 +50,7 @@ fn measure(run: &mut Run<'_>) -> Result<(), String> {
 
 fn note_memory(run: &mut Run<'_>, peer: &Peer, when: &str) -> Result<(), String> {
     let nodes = (1..=6).map(|id| member_pid(peer, &format!("node-{id}"))).collect::<Result<Vec<_>, _>>()?;
-    let memory_mib =
-        [&[member_pid(peer, "writer")?][..], &nodes].map(|pids| memory_kb(pids) as f64 / 1024.0);
+    let memory_mib = [&[member_pid(peer, "writer")?][..], &nodes].map(|pids| memory_kb(pids) as f64 / 1024.0);
     run.note(&format!("{when}: memory of the writer; of six nodes, MiB"), &memory_mib);
     Ok(())
 }

@@ -121,7 +121,7 @@ leniencies! {
         AnyarrayArguments,
         /// GET DIAGNOSTICS into a row variable.
         DiagnosticsIntoRow,
-        /// In RETURN QUERY EXECUTE, a statement before the last that returns no rows of the function's type. It runs, and adds none.
+        /// In RETURN QUERY EXECUTE, a statement before the last that returns no rows of the function's type. All run, and only the last returns rows.
         DiscardedReturnQueries,
         /// VACUUM and the like in a pipeline, after only utility statements. Their work is committed with it.
         UtilitiesInPipeline,

@@ -1,15 +1,18 @@
 //! Pages in the place of records, as one segment gives and takes them.
 
+use alloc::sync::Arc;
 use alloc::vec;
 use redoubt_page::{Lsn, MembershipEpoch, PageId};
 
-use super::lsn;
 use super::segment_tables::*;
+use super::{lsn, member};
 use crate::bytes::SharedBytes;
+use crate::control::ControlState;
+use crate::geometry::Membership;
 use crate::ids::{ControlToken, PersistToken, SegmentId};
 use crate::message::*;
 use crate::planted::Planted;
-use crate::segment::SegmentCore;
+use crate::segment::{RestorePoint, SegmentCore};
 
 /// Images of the pages in a range, as of VDL 40, whose last record of the group is 30.
 fn images_of(first_page: u64, next_page: Option<u64>) -> Message {
@@ -189,6 +192,16 @@ fn a_source_that_answers_late_is_given_more_time() {
         said(&mut core).contains("commit")
     };
     assert_eq!((1..10).find(is_committed), Some(4));
+}
+
+fn tail() -> SegmentCore {
+    let members =
+        (1..=6).rev().map(|s| crate::Member { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
+    let membership = Membership::full_and_tail(MembershipEpoch::new(1), members.collect()).expect("overlaps");
+    let control = ControlState::created(&create(3, Arc::new(membership))).expect("a member");
+    let core = SegmentCore::restore(control, RestorePoint::default());
+    assert!(core.is_tail());
+    core
 }
 
 #[test]

@@ -30,7 +30,7 @@ pub(super) fn epoch(raw: u64) -> VolumeEpoch {
     VolumeEpoch::new(raw)
 }
 
-fn create(volume_epoch: u64, membership: Arc<Membership>) -> CreateSegment {
+pub(super) fn create(volume_epoch: u64, membership: Arc<Membership>) -> CreateSegment {
     CreateSegment {
         to: address(),
         request: REQUEST,
@@ -46,17 +46,6 @@ fn create(volume_epoch: u64, membership: Arc<Membership>) -> CreateSegment {
 pub(super) fn segment() -> SegmentCore {
     let control = ControlState::created(&create(3, six(1))).expect("a member");
     SegmentCore::restore(control, RestorePoint::default())
-}
-
-/// The same as a tail.
-pub(super) fn tail() -> SegmentCore {
-    let members =
-        (1..=6).rev().map(|s| crate::Member { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
-    let membership = Membership::full_and_tail(MembershipEpoch::new(1), members.collect()).expect("overlaps");
-    let control = ControlState::created(&create(3, Arc::new(membership))).expect("a member");
-    let core = SegmentCore::restore(control, RestorePoint::default());
-    assert!(core.is_tail());
-    core
 }
 
 pub(super) fn append_at(volume: u64, vdl: u64, batch: Option<RecordBatch>) -> Append {
