@@ -149,3 +149,24 @@ fn a_node_that_was_away_for_longer_than_a_log_gets_pages() {
     let volume = nodes.open();
     model.check_all(&volume, last);
 }
+
+/// Peers do not send a page that has not changed meanwhile.
+#[test]
+fn a_node_that_gets_pages_keeps_what_only_its_log_had() {
+    let mut nodes = Nodes::start_with(small_logs());
+    nodes.segment_pages = 64;
+    let [first, sixth] = [1, 6].map(NodeId::new);
+    let (volume, mut model) = (nodes.create(), Model::default());
+    let last = model.put(&volume, &[PageId::new(45)], b"written once");
+    volume.wait_durable_blocking(last).expect("durable");
+    eventually("it has the record", || is_whole(&volume, sixth, last));
+    nodes.kill(sixth);
+    let_logs_go_round(&mut model, &volume, &nodes, first);
+    nodes.restart(sixth);
+    eventually("it has caught up", || is_whole(&volume, sixth, Lsn::MAX));
+    assert!(nodes.shard(sixth).counters().peer_images > 0);
+    let_logs_go_round(&mut model, &volume, &nodes, sixth);
+    eventually("it has everything", || is_whole(&volume, sixth, Lsn::MAX));
+    (1..=5).map(NodeId::new).for_each(|node| nodes.kill(node));
+    model.check_all(&volume, volume.vdl());
+}
