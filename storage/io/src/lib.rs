@@ -11,6 +11,7 @@
 //!    A write still in progress then may or may not be.
 //! 2. A flush that fails is never retried. Its device is dead: what it holds is known only from media, after
 //!    opening it anew. Portable files refuse to go on; the forgetting ones do what a kernel does, and lose data.
+//!    A page file beyond its first MiB may still show the writes of that flush, so nothing may point to them before it is done.
 //! 3. After a crash an unflushed write may be there, be absent, or be there in part, in any 512-byte sectors.
 //!    Writes are not ordered against each other except through a flush.
 //! 4. A name appears, disappears and changes what it stands for durably: directories are flushed as well.

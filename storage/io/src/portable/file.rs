@@ -22,6 +22,9 @@ use crate::shipping::Stretch;
 const FILL_BYTES: usize = 1024 * 1024;
 /// How much of a log is brought into the page cache when a read misses it.
 const READ_AROUND_BYTES: u64 = 256 << 10;
+/// How much of a page file is dropped from the page cache when it is opened. The kernel drops only whole folios, so this is far
+/// more than the superblocks. Dropping everything would take longer the larger the file, and make the first reads slow.
+const PAGE_FILE_HEAD_BYTES: u64 = 32 << 20;
 
 /// A log file; clones share it.
 #[derive(Clone, Debug)]
@@ -148,7 +151,7 @@ impl FileCore {
     pub(super) fn open_log(path: &Path, len_bytes: u64, direct: bool) -> io::Result<Self> {
         create_log(path, |file, temporary| fill_with_zeroes(file, temporary, len_bytes, direct))?;
         let direct = if direct { open_direct(path)? } else { None };
-        Self::over(path, File::options().read(true).write(true).open(path)?, direct)
+        Self::over(path, File::options().read(true).write(true).open(path)?, direct, None)
     }
 
     pub(super) fn allocate_log(path: &Path, len_bytes: u64) -> io::Result<()> {
@@ -166,10 +169,16 @@ impl FileCore {
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         // Also when the file was there: whoever created it may have crashed before its entry was durable.
         sync_parent(path)?;
-        Self::over(path, file, None)
+        Self::over(path, file, None, NonZeroU64::new(PAGE_FILE_HEAD_BYTES))
     }
 
-    fn over(path: &Path, cached: File, direct: Option<File>) -> io::Result<Self> {
+    /// Drops the first `stale_bytes` from the page cache, or else the whole file.
+    fn over(
+        path: &Path,
+        cached: File,
+        direct: Option<File>,
+        stale_bytes: Option<NonZeroU64>,
+    ) -> io::Result<Self> {
         // What a killed process had not flushed is about to be read, and believed. Dirty pages would not be dropped below.
         let len_bytes = cached.metadata()?.len();
         if len_bytes > 0 {
@@ -177,7 +186,7 @@ impl FileCore {
         }
         // After a failed write-back the page cache may show what the medium never got, as if it were clean. What
         // the last process left there is dropped, so that opening sees what is stored. Some file systems cannot.
-        let _ = fadvise(&cached, 0, None, Advice::DontNeed);
+        let _ = fadvise(&cached, 0, stale_bytes, Advice::DontNeed);
         Ok(Self {
             name: path.display().to_string(),
             len_bytes: AtomicU64::new(len_bytes),
@@ -398,8 +407,12 @@ mod tests {
     /// `/dev/null` takes writes and refuses to be flushed: a device whose flush fails, on any machine.
     fn unflushable() -> FileCore {
         let path = Path::new("/dev/null");
-        let core =
-            FileCore::over(path, File::options().read(true).write(true).open(path).expect("opens"), None);
+        let core = FileCore::over(
+            path,
+            File::options().read(true).write(true).open(path).expect("opens"),
+            None,
+            None,
+        );
         let core = core.expect("a length");
         core.len_bytes.store(1 << 20, Ordering::Release);
         core
@@ -414,6 +427,31 @@ mod tests {
         for result in [core.flush(), core.write(0, &[1; 10]), core.grow(1 << 21)] {
             let error = result.expect_err("dead").to_string();
             assert!(error.starts_with("/dev/null: dead since a flush failed: "), "{error}");
+        }
+    }
+
+    #[test]
+    fn opening_a_page_file_drops_only_its_head_from_the_page_cache() {
+        const STRETCH_BYTES: usize = 1 << 20;
+        let disk_bytes = || -> usize {
+            let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
+            counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok()).unwrap_or(0)
+        };
+        let dir = tempfile::tempdir().expect("a directory");
+        let (path, far) = (dir.path().join("file"), 2 * PAGE_FILE_HEAD_BYTES);
+        let file = File::create(&path).expect("created");
+        [0, far].into_iter().for_each(|at| file.write_all_at(&vec![7; STRETCH_BYTES], at).expect("written"));
+        let from_disk = |core: FileCore| {
+            [0, far].map(|at| {
+                let before = disk_bytes();
+                core.read(at, STRETCH_BYTES).expect("read");
+                disk_bytes() - before > STRETCH_BYTES / 2
+            })
+        };
+        let of_pages = from_disk(FileCore::open_pages(&path).expect("opened"));
+        match from_disk(FileCore::open_log(&path, 0, false).expect("opened")) {
+            [false, false] => println!("SKIPPED: TMPDIR is on no disk whose reads the kernel counts"),
+            of_log => assert_eq!((of_pages, of_log), ([true, false], [true, true])),
         }
     }
 

@@ -7,13 +7,12 @@
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::Lsn;
-use redoubt_protocol::{ControlToken, SegmentCore, SegmentId, StoredPage};
+use redoubt_protocol::{ControlToken, SegmentId, StoredPage};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 
 use super::Shard;
-use super::imaging::{Outcome, Wanted};
 use crate::error::ShardError;
 use crate::page_work::PageWork;
 use crate::pages::error::StoreError;
@@ -133,39 +132,6 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Peers leave out the pages that have not changed since a full segment's SCL. Its own records of them must be in images
-    /// before everything up to `linked` counts as applied, because the log gives them up then.
-    async fn store_own_records(
-        &self,
-        slot: usize,
-        segment: SegmentId,
-        linked: Lsn,
-    ) -> Result<Outcome, ShardError> {
-        let held = |core: &SegmentCore| (core.control().address.pg, core.scl().min(linked));
-        let is_full = |core: &&SegmentCore| !core.is_tail() && !core.is_bare();
-        let own = self.nodes[slot].segments.borrow().get(&segment).filter(is_full).map(held);
-        let Some((pg, limit)) = own else { return Ok(Outcome::All) };
-        let contained = self.contained(slot, pg);
-        for chunk in self.log.chunks_with(pg, contained, limit) {
-            let mut entries = self.log.entries(&chunk).await?;
-            entries.retain(|entry| {
-                entry.lsn > contained
-                    && entry.lsn <= limit
-                    && self.pg_of(entry.page) == Some(pg)
-                    && !self.is_voided(slot, pg, entry.lsn)
-            });
-            let mut pages = BTreeMap::new();
-            // A page's entries rise, so the last one stays.
-            pages.extend(entries.iter().map(|entry| (entry.page, Wanted { pg, needed: entry.lsn, limit })));
-            if !pages.is_empty()
-                && self.make_images(pages, BTreeMap::new(), usize::MAX).await? == Outcome::NotAll
-            {
-                return Ok(Outcome::NotAll);
-            }
-        }
-        Ok(Outcome::All)
-    }
-
     /// Makes what was put aside current, together with what it contains.
     async fn commit_taken(
         &self,
@@ -174,9 +140,6 @@ impl<S: Storage> Shard<S> {
         token: ControlToken,
         linked: Lsn,
     ) -> Result<(), ShardError> {
-        if self.store_own_records(slot, segment, linked).await? == Outcome::NotAll {
-            return self.abandon_images(slot, segment, None);
-        }
         let Some(mut staged) = self.take_taken(slot, segment) else {
             return self.abandon_images(slot, segment, None);
         };
