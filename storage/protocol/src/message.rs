@@ -384,7 +384,7 @@ pub struct Images {
     pub at: Lsn,
     /// The last record of the group at or below `at`.
     pub pg_tail: Lsn,
-    /// Pages without a record above this one are left out: the asker has them.
+    /// Pages without a record above this one are left out: the asker must have them as images.
     pub above: Lsn,
     /// The images are those of the pages from this one on,
     pub first_page: PageId,

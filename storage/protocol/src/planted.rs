@@ -98,6 +98,8 @@ pub enum Planted {
     DiscardedEarly,
     /// A node stores a discard that a recovery has voided.
     VoidDiscardStored,
+    /// A segment takes only the pages that changed above its SCL, although older records are not in its images.
+    PagesAboveSclSuffice,
     /// A tail goes on using its images after it has shed records.
     ImagesUsedAfterShedding,
     /// The new segments of a repair vote before they hold anything.

@@ -93,6 +93,8 @@ pub struct FaultPlan {
     pub has_spares: bool,
     /// Whether writers discard pages, and nodes are nudged to give space back.
     pub has_discards: bool,
+    /// Whether most pages are seldom changed.
+    pub has_cold_pages: bool,
     /// Whether jobs on pages wait like flushes.
     pub shares_work: bool,
     /// Whether writers keep several batches under way.
@@ -147,6 +149,7 @@ impl FaultPlan {
             has_tails: false,
             has_spares: false,
             has_discards: false,
+            has_cold_pages: false,
             shares_work: false,
             pipelines: false,
             slowdown: 1,
@@ -173,6 +176,7 @@ impl FaultPlan {
             has_tails: false,
             has_spares: false,
             has_discards: false,
+            has_cold_pages: false,
             shares_work: false,
             pipelines: false,
             slowdown: 1,

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use redoubt_sim::{Coverage, Fault, MUST_HAPPEN, Options, Script, Trace, run, shrink};
 
-const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--shared-log] [--shared-work] [--pipelined]";
+const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails | --copies N] [--discards] [--cold-pages] [--shared-log] [--shared-work] [--pipelined]";
 
 enum Wanted {
     One(u64),
@@ -31,6 +31,7 @@ fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Opt
     while let Some(name) = arguments.next() {
         let switch = match name.as_str() {
             "--tails" => Some(&mut options.has_tails),
+            "--cold-pages" => Some(&mut options.has_cold_pages),
             "--discards" => Some(&mut options.has_discards),
             "--shared-log" => Some(&mut options.shares_log),
             "--pipelined" => Some(&mut options.pipelines),

@@ -30,6 +30,8 @@ pub struct Options {
     pub without: Vec<Fault>,
     /// Whether writers discard pages.
     pub has_discards: bool,
+    /// Whether most pages are seldom changed, so that no later record makes up for a lost one.
+    pub has_cold_pages: bool,
     /// What is wrong on purpose.
     pub wrong: Wrong,
     /// What happens, when it is told by a script.
@@ -104,6 +106,10 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
         plan.slowdown = 100;
     }
     plan.has_discards = options.has_discards;
+    plan.has_cold_pages = options.has_cold_pages;
+    if options.script == Some(Script::AwayForARound) {
+        (plan.has_cold_pages, plan.is_tight) = (true, true);
+    }
     plan.pipelines = options.pipelines;
     plan.shares_work = options.shares_work;
     plan.copies = options.copies;

@@ -38,6 +38,8 @@ pub enum Script {
     SparesTakeOver,
     /// Links and disks are a hundred times slower. A recovery must copy to two nodes that were away, and then a disk is lost.
     SlowLinksAndDisks,
+    /// Two nodes are away while logs go round, and most pages stay as they were. Peers or a recovery give them the others.
+    AwayForARound,
 }
 
 impl Script {
@@ -55,6 +57,7 @@ impl Script {
         Script::TooManyGivenUp,
         Script::SparesTakeOver,
         Script::SlowLinksAndDisks,
+        Script::AwayForARound,
     ];
 
     /// Those with twelve hosts. Two of three of their seeds have tails.
@@ -76,6 +79,7 @@ impl Script {
             Script::TooManyGivenUp => "too-many-given-up",
             Script::SparesTakeOver => "spares-take-over",
             Script::SlowLinksAndDisks => "slow-links-and-disks",
+            Script::AwayForARound => "away-for-a-round",
         }
     }
 }
@@ -114,6 +118,7 @@ impl World {
             Script::TooManyGivenUp => self.too_many_given_up(),
             Script::SparesTakeOver => self.spares_take_over(),
             Script::SlowLinksAndDisks => self.slow_links_and_disks(),
+            Script::AwayForARound => self.away_for_a_round(),
         }
     }
 
@@ -263,6 +268,27 @@ impl World {
             self.expect_commit(3_000_000);
         }
         self.wipe(last);
+    }
+
+    fn away_for_a_round(&mut self) {
+        let [away @ .., _] = AHEAD;
+        for host in away {
+            let delay_us = self.strikes.between(50_000, 300_000);
+            self.go_on_for(delay_us);
+            self.kill_host(host);
+        }
+        self.go_on_for(800_000);
+        if self.strikes.permille(500) {
+            self.computes.iter_mut().for_each(|compute| compute.is_alive = false);
+            LAGGING.into_iter().for_each(|host| self.kill_host(host));
+            self.start_compute();
+        }
+        away.into_iter().for_each(|host| self.start_host(host));
+        let delay_us = self.strikes.between(5_000, 100_000);
+        self.go_on_for(delay_us);
+        self.kill_for(away[0], 5_000, "host killed");
+        self.expect_commit(3_000_000);
+        self.go_on_for(200_000);
     }
 
     fn slow_links_and_disks(&mut self) {

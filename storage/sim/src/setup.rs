@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
+use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
     Address, CreateSegment, History, Member, Membership, MembershipCore, Message, NewSegment, NodeId,
     OpeningState, RequestId, SegmentId, Undecided, Zone,
@@ -13,6 +13,11 @@ use crate::faults::Fault;
 use crate::layout::PATIENCE_MS;
 use crate::party::Party;
 use crate::world::{Event, NODES, World, ZONES};
+
+/// Where there are cold pages, so many of each group are hot.
+const HOT_PAGES: u64 = 4;
+/// The share of changes that go to any page, hot or cold.
+const COLD_PERMILLE: u64 = 50;
 
 impl World {
     /// Starts the hosts and makes the segments of all groups, without faults.
@@ -159,7 +164,7 @@ impl World {
     /// A writer works: a mini-transaction, perhaps a read.
     pub(crate) fn work(&mut self, epoch: VolumeEpoch) {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
-        let pages = self.some_pages();
+        let pages = self.pages_to_change();
         let padding = self.rng.below(self.shape.padding + 1);
         if !self.is_healing && self.computes[at].append(&pages, padding, &mut self.truth) {
             self.coverage.hit("mini-transaction appended");
@@ -178,6 +183,19 @@ impl World {
         self.pump(epoch);
         let delay_us = self.rng.interval(self.shape.work_us);
         self.at(delay_us, Event::Work { epoch });
+    }
+
+    fn pages_to_change(&mut self) -> Vec<PageId> {
+        let mut pages = self.some_pages();
+        if self.plan.has_cold_pages {
+            for page in pages.iter_mut().filter(|_| !self.rng.permille(COLD_PERMILLE)) {
+                let within = page.get() % self.shape.segment_pages;
+                *page = PageId::new(page.get() - within + within % HOT_PAGES);
+            }
+            pages.sort();
+            pages.dedup();
+        }
+        pages
     }
 
     fn read_somewhere(&mut self, at: usize) {

@@ -77,7 +77,7 @@ impl Shape {
         Shape {
             hosts,
             groups: rng.between(1 + u64::from(plan.is_scripted), 4) as u32,
-            segment_pages: [3, 8, 16][rng.below(3)],
+            segment_pages: if plan.has_cold_pages { 64 } else { [3, 8, 16][rng.below(3)] },
             allocation_limit: if plan.is_together { TOGETHER_LIMIT } else { [150, 600, 5000][rng.below(3)] },
             chunks: match is_tight {
                 // Every start of a host begins one, and a recovery has to copy before anything is freed.

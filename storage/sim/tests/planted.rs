@@ -105,6 +105,12 @@ fn a_wrong_transfer_from_several_peers_is_caught() {
 }
 
 #[test]
+fn a_transfer_without_the_pages_of_the_own_log_is_caught() {
+    let wrong = Wrong { planted: Planted::PagesAboveSclSuffice, flush: FlushBug::None };
+    assert!(caught_by(wrong, Some(Script::AwayForARound), SCRIPT_SEEDS).is_some());
+}
+
+#[test]
 fn wrong_repairs_are_caught() {
     for (planted, script) in [
         (Planted::RepairedVoteAtOnce, Script::ZonePlusOneLost),

@@ -7,7 +7,7 @@
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::Lsn;
-use redoubt_protocol::{ControlToken, SegmentId, StoredPage};
+use redoubt_protocol::{ControlToken, RequestId, SegmentId, StoredPage};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
@@ -132,6 +132,14 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
+    /// Up to where the store contains a segment's records. Nothing if it may lack pages that a transfer leaves out: the segment
+    /// is retired, or the store was rebuilt from one that is behind.
+    fn base_of_transfer(&self, slot: usize, segment: SegmentId) -> Option<Lsn> {
+        let segments = self.nodes[slot].segments.borrow();
+        let status = segments.get(&segment).filter(|core| !core.is_retired())?.status(RequestId::new(0));
+        Some(self.stored_to(slot, status.from.pg)).filter(|stored_to| *stored_to >= status.coalesced)
+    }
+
     /// Makes what was put aside current, together with what it contains.
     async fn commit_taken(
         &self,
@@ -144,8 +152,10 @@ impl<S: Storage> Shard<S> {
             return self.abandon_images(slot, segment, None);
         };
         let store = Rc::clone(&self.nodes[slot].store.borrow());
-        let pg = self.nodes[slot].segments.borrow().get(&segment).map(|core| core.control().address.pg);
-        if pg.is_some_and(|pg| self.stored_to(slot, pg) > linked) {
+        let Some(stored_to) = self.base_of_transfer(slot, segment) else {
+            return self.abandon_images(slot, segment, Some(staged));
+        };
+        if stored_to > linked {
             // A node that shares the store has brought it further, and the log may have given up the difference.
             store.abandon(std::mem::take(&mut staged));
         }

@@ -134,7 +134,11 @@ impl SegmentCore {
         match self.receiving.as_ref().filter(|r| r.goes_on_with(&message)) {
             Some(_) => {}
             None if is_first && self.wants(&message) => {
-                self.receiving = Some(Receiving::beginning(&message, from, self.durable.pages()));
+                let receiving = Receiving::beginning(&message, from, self.durable.pages());
+                if message.above > self.coalesced && !self.bugs.has(Planted::PagesAboveSclSuffice) {
+                    return self.ask_above_coalesced(receiving, message.from);
+                }
+                self.receiving = Some(receiving);
             }
             // Whoever sends what is here already may not have heard that it is.
             None if message.pg_tail <= self.links.scl() => return self.send_ack(from),
@@ -158,6 +162,16 @@ impl SegmentCore {
         self.check_order();
     }
 
+    /// An offer leaves out the pages without a record above SCL. But the commit lets the log go, and with it the only copy here
+    /// of what is not coalesced, so the transfer has to bring those pages too.
+    fn ask_above_coalesced(&mut self, offered: Receiving, source: SegmentId) {
+        let to = offered.from;
+        self.receiving = Some(Receiving { above: self.coalesced, ..offered });
+        if let Some(question) = self.ask_images(source, self.durable.pages().start) {
+            self.send(to, Message::AskImages(question));
+        }
+    }
+
     /// Takes a peer's first images while others are on their way. From a new peer they show that it holds all records up to the
     /// point. From a source they say that it cannot serve the point any more. Returns whether the transfer goes on.
     fn take_other_offer(&mut self, from: Origin, offer: &Images) -> bool {
@@ -179,8 +193,10 @@ impl SegmentCore {
 
     /// Questions that ask the other full segments to share in a transfer from a peer. There are some once for each transfer.
     pub fn image_invitations(&mut self) -> Vec<AskImages> {
-        let is_due =
-            |r: &&mut Receiving| !r.has_invited && r.behalf == FillSource::Peer && r.committing.is_none();
+        // The first message begins the staging, so no other may overtake it.
+        let start = Some(self.durable.pages().start);
+        let is_under_way = |r: &Receiving| r.sources.first_missing() != start && r.committing.is_none();
+        let is_due = |r: &&mut Receiving| !r.has_invited && r.behalf == FillSource::Peer && is_under_way(r);
         let Some(receiving) = self.receiving.as_mut().filter(is_due) else { return Vec::new() };
         receiving.has_invited = true;
         let (own, membership) = (self.durable.address.segment, &self.durable.membership);

@@ -68,6 +68,28 @@ fn images_come_four_messages_at_a_time_and_count_all_at_once() {
 }
 
 #[test]
+fn a_transfer_brings_every_page_that_is_not_coalesced() {
+    let first_above = |above| match images_of(0, Some(1)) {
+        Message::Images(images) => Message::Images(Images { above: lsn(above), ..images }),
+        other => other,
+    };
+    let mut core = segment();
+    append(&mut core, 0, 1, 9);
+    persisted(&mut core, 1);
+    core.on_coalesced(lsn(5));
+    said(&mut core);
+    core.on_message(OTHER, first_above(9));
+    check(&mut core, "ask@2 5..0 at 40");
+    core.on_message(OTHER, first_above(9));
+    check(&mut core, "");
+    assert_eq!((core.image_invitations().len(), core.image_questions().len()), (0, 1));
+    core.on_coalesced(lsn(7));
+    core.on_message(OTHER, first_above(5));
+    check(&mut core, "stage anew 8192, ask@2 5..1 at 40");
+    assert_eq!(core.image_invitations().len(), 4);
+}
+
+#[test]
 fn peers_share_the_pages_and_take_over_from_a_silent_one() {
     let of_helper = |at, first_page, next_page| match images_of(first_page, next_page) {
         Message::Images(images) => Message::Images(Images {

@@ -12,7 +12,7 @@ fn a_few_seeds_of_each_kind_find_nothing() {
         for options in [
             Options::default(),
             Options { has_tails: true, ..Options::default() },
-            Options { has_discards: true, ..Options::default() },
+            Options { has_discards: true, has_cold_pages: seed == 0, ..Options::default() },
             Options { pipelines: true, ..Options::default() },
             Options { copies: Copies::One, ..Options::default() },
             Options { copies: Copies::Three, ..Options::default() },

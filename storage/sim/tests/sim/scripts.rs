@@ -59,6 +59,11 @@ fn full_segments_away() {
 }
 
 #[test]
+fn away_for_a_round() {
+    assert_eq!(first_failure(Script::AwayForARound, 0..20), None);
+}
+
+#[test]
 fn leaders_fall_silent() {
     assert_eq!(first_failure(Script::LeadersFallSilent, 0..20), None);
 }
