@@ -11,7 +11,7 @@ const REPORT: Duration = Duration::from_secs(5);
 
 pub(super) struct Headway {
     /// How far each segment has come: its SCL, and the page that it has asked for since.
-    reached: HashMap<SegmentId, (Lsn, PageId)>,
+    reached: HashMap<SegmentId, (Lsn, Option<PageId>)>,
     /// When one last came further.
     pub(super) moved_at: Instant,
     reported_at: Instant,
@@ -25,9 +25,9 @@ impl Headway {
     /// An answer that repeats an earlier one is no headway.
     pub(super) fn note(&mut self, message: &Message, now: Instant) {
         let (segment, scl, page) = match message {
-            Message::SealReport(report) => (report.from.segment, report.scl, PageId::default()),
-            Message::AppendAck(ack) => (ack.from.segment, ack.scl, PageId::default()),
-            Message::AskImages(ask) => (ask.from, Lsn::ZERO, ask.first_page),
+            Message::SealReport(report) => (report.from.segment, report.scl, None),
+            Message::AppendAck(ack) => (ack.from.segment, ack.scl, None),
+            Message::AskImages(ask) => (ask.from, Lsn::ZERO, Some(ask.first_page)),
             _ => return,
         };
         let before = self.reached.get(&segment).copied();
@@ -37,7 +37,7 @@ impl Headway {
             self.moved_at = now;
             if now >= self.reported_at + REPORT {
                 self.reported_at = now;
-                tracing::info!(segment = segment.get(), %scl, %page, "the volume is being recovered");
+                tracing::info!(segment = segment.get(), %scl, page = page.map(PageId::get), "the volume is being recovered");
             }
         }
     }

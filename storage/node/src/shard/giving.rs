@@ -127,7 +127,7 @@ impl<S: Storage> Shard<S> {
             None => self.make_message(slot, offer.clone()).await?,
         };
         // What was asked again meanwhile is answered by this.
-        self.with_giving(&offer, |giving| giving.waiting.take_if(|(_, asked)| asked.above >= offer.above));
+        self.with_giving(&offer, |giving| giving.waiting = None);
         let mut ahead = None;
         if let Some(message) = made.filter(|_| !self.is_bare(offer.to.pg)) {
             let next_page = message.next_page;

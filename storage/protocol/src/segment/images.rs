@@ -176,9 +176,7 @@ impl SegmentCore {
     /// point. From a source they say that it cannot serve the point any more. Returns whether the transfer goes on.
     fn take_other_offer(&mut self, from: Origin, offer: &Images) -> bool {
         let is_shared = |r: &&mut Receiving| {
-            r.has_invited
-                && (r.behalf, r.above) == (offer.source, offer.above)
-                && !r.sources.are_silent(self.image_patience)
+            r.has_invited && r.behalf == offer.source && !r.sources.are_silent(self.image_patience)
         };
         let Some(receiving) = self.receiving.as_mut().filter(is_shared) else { return false };
         let sources = &mut receiving.sources;
@@ -244,7 +242,8 @@ impl SegmentCore {
     fn wants(&self, message: &Images) -> bool {
         let scl = self.links.scl();
         let is_better = self.receiving.as_ref().is_none_or(|r| {
-            r.committing.is_none() && (message.at > r.at || r.sources.are_silent(self.image_patience))
+            let is_later = message.at > r.at && message.above <= self.coalesced;
+            r.committing.is_none() && (is_later || r.sources.are_silent(self.image_patience))
         });
         if self.is_tail() {
             // It cannot build on images that it may shed at any time.
@@ -319,7 +318,10 @@ impl SegmentCore {
         let due = self.receiving.as_mut().filter(|r| r.has_room()).map(|r| r.sources.take_due());
         let ask =
             |source: Source| Some((source.origin, self.ask_images(source.segment, source.pages.start)?));
-        due.into_iter().flatten().filter_map(ask).collect()
+        // A source answers every question for the first message, which would fill a slow link (rule 30).
+        let may_ask =
+            |source: &Source| source.pages.start > self.durable.pages().start || source.unanswered <= 1;
+        due.into_iter().flatten().filter(may_ask).filter_map(ask).collect()
     }
 
     fn ask_images(&self, segment: SegmentId, first_page: u64) -> Option<AskImages> {

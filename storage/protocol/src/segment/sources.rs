@@ -41,7 +41,7 @@ pub(super) struct Source {
     /// What it has still to give.
     pub(super) pages: Range<u64>,
     is_asked: bool,
-    unanswered: u32,
+    pub(super) unanswered: u32,
 }
 
 #[derive(Clone, Debug)]

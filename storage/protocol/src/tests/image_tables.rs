@@ -69,8 +69,10 @@ fn images_come_four_messages_at_a_time_and_count_all_at_once() {
 
 #[test]
 fn a_transfer_brings_every_page_that_is_not_coalesced() {
-    let first_above = |above| match images_of(0, Some(1)) {
-        Message::Images(images) => Message::Images(Images { above: lsn(above), ..images }),
+    let offer = |from, above, at| match images_of(0, Some(1)) {
+        Message::Images(images) => {
+            Message::Images(Images { from: SegmentId::new(from), above: lsn(above), at: lsn(at), ..images })
+        }
         other => other,
     };
     let mut core = segment();
@@ -78,15 +80,18 @@ fn a_transfer_brings_every_page_that_is_not_coalesced() {
     persisted(&mut core, 1);
     core.on_coalesced(lsn(5));
     said(&mut core);
-    core.on_message(OTHER, first_above(9));
+    core.on_message(OTHER, offer(3, 9, 40));
     check(&mut core, "ask@2 5..0 at 40");
-    core.on_message(OTHER, first_above(9));
+    core.on_message(OTHER, offer(4, 9, 50));
     check(&mut core, "");
     assert_eq!((core.image_invitations().len(), core.image_questions().len()), (0, 1));
+    assert_eq!(core.image_questions(), [], "it is repeated only once");
     core.on_coalesced(lsn(7));
-    core.on_message(OTHER, first_above(5));
+    core.on_message(OTHER, offer(3, 5, 40));
     check(&mut core, "stage anew 8192, ask@2 5..1 at 40");
     assert_eq!(core.image_invitations().len(), 4);
+    core.on_message(WRITER, offer(4, 9, 50));
+    check(&mut core, "ask@1 5..51 at 40");
 }
 
 #[test]
