@@ -16,7 +16,7 @@ pub const LOCAL_FILE: &str = "postgresql.local.conf";
 /// What each line says, with its number. An included file would be neither shared nor archived.
 pub fn lines(text: &str) -> impl Iterator<Item = (i32, Result<Assignment, String>)> {
     let refuse_include = |line: Assignment| match &*line.name.to_ascii_lowercase() {
-        "include" | "include_dir" => Err(format!("{} is not supported yet", line.name)),
+        "include" | "include_dir" | "include_if_exists" => Err(format!("{} is not supported yet", line.name)),
         _ => Ok(line),
     };
     file::lines(text).map(move |(number, line)| (number, line.and_then(refuse_include)))
@@ -98,6 +98,7 @@ mod tests {
         check("\nport", Err("line 2: syntax error"));
         check("port = 1 2", Err("line 1: syntax error"));
         check("port = 'x", Err("line 1: unterminated quoted string"));
+        check("include_if_exists 'x'", Err("line 1: include_if_exists is not supported yet"));
         check("include 'x'", Err("line 1: include is not supported yet"));
     }
 }
