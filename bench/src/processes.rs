@@ -36,11 +36,12 @@ impl Owned {
         let mut all = crate::accounting::tree(self.pid());
         // Parents first: one that starts its children again must not outlive them.
         all.retain(|pid| *pid != self.pid());
-        let _gone = self.0.kill();
-        for pid in &all {
-            // One that has ended by itself is as good.
-            let _gone = Command::new("kill").args(["-9", &pid.to_string()]).stderr(Stdio::null()).status();
+        if !all.is_empty() {
+            // By one command, or the children would have time to begin an orderly stop. One that has ended is as good.
+            let pids = std::iter::once(self.pid()).chain(all.iter().copied()).map(|pid| pid.to_string());
+            let _gone = Command::new("kill").arg("-9").args(pids).stderr(Stdio::null()).status();
         }
+        let _gone = self.0.kill();
         let _reaped = self.0.wait();
         while all.iter().any(|pid| is_running(*pid)) {
             std::thread::yield_now();
