@@ -133,6 +133,21 @@ impl<S: Storage> Shard<S> {
         before.is_none_or(|before| before == core.scl())
     }
 
+    /// An embedded shard is never told to gossip. Its nodes still have to repeat a question for images that got no answer.
+    pub(super) fn repeat_image_questions(&self) {
+        if self.nodes.len() == 1 {
+            return;
+        }
+        for pg in self.uneven.borrow().iter() {
+            for node in &self.nodes {
+                let (by_group, mut segments) = (node.by_group.borrow(), node.segments.borrow_mut());
+                if let Some(core) = by_group.get(pg).and_then(|segment| segments.get_mut(segment)) {
+                    self.ask_for_images(core, true);
+                }
+            }
+        }
+    }
+
     /// Invites more peers to give the images that a segment is being given, and with `repeats` asks again for the next ones.
     fn ask_for_images(&self, core: &mut SegmentCore, repeats: bool) {
         let repeated = if repeats { core.image_questions() } else { Vec::new() };

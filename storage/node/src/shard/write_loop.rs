@@ -31,6 +31,7 @@ impl<S: Storage> Shard<S> {
     pub(super) async fn write_loop(&self) -> Result<(), ShardError> {
         let (mut changes, mut completed) = (Changes::default(), Vec::new());
         self.unfinished_from.set(self.log.newest_lap());
+        let mut repeated_at = 0;
         loop {
             // While records wait for space, no more of them are fetched.
             let max_bytes = if self.starved.get() { 0 } else { self.load_bytes() };
@@ -53,6 +54,10 @@ impl<S: Storage> Shard<S> {
                 self.gossip(false);
             } else if self.was_filled.get() {
                 self.gossip(true);
+            }
+            if self.handle.nudges() != repeated_at {
+                repeated_at = self.handle.nudges();
+                self.repeat_image_questions();
             }
             self.forget_givings();
             self.listings.borrow_mut().expire(self.handle.looks());

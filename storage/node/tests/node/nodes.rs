@@ -20,8 +20,8 @@ use redoubt_page::{
 };
 use redoubt_protocol::{
     Address, Append, AskImages, AskStatus, BatchBuilder, CreateSegment, Epochs, Fill, FillSource, History,
-    Member, Membership, Message, NodeId, Origin, ReadPage, ReadRange, RecordBatch, RequestId, Seal,
-    SegmentId, VolumeId, WriteHistory, Zone,
+    Images, Member, Membership, Message, NodeId, Origin, PageImages, ReadPage, ReadRange, RecordBatch,
+    RequestId, Seal, SegmentId, VolumeId, WriteHistory, Zone,
 };
 
 use crate::poll::{now, step};
@@ -434,4 +434,27 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
             assert_eq!(bytes == redoubt_page::PAGE_BYTES, from == OLD_READER, "{bytes} bytes");
         }
     }
+}
+
+#[test]
+fn a_question_for_pages_is_repeated_without_gossip() {
+    let mut nodes = Nodes::new(8);
+    nodes.promise(3, &all());
+    nodes.tell(Message::Images(Images {
+        to: address(0),
+        from: address(1).segment,
+        epochs: Epochs { volume: nodes.epoch, membership: MembershipEpoch::new(1) },
+        source: FillSource::Recovery,
+        at: Lsn::new(9),
+        pg_tail: Lsn::new(9),
+        above: Lsn::ZERO,
+        first_page: PageId::new(0),
+        next_page: Some(PageId::new(4)),
+        images: PageImages::Stored(Vec::new()),
+    }));
+    let asked = nodes.heard.clone();
+    assert!(matches!(asked[..], [Message::AskImages(_)]), "{asked:?}");
+    nodes.handle.nudge(std::time::Duration::ZERO);
+    nodes.go_on();
+    assert_eq!(nodes.heard, asked);
 }

@@ -126,9 +126,12 @@ impl SegmentCore {
             return self.refuse(from, RequestId::new(0), Refusal::OutOfSpace);
         }
         let is_first = message.first_page.get() == self.durable.pages().start;
-        if !is_first {
+        // A first message at SCL is an offer, and answers no question for pages.
+        if !is_first || !self.is_tail() && message.above <= self.coalesced && message.above < self.links.scl()
+        {
             self.image_patience.on_answer(message.from);
-        } else if self.take_other_offer(from, &message) {
+        }
+        if is_first && self.take_other_offer(from, &message) {
             return self.ask_for_next_images();
         }
         match self.receiving.as_ref().filter(|r| r.goes_on_with(&message)) {
@@ -183,7 +186,7 @@ impl SegmentCore {
         match sources.contains(offer.from) {
             false if offer.pg_tail >= receiving.pg_tail => sources.add(offer.from, from),
             true if sources.all().len() == 1 => return false,
-            true if offer.at != receiving.at => sources.remove(offer.from),
+            true if offer.at != receiving.at && offer.above == receiving.above => sources.remove(offer.from),
             _ => {}
         }
         true

@@ -67,19 +67,35 @@ fn images_come_four_messages_at_a_time_and_count_all_at_once() {
     assert_eq!((core.scl(), core.image_progress()), (lsn(30), None));
 }
 
-#[test]
-fn a_transfer_brings_every_page_that_is_not_coalesced() {
-    let offer = |from, above, at| match images_of(0, Some(1)) {
-        Message::Images(images) => {
-            Message::Images(Images { from: SegmentId::new(from), above: lsn(above), at: lsn(at), ..images })
-        }
-        other => other,
-    };
+fn offer(from: u64, above: u64, at: u64) -> Message {
+    let Message::Images(images) = images_of(0, Some(1)) else { unreachable!() };
+    Message::Images(Images { from: SegmentId::new(from), above: lsn(above), at: lsn(at), ..images })
+}
+
+fn coalesced_to_5_of_9() -> SegmentCore {
     let mut core = segment();
     append(&mut core, 0, 1, 9);
     persisted(&mut core, 1);
     core.on_coalesced(lsn(5));
     said(&mut core);
+    core
+}
+
+#[test]
+fn a_late_first_message_gives_the_next_source_more_time() {
+    let mut core = coalesced_to_5_of_9();
+    core.on_message(OTHER, offer(3, 9, 40));
+    (0..6).for_each(|_| drop(core.image_questions()));
+    assert_eq!(core.image_progress(), None);
+    core.on_message(WRITER, offer(4, 9, 50));
+    core.on_message(OTHER, offer(3, 5, 40));
+    (0..6).for_each(|_| drop(core.image_questions()));
+    assert_eq!(core.image_progress().map(|progress| progress.at), Some(lsn(50)));
+}
+
+#[test]
+fn a_transfer_brings_every_page_that_is_not_coalesced() {
+    let mut core = coalesced_to_5_of_9();
     core.on_message(OTHER, offer(3, 9, 40));
     check(&mut core, "ask@2 5..0 at 40");
     core.on_message(OTHER, offer(4, 9, 50));
@@ -92,6 +108,8 @@ fn a_transfer_brings_every_page_that_is_not_coalesced() {
     assert_eq!(core.image_invitations().len(), 4);
     core.on_message(WRITER, offer(4, 9, 50));
     check(&mut core, "ask@1 5..51 at 40");
+    core.on_message(WRITER, offer(4, 9, 50));
+    assert_eq!(core.image_questions().len(), 2, "a late offer costs no source");
 }
 
 #[test]
