@@ -449,9 +449,13 @@ mod tests {
             })
         };
         let of_pages = from_disk(FileCore::open_pages(&path).expect("opened"));
-        match from_disk(FileCore::open_log(&path, 0, false).expect("opened")) {
+        let of_log = from_disk(FileCore::open_log(&path, 0, false).expect("opened"));
+        let control = FileCore::open_pages(&path).expect("opened");
+        file.sync_all().expect("flushed");
+        fadvise(&file, 0, None, Advice::DontNeed).expect("advised");
+        match from_disk(control) {
             [false, false] => println!("SKIPPED: TMPDIR is on no disk whose reads the kernel counts"),
-            of_log => assert_eq!((of_pages, of_log), ([true, false], [true, true])),
+            _ => assert_eq!((of_pages, of_log), ([true, false], [true, true])),
         }
     }
 
