@@ -42,18 +42,39 @@ fn records_of_those_ahead_are_not_given_up_for_one_behind() {
 /// when it came to the chunk again; the other one was said to contain them too, and the records were given up.
 #[test]
 fn a_store_that_missed_a_switch_gets_the_images() {
+    check_after_restart(with_a_missed_switch());
+}
+
+/// The copy is made of node 1's store, which contains less than the lost one did.
+#[test]
+fn a_store_is_rebuilt_from_one_that_missed_a_switch() {
+    let nodes = with_a_missed_switch();
+    let store = store_of(&nodes, 0);
+    let len_bytes = nodes.storage.durable(&store).expect("it exists").len();
+    nodes.storage.damage(&store, 0, &vec![0x77; len_bytes]);
+    assert_ne!(store_of(&check_after_restart(nodes), 0), store);
+}
+
+fn store_of(nodes: &Nodes, node: usize) -> String {
+    let names = now(nodes.storage.names()).expect("names are known");
+    names.into_iter().find(|name| name.starts_with(&format!("pages/node-{node}-"))).expect("it has a store")
+}
+
+fn with_a_missed_switch() -> Nodes {
     let mut nodes = Nodes::new(12);
     nodes.put(7, 100, &all(), false);
     while nodes.counters().chunks_in_use < 3 {
         nodes.put(nodes.last.get() % 3, LONG, &all(), false);
     }
     // Node 1 fails where the others make their images current.
-    let names = now(nodes.storage.names()).expect("names are known");
-    let store = names.iter().find(|name| name.starts_with("pages/node-1-")).expect("it has a store");
-    nodes.storage.inject(store, Fault::Flush);
+    nodes.storage.inject(&store_of(&nodes, 1), Fault::Flush);
     nodes.announce(&all());
     nodes.announce(&all());
     assert!(nodes.ended.is_some(), "no store was switched");
+    nodes
+}
+
+fn check_after_restart(mut nodes: Nodes) -> Nodes {
     nodes.restart(1);
     nodes.promise(3, &all());
     nodes.write_history(&all());
@@ -65,6 +86,7 @@ fn a_store_that_missed_a_switch_gets_the_images() {
     for node in all() {
         [0, 1, 2, 7].iter().for_each(|page| nodes.check(node, *page));
     }
+    nodes
 }
 
 /// The log is full, one node lacks what the oldest chunk holds, and the positions that would free it come behind
