@@ -142,7 +142,12 @@ impl<S: Storage> Shard<S> {
             for node in &self.nodes {
                 let (by_group, mut segments) = (node.by_group.borrow(), node.segments.borrow_mut());
                 if let Some(core) = by_group.get(pg).and_then(|segment| segments.get_mut(segment)) {
+                    let was_receiving = core.image_progress().is_some();
                     self.ask_for_images(core, true);
+                    if was_receiving && core.image_progress().is_none() {
+                        // It has timed out. `close_gaps` begins the next transfer.
+                        self.background_wanted.set();
+                    }
                 }
             }
         }

@@ -436,8 +436,8 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
     }
 }
 
-#[test]
-fn a_question_for_pages_is_repeated_without_gossip() {
+/// Node 0 has the first message of a transfer whose source answers no more.
+fn with_a_stalled_transfer() -> Nodes {
     let mut nodes = Nodes::new(8);
     nodes.promise(3, &all());
     nodes.tell(Message::Images(Images {
@@ -452,6 +452,24 @@ fn a_question_for_pages_is_repeated_without_gossip() {
         next_page: Some(PageId::new(4)),
         images: PageImages::Stored(Vec::new()),
     }));
+    nodes
+}
+
+#[test]
+fn a_segment_whose_transfer_timed_out_asks_its_neighbours_again() {
+    let mut nodes = with_a_stalled_transfer();
+    nodes.write_history(&all());
+    nodes.put(0, 100, &all()[1..], false);
+    for _ in 0..8 {
+        nodes.handle.nudge(std::time::Duration::ZERO);
+        nodes.go_on();
+    }
+    nodes.check(0, 0);
+}
+
+#[test]
+fn a_question_for_pages_is_repeated_without_gossip() {
+    let mut nodes = with_a_stalled_transfer();
     let asked = nodes.heard.clone();
     assert!(matches!(asked[..], [Message::AskImages(_)]), "{asked:?}");
     nodes.handle.nudge(std::time::Duration::ZERO);
