@@ -10,6 +10,7 @@ use crate::cluster::waiting::{self, LOOK};
 use crate::cluster::{Awake, Overview, Recipient, standby};
 use crate::datadir::members::Cluster;
 use crate::datadir::owner::{self, Description, MAINTENANCE_FILE, Request};
+use crate::datadir::running::{self, ProcessKind};
 use crate::datadir::settings;
 use crate::datadir::topology::Topology;
 use crate::error::{Class, Context, Error, Result};
@@ -75,6 +76,7 @@ impl Maintenance {
                 }
                 check()?;
                 let done = while_reserved(dir, purpose, || work(Stop::Resign))?;
+                let pid = pid.or_else(|| waiting_server(dir));
                 if pid.is_none() && instances.is_empty() { done } else { once_restarted(dir, pid, done) }
             }
             (_, Some(_)) => {
@@ -89,6 +91,12 @@ impl Maintenance {
     pub(super) fn arguments(&self) -> &[String] {
         self.running.as_ref().map_or(&[], |running| &running.settings)
     }
+}
+
+/// A server that waits since an earlier attempt has no socket, and no instance in the metadata.
+fn waiting_server(dir: &Path) -> Option<u32> {
+    let server = running::processes(dir).into_iter().find(|process| process.kind == ProcessKind::Server)?;
+    Some(server.pid.as_raw_nonzero().get().cast_unsigned())
 }
 
 /// Fails if the server of an instance, or the only one, could not start again.
