@@ -155,6 +155,30 @@ fn a_clone_outlasts_kills_and_its_parents_retention() {
 }
 
 #[test]
+fn a_damaged_head_that_a_clone_holds_is_made_again_once() {
+    let (site, old) = site_with_parent("archive", 3000);
+    let checkpoint = || site.shell("ls old/archive/*/head/*/index/* | head -1").unwrap_or_default();
+    // Each pass reports an object once.
+    let passes = || {
+        let log = Server::log(&site.home.join("old"));
+        let findings = log.lines().filter_map(|line| line.split_once("the scrub has found damage"));
+        findings.map(|(_, object)| log.matches(object).count()).max().unwrap_or(0)
+    };
+    set(&old, "redoubt.archive_head_lag = '64kB'");
+    old.psql("UPDATE t SET noise = sha512(noise); COMMIT; SELECT pg_switch_wal()");
+    wait("there is a head", || !checkpoint().is_empty());
+    site.run(&clone_command(&site, "old")).expect("cloned");
+    let damaged = checkpoint();
+    site.shell("truncate -c -s 1 old/archive/*/head/*/{changes,images}/*").expect("damaged");
+    set(&old, "redoubt.archive_scrub_rate = '1GB'");
+    set(&old, "redoubt.archive_retention = '5min'");
+    wait("it is made again", || passes() >= 2 && !["", &damaged].contains(&&*checkpoint()));
+    let (sound, before) = (checkpoint(), passes());
+    wait("two more passes", || passes() >= before + 2);
+    assert_eq!(checkpoint(), sound);
+}
+
+#[test]
 fn a_whole_restore_does_not_go_on_from_one_on_demand() {
     let (mut site, old) = site_with_parent("archive", 100);
     let whole = "restore --if-missing -D i1 --from old";

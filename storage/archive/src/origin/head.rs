@@ -58,6 +58,17 @@ pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
     Ok(errors)
 }
 
+/// Whether an object is left only for a clone. Making the head again would not replace it.
+pub(crate) fn is_only_held(archive: &Store, head: &Store, name: &Name) -> Result<bool> {
+    if !held_objects(archive, head)?.is_some_and(|held| held.contains(name)) {
+        return Ok(false);
+    }
+    let lacks_it = |index: &Name| {
+        head.get_json::<Index>(index).is_ok_and(|index| index.objects().all(|other| other != *name))
+    };
+    Ok(head.list_kinds(&[Kind::Index])?.names().all(lacks_it))
+}
+
 /// Gives back the space of all heads but those of these base backups.
 pub(crate) fn remove_others(archive: &Store, bases: &[Name]) -> Result<()> {
     let is_kept = |head: &&Store| bases.iter().any(|base| location(&archive.location, base) == head.location);
@@ -113,7 +124,9 @@ impl HeadKeeper {
         let least_bytes =
             limits.head_lag_bytes.max(self.changed_parts.len() as u64 * LOG_BYTES_PER_PART_IN_BUCKET);
         let lag_bytes = bases.last().map_or(u64::MAX, |base| least_bytes.max(base.part * LOG_BYTES_PER_PART));
-        let (is_due, has_other_bases) = (self.behind_bytes >= lag_bytes, self.bases.as_ref() != Some(&bases));
+        let is_newest_damaged = bases.last().is_some_and(|base| self.damaged.contains(base));
+        let is_due = self.behind_bytes >= lag_bytes || is_newest_damaged;
+        let has_other_bases = self.bases.as_ref() != Some(&bases);
         if !is_due && !has_other_bases && self.damaged.is_empty() {
             return;
         }

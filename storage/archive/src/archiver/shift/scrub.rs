@@ -195,7 +195,9 @@ impl Shift<'_> {
             Err(error @ ArchiveError::Damaged { .. }) if head.has(name)? => {
                 self.folder.confirm()?;
                 self.note_damage(head, &error);
-                self.head.on_damage(base);
+                if !head::is_only_held(&self.folder.store, head, name)? {
+                    self.head.on_damage(base);
+                }
                 Ok(())
             }
             // Its keeper deletes objects at any time.
