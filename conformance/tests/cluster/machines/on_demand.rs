@@ -168,12 +168,16 @@ fn a_damaged_head_that_a_clone_holds_is_made_again_once() {
     old.psql("UPDATE t SET noise = sha512(noise); COMMIT; SELECT pg_switch_wal()");
     wait("there is a head", || !checkpoint().is_empty());
     site.run(&clone_command(&site, "old")).expect("cloned");
-    let damaged = checkpoint();
+    let damaged = site.shell("ls old/archive/*/head/*/index/*").expect("checkpoints");
     site.shell("truncate -c -s 1 old/archive/*/head/*/{changes,images}/*").expect("damaged");
     set(&old, "redoubt.archive_scrub_rate = '1GB'");
     set(&old, "redoubt.archive_retention = '5min'");
-    wait("it is made again", || passes() >= 2 && !["", &damaged].contains(&&*checkpoint()));
-    let (sound, before) = (checkpoint(), passes());
+    let mut sound = String::new();
+    wait("it is made again", || {
+        sound = checkpoint();
+        !sound.is_empty() && !damaged.contains(&sound)
+    });
+    let before = passes();
     wait("two more passes", || passes() >= before + 2);
     assert_eq!(checkpoint(), sound);
 }

@@ -58,17 +58,6 @@ pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
     Ok(errors)
 }
 
-/// Whether an object is left only for a clone. Making the head again would not replace it.
-pub(crate) fn is_only_held(archive: &Store, head: &Store, name: &Name) -> Result<bool> {
-    if !held_objects(archive, head)?.is_some_and(|held| held.contains(name)) {
-        return Ok(false);
-    }
-    let lacks_it = |index: &Name| {
-        head.get_json::<Index>(index).is_ok_and(|index| index.objects().all(|other| other != *name))
-    };
-    Ok(head.list_kinds(&[Kind::Index])?.names().all(lacks_it))
-}
-
 /// Gives back the space of all heads but those of these base backups.
 pub(crate) fn remove_others(archive: &Store, bases: &[Name]) -> Result<()> {
     let is_kept = |head: &&Store| bases.iter().any(|base| location(&archive.location, base) == head.location);
@@ -85,8 +74,8 @@ pub(crate) struct HeadKeeper {
     changed_parts: BTreeSet<u64>,
     /// The base backups that were to have heads then.
     bases: Option<Vec<Name>>,
-    /// Those whose heads the next move removes first.
-    damaged: Vec<Name>,
+    /// Damaged objects, each after its base backup. The next move removes their heads first.
+    damaged: Vec<(Name, Name)>,
     moving: Option<JoinHandle<()>>,
 }
 
@@ -111,8 +100,8 @@ impl HeadKeeper {
         }
     }
 
-    pub(crate) fn on_damage(&mut self, base: Name) {
-        self.damaged.push(base);
+    pub(crate) fn on_damage(&mut self, base: Name, object: Name) {
+        self.damaged.push((base, object));
     }
 
     /// Does what is due, for an archive whose end can be restored.
@@ -124,9 +113,7 @@ impl HeadKeeper {
         let least_bytes =
             limits.head_lag_bytes.max(self.changed_parts.len() as u64 * LOG_BYTES_PER_PART_IN_BUCKET);
         let lag_bytes = bases.last().map_or(u64::MAX, |base| least_bytes.max(base.part * LOG_BYTES_PER_PART));
-        let is_newest_damaged = bases.last().is_some_and(|base| self.damaged.contains(base));
-        let is_due = self.behind_bytes >= lag_bytes || is_newest_damaged;
-        let has_other_bases = self.bases.as_ref() != Some(&bases);
+        let (is_due, has_other_bases) = (self.behind_bytes >= lag_bytes, self.bases.as_ref() != Some(&bases));
         if !is_due && !has_other_bases && self.damaged.is_empty() {
             return;
         }
@@ -160,7 +147,7 @@ impl HeadKeeper {
 
 struct Move {
     bases: Vec<Name>,
-    damaged: Vec<Name>,
+    damaged: Vec<(Name, Name)>,
     commit_time: CommitTime,
     /// Less log than this, as stored, is left for later.
     least_bytes: u64,
@@ -170,7 +157,14 @@ struct Move {
 
 impl Move {
     fn run(&self, archive: &Archive) -> Result<()> {
-        let sound: Vec<_> = self.bases.iter().filter(|base| !self.damaged.contains(base)).copied().collect();
+        let mut sound = self.bases.clone();
+        for (base, object) in &self.damaged {
+            // After an error, the scrub's next pass reports the object again.
+            if sound.contains(base) && is_replaceable(&archive.store, base, object).unwrap_or(false) {
+                sound.retain(|other| other != base);
+            }
+        }
+        let least_bytes = if sound.last() == self.bases.last() { self.least_bytes } else { 1 };
         let removed = remove_others(&archive.store, &sound);
         let Some(newest) = self.bases.last().map(|base| location(archive.location(), base)) else {
             return removed;
@@ -181,7 +175,7 @@ impl Move {
             Ok(listed.map_or(0, |listed| listed.names().len()) / CHECKPOINTS_PER_REVIEW)
         };
         let before = reviews()?;
-        if let Err(error) = self.advance(archive) {
+        if let Err(error) = self.advance(archive, least_bytes) {
             // A bucket may be throttling, but a directory is more likely full.
             if newest.directory().is_some() || matches!(error, ArchiveError::Damaged { .. }) {
                 remove_others(&archive.store, &self.bases[..self.bases.len() - 1])?;
@@ -194,13 +188,13 @@ impl Move {
         removed
     }
 
-    fn advance(&self, archive: &Archive) -> Result<()> {
+    fn advance(&self, archive: &Archive, least_bytes: u64) -> Result<()> {
         let plan = archive.plan(&Target::Latest)?;
         let (base, source) = (plan.base(), Source::of(archive.store.clone(), &plan.base()));
         let start = source.checkpoint(&plan).map_or_else(|| Index::of_base(&archive.store, base), Ok)?;
         let log = archive.log_of(&plan, &base);
         if log.iter().filter(|log| log.upto > start.1).map(|log| archive.catalog.bytes_of(log)).sum::<u64>()
-            < self.least_bytes
+            < least_bytes
         {
             return Ok(());
         }
@@ -224,6 +218,21 @@ impl Move {
             prune(archive, head, |age| age.is_multiple_of(2) == (head.location == *newest))
         })
     }
+}
+
+/// Whether removing a head would delete a damaged object, or a checkpoint that needs it. What a clone holds stays.
+fn is_replaceable(archive: &Store, base: &Name, object: &Name) -> Result<bool> {
+    let Some(head) = Store::existing(location(&archive.location, base))? else { return Ok(false) };
+    let Some(held) = held_objects(archive, &head)? else { return Ok(false) };
+    if !held.contains(object) {
+        return head.has(object);
+    }
+    for index in head.list_kinds(&[Kind::Index])?.names() {
+        if head.get_json::<Index>(index)?.objects().any(|needed| needed == *object) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Format 3 had one head, directly in the folder. Its subfolders pass for heads of no base backup.

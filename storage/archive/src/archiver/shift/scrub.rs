@@ -195,9 +195,7 @@ impl Shift<'_> {
             Err(error @ ArchiveError::Damaged { .. }) if head.has(name)? => {
                 self.folder.confirm()?;
                 self.note_damage(head, &error);
-                if !head::is_only_held(&self.folder.store, head, name)? {
-                    self.head.on_damage(base);
-                }
+                self.head.on_damage(base, *name);
                 Ok(())
             }
             // Its keeper deletes objects at any time.
