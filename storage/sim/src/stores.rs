@@ -210,6 +210,8 @@ impl Run {
         if self.slow_read.is_none() && self.rng.permille(150) {
             let blobs: Vec<_> = self.store.entry(id).await?.unwrap_or_default().blobs().collect();
             if let Some(blob) = self.rng.pick(&blobs) {
+                let durable_bytes = machine.storage.durable(FILE).map_or(0, |bytes| bytes.len() as u64);
+                ensure(blob.offset < durable_bytes, "a current blob lies beyond the flushed file")?;
                 machine.storage.damage(
                     FILE,
                     blob.offset + self.rng.below(usize::from(blob.len) - 7) as u64,

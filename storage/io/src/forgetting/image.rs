@@ -125,8 +125,8 @@ impl Image {
         assert!(self.contains(offset, bytes.len()), "damage beyond the end of {:?}", self.name);
         let start = offset as usize;
         self.current[start..start + bytes.len()].copy_from_slice(bytes);
-        let durable_end = self.durable.len().clamp(start, start + bytes.len());
-        self.durable[start.min(durable_end)..durable_end].copy_from_slice(&bytes[..durable_end - start]);
+        // The file may have grown since its last flush.
+        self.durable.iter_mut().skip(start).zip(bytes).for_each(|(stored, byte)| *stored = *byte);
     }
 
     pub(super) fn durable(&self) -> Vec<u8> {
