@@ -45,13 +45,15 @@ def count_load(server: Server, load: Load, reports: Path) -> Counts:
     few = max(load.transactions // 8, 10)
     short, long = ([*load.options, f"--transactions={n}"] for n in (few, few + load.transactions))
     server.pgbench(*long)
-    base, parts = server.profile(short), server.profile(long)
-    for part, profile in parts.items():
-        profile.subtract(base[part])
+    counts: Counts = {}
+    for part in sorted(set(server.processes().values())):
+        base, profile = server.profile(part, short, long)
+        profile.subtract(base)
         if profile.total() <= 0:
             raise SystemExit(f"{load.name}{part}: the long run cost no more than the short one")
         (reports / f"{load.name}{part}.txt").write_text(profile.report(load.transactions))
-    return {load.name + part: profile.total() // load.transactions for part, profile in parts.items()}
+        counts[load.name + part] = profile.total() // load.transactions
+    return counts
 
 
 def count_set(new_server: Callable[[Path], Server], directory: Path, loads: list[Load], reports: Path) -> Counts:

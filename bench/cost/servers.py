@@ -8,7 +8,6 @@ import struct
 import subprocess
 import time
 from abc import ABC, abstractmethod
-from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,8 +16,6 @@ import profiles
 from profiles import Profile
 
 WAIT_SECONDS = 600
-# The parts of a server that are counted apart, by what they add to the name of a load.
-Parts = dict[str, Profile]
 
 
 def run(*command: str | Path, user: str | None = None) -> str:
@@ -77,7 +74,7 @@ class Server(ABC):
         run(self.programs / "pgbench", *arguments, self.address)
 
     def processes(self) -> dict[int, str]:
-        """Each one's part."""
+        """Each one's part. Parts are counted apart, and their names are appended to the load's."""
         return {self.pid: ""}
 
     def is_idle(self) -> bool:
@@ -110,8 +107,8 @@ class Server(ABC):
             process.wait()
 
     @abstractmethod
-    def profile(self, arguments: list[str]) -> Parts:
-        """What a run of pgbench costs."""
+    def profile(self, part: str, short: list[str], long: list[str]) -> tuple[Profile, Profile]:
+        """What a short and a long run of pgbench cost one part."""
 
 
 class Redoubt(Server):
@@ -121,18 +118,29 @@ class Redoubt(Server):
         super().__init__(home, programs, [binary, "start", "-c", "redoubt.io_method=portable"])
         self.callgrind.append("--instr-atstart=no")
 
-    def profile(self, arguments: list[str]) -> Parts:
-        processes, parts = self.processes(), defaultdict[str, Profile](Profile)
+    @contextmanager
+    def counting(self, part: str) -> Iterator[Profile]:
+        """The profile is filled on leaving. Other parts run without instrumentation."""
+        processes, profile = self.processes(), Profile()
+        counted = [pid for pid in processes if processes[pid] == part]
         for pid in processes:
-            run("vgdb", f"--pid={pid}", "-c", "instrumentation", "on", "-c", "zero")
-        self.pgbench(*arguments)
-        for pid in processes:
+            run("vgdb", f"--pid={pid}", "instrumentation", "on" if pid in counted else "off")
+        for pid in counted:
+            run("vgdb", f"--pid={pid}", "zero")
+        yield profile
+        for pid in counted:
             run("vgdb", f"--pid={pid}", "dump")
-        for pid, part in processes.items():
+        for pid in counted:
             [dump] = self.home.glob(f"out.{pid}.*")
-            parts[part].add(profiles.read(dump))
+            profile.add(profiles.read(dump))
             dump.unlink()
-        return parts
+
+    def profile(self, part: str, short: list[str], long: list[str]) -> tuple[Profile, Profile]:
+        with self.counting(part) as base:
+            self.pgbench(*short)
+        with self.counting(part) as whole:
+            self.pgbench(*long)
+        return base, whole
 
 
 class Cluster(Redoubt):
@@ -148,6 +156,21 @@ class Cluster(Redoubt):
     def processes(self) -> dict[int, str]:
         pids = [pid for listed in Path(f"/proc/{self.pid}/task").glob("*/children") for pid in listed.read_text().split()]
         return {int(pid): ".nodes" if "\0node\0" in Path(f"/proc/{pid}/cmdline").read_text() else ".writer" for pid in pids}
+
+    def profile(self, part: str, short: list[str], long: list[str]) -> tuple[Profile, Profile]:
+        """Both runs are counted for the same time, so that gossip and keep-alives drop out of their difference."""
+        # A change of instrumentation makes valgrind translate all code again, which slows this run.
+        with self.counting(part):
+            self.pgbench(*short)
+        with self.counting(part) as whole:
+            started = time.monotonic()
+            self.pgbench(*long)
+            seconds = time.monotonic() - started
+        with self.counting(part) as base:
+            end = time.monotonic() + seconds
+            self.pgbench(*short)
+            time.sleep(max(end - time.monotonic(), 0))
+        return base, whole
 
 
 class PostgreSQL(Server):
@@ -166,9 +189,12 @@ class PostgreSQL(Server):
         run(programs / "initdb", "-D", home / "data", "-U", "postgres", "-A", "trust", "--locale=C.UTF-8", user=user)
         super().__init__(home, programs, [programs / "postgres", "-c", "jit=off", "-c", "log_connections=on"], user)
 
-    def profile(self, arguments: list[str]) -> Parts:
+    def profile(self, part: str, short: list[str], long: list[str]) -> tuple[Profile, Profile]:
+        return self.profile_backend(short), self.profile_backend(long)
+
+    def profile_backend(self, arguments: list[str]) -> Profile:
         self.pgbench(*arguments)
         login = [line for line in (self.home / "log").read_text().splitlines() if "connection authorized" in line][-1]
         pid = login.partition("[")[2].partition("]")[0]
         wait_until("the backend's end", lambda: not Path("/proc", pid).exists())
-        return {"": profiles.read(self.home / f"out.{pid}")}
+        return profiles.read(self.home / f"out.{pid}")
