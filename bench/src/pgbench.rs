@@ -64,12 +64,10 @@ pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Run,
         Load::Scripted(load) => crate::scripted::pgbench_arguments(suite, peer, load)?,
         load => ["-b".into(), load.script().into()],
     };
-    // Every client should get to several transactions. A thread of pgbench polls all its sockets for each answer.
-    let (seconds, threads) = if cell.clients < CROWD {
-        (seconds.max(cell.clients / 250), 2)
-    } else {
-        (seconds.max(60), cell.clients / 20)
-    };
+    // Connecting is part of pgbench's time, and takes PostgreSQL seconds with hundreds of clients.
+    let seconds = seconds.max((cell.clients / 20).min(60));
+    // A thread of pgbench polls all its sockets for each answer.
+    let threads = if cell.clients < CROWD { 2 } else { cell.clients / 20 };
     let directory = redoubt_conformance::scratch_dir("pgbench");
     let prefix = directory.join("log");
     let mut command = suite.program("pgbench");
