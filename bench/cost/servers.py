@@ -16,6 +16,8 @@ import profiles
 from profiles import Profile
 
 WAIT_SECONDS = 600
+# Lets deferred work count for the run that caused it.
+SETTLE_SECONDS = 2
 
 
 def run(*command: str | Path, user: str | None = None) -> str:
@@ -162,9 +164,11 @@ class Cluster(Redoubt):
         # A change of instrumentation makes valgrind translate all code again, which slows this run.
         with self.counting(part):
             self.pgbench(*short)
+            time.sleep(SETTLE_SECONDS)
         with self.counting(part) as whole:
             started = time.monotonic()
             self.pgbench(*long)
+            time.sleep(SETTLE_SECONDS)
             seconds = time.monotonic() - started
         with self.counting(part) as base:
             end = time.monotonic() + seconds

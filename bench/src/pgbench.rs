@@ -58,7 +58,7 @@ fn write_accounts(mut out: impl Write, scale: u32) -> io::Result<()> {
     out.flush()
 }
 
-/// Runs a cell for some seconds. Latencies are taken from pgbench's own log of every transaction.
+/// Runs a cell for at least `seconds`. Latencies are taken from pgbench's own log of every transaction.
 pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Run, String> {
     let script = match cell.load {
         Load::Scripted(load) => crate::scripted::pgbench_arguments(suite, peer, load)?,
