@@ -54,7 +54,7 @@ help:
 	@echo "make optimize       the binary with profile-guided optimisation: $(BIN)-optimized"
 	@echo "make package        a Debian package, a tarball, a container's files, the operator and its chart in $(DIST)  (DIST=; PGO=0 skips make optimize; REDOUBT_BIN= and OPERATOR_BIN= pack those)"
 	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
-	@echo "make test-upgrade   clusters of the last two releases, which are built once, are upgraded under load"
+	@echo "make test-upgrade   clusters of the last three releases, which are built once, are upgraded under load"
 	@echo "make advisories     fetch the advisory database and check the dependencies against it"
 
 build:
@@ -101,14 +101,14 @@ test-install:
 	cargo install --locked --git file://$(CURDIR) --rev $$(git rev-parse HEAD) --root $$root --target-dir $(CARGO_TARGET_DIR) redoubt; \
 	REDOUBT_BIN=$$root/bin/redoubt cargo test --workspace --test server package::
 
-LAST_RELEASE := 0ded7d1c
-# The first of PREVIOUS_FORMATS in src/admin/upgrade.rs.
-PREVIOUS_FORMATS_RELEASE := c1547efa
+LAST_RELEASE := d0082faa
+# The releases of the other PREVIOUS_FORMATS in src/admin/upgrade.rs.
+EARLIER_RELEASES := 0ded7d1c c1547efa
 .PHONY: test-upgrade
 test-upgrade: build
 	@tools/install-client
 	@tools/install-test-tools
-	for release in $(LAST_RELEASE) $(PREVIOUS_FORMATS_RELEASE); do old=$$(tools/build-release $$release); \
+	for release in $(LAST_RELEASE) $(EARLIER_RELEASES); do old=$$(tools/build-release $$release); \
 	    REDOUBT_BIN=$(BIN) REDOUBT_LAST_RELEASE=$$old cargo test --package redoubt-conformance --test cluster -- --test-threads=1 releases:: last_release; done
 
 advisories:

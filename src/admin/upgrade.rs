@@ -46,10 +46,11 @@ struct Upgrade<'a> {
     tell: &'a dyn Fn(Event<'_>) -> Result<()>,
 }
 
-/// The formats of releases 0.3.0 and 0.4.0, whose members this binary can replace one by one.
-const PREVIOUS_FORMATS: [&str; 2] = [
+/// The formats of releases 0.3.0 to 0.5.0, whose members this binary can replace one by one.
+const PREVIOUS_FORMATS: [&str; 3] = [
     "directory 4, catalog 3, storage protocol 3, instance protocol 3",
     "directory 5, catalog 4, storage protocol 3, instance protocol 3",
+    "directory 6, catalog 5, storage protocol 3, instance protocol 3",
 ];
 
 /// The formats of the clusters that this binary can join, a line each. Release 0.3.0 does not ask for `all`, and expects only its own.

@@ -29,7 +29,8 @@ use std::path::{Path, PathBuf};
 
 /// The format this binary writes. Since 3 a node may have several shards, and nodes may share page stores.
 /// Since 4 the catalogs store definitions as trees. Since 5 `jsonb` has PostgreSQL's hash. Since 6 a row may hold compressed values.
-pub const FORMAT_VERSION: u32 = 6;
+/// Format 7 covers all changes since release 0.5.0.
+pub const FORMAT_VERSION: u32 = 7;
 /// The oldest format it reads.
 const OLDEST_VERSION: u32 = 2;
 pub(crate) const VERSION_FILE: &str = "REDOUBT_VERSION";

@@ -1,5 +1,5 @@
 //! A cluster of the last release serves while its members are replaced. `make test-upgrade` runs these with that
-//! release, and with the last one that had other formats.
+//! release and the two before it.
 
 use crate::maintenance::{install, runs_from, upgrade_under_load};
 use crate::network::output;
@@ -96,7 +96,7 @@ fn every_layout_is_upgraded_under_load() {
             output(Command::new(&binary).args(Server::command(&dir, port, mode).get_args()))
                 .expect_err("refused")
         };
-        assert!(start_old().contains("has format version 6"));
+        assert!(start_old().contains("has format version 7"));
         if mode.is_empty() {
             // As on a machine that has missed the upgrade.
             fs::write(dir.join("REDOUBT_VERSION"), "4\n").expect("written");

@@ -104,7 +104,7 @@ fn a_standby_answers_and_is_promoted() {
     for copies in FIXTURES.map(Copies::of) {
         let server = copies.start("standby", &[]);
         let version = fs::read_to_string(copies.0.join("standby/REDOUBT_VERSION")).expect("a cluster");
-        assert_eq!(version, "6\nembedded\n");
+        assert_eq!(version, "7\nembedded\n");
         wait_until("its own log is replayed", || server.psql("SELECT count(*) FROM steps") == "3");
         check(&server, "parent snapshot standby");
         copies.redoubt("ctl promote --allow-data-loss -D standby");

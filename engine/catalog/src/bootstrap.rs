@@ -15,7 +15,7 @@ use redoubt_txn::{Isolation, Txn};
 
 /// What a program must understand to write a volume, or to follow its writer. It opens no volume of a later version. New facts
 /// need no new version.
-pub const CATALOG_VERSION: u64 = 5;
+pub const CATALOG_VERSION: u64 = 6;
 /// Up to format 4. The catalogs have the same layout, but those programs would misread what is written now.
 pub(crate) const OLDEST_VERSION: u64 = 3;
 
