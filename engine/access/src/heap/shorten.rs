@@ -17,7 +17,7 @@ use crate::value::compressed;
 pub(super) const INLINE_BYTES: usize = 2032;
 /// The target without [`LongValues`]. Catalogs' rows may be overwritten in place, so they stay whole for longer.
 const CATALOG_TARGET_BYTES: usize = 4000;
-/// Shorter values stay as they are, whatever their row's length: little would be saved.
+/// Shorter values stay as they are in any row that fits a page, because moving them saves little.
 const MIN_VALUE_BYTES: usize = 64;
 /// A longer value leaves its row however well it compresses, so that scans and updates can leave it unread.
 const MAX_EXPANDED_BYTES: usize = 4000;
@@ -137,6 +137,21 @@ impl<'a> Draft<'a> {
                 if self.bytes > limit {
                     self.move_out(at)?;
                 }
+            }
+        }
+        if self.bytes > MAX_TUPLE_BYTES { self.move_out_short_values(&|at| rule(at).0) } else { Ok(()) }
+    }
+
+    /// Makes a row of many short values fit a page. The columns that prefer to stay in the row are moved last.
+    fn move_out_short_values(&mut self, stays: &dyn Fn(usize) -> bool) -> PgResult<()> {
+        let mut columns = Vec::from_iter(0..self.values.len());
+        columns.retain(|&at| self.values[at].len() > REFERENCE_BYTES);
+        columns.sort_by_key(|&at| (stays(at), Reverse(self.values[at].len())));
+        for at in columns {
+            if self.bytes > MAX_TUPLE_BYTES {
+                // An update keeps the stored value of a column that it has not changed.
+                self.compress(at, None)?;
+                self.move_out(at)?;
             }
         }
         Ok(())

@@ -110,13 +110,13 @@ fn fill_factor_and_size_limits() {
         heap.insert(&txn, &mut row(n, &"f".repeat(200)), half).unwrap();
     }
     assert!((5..=7).contains(&heap.nblocks()), "{}", heap.nblocks());
-    // Many values, each too short to be moved elsewhere.
-    let wide = TupleDesc::new(vec![Attribute::new("c", types::TEXT); 200]);
+    // Many values, each as short as a reference to it.
+    let wide = TupleDesc::new(vec![Attribute::new("c", types::TEXT); 1000]);
     let mut too_wide = Vec::new();
-    form_tuple(&wide, &vec![Datum::text("w".repeat(50)); 200], &mut too_wide).unwrap();
+    form_tuple(&wide, &vec![Datum::text("w".repeat(10)); 1000], &mut too_wide).unwrap();
     let error = heap.insert(&txn, &mut too_wide, half).unwrap_err();
     assert_eq!(error.code().as_str(), "54000");
-    assert_eq!(error.message(), "row is too big: size 10230, maximum size 8140");
+    assert_eq!(error.message(), "row is too big: size 11030, maximum size 8140");
 }
 
 #[test]
