@@ -415,6 +415,13 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
         self.receive.receive(data, Some(patience))
     }
 
+    fn read_arrived_copy(&mut self, data: &mut Vec<u8>) {
+        // The limit is for a client that does not stop sending.
+        while data.len() < DRAIN_BYTES
+            && matches!(self.receive.receive(data, Some(Duration::ZERO)), Ok(CopyData::Some))
+        {}
+    }
+
     fn copy_out(&mut self, format: Format, columns: usize) {
         self.copy_response(b'H', format, columns);
     }

@@ -206,6 +206,8 @@ pub fn next_copy_data(buf: &mut BytesMut, data: &mut Vec<u8>) -> PgResult<Option
         let limit = match kind {
             b'd' => LARGE_MESSAGE_BYTES,
             b'c' | b'f' | b'H' | b'S' => SMALL_MESSAGE_BYTES,
+            // The caller gets the data that came before the end, such as a replication client's last report.
+            _ if data.len() > before => break moved(),
             b'X' => {
                 let message = "connection to client lost: it ended the session during COPY";
                 return Err(PgError::report(Severity::Fatal, code::CONNECTION_FAILURE, message));
@@ -422,6 +424,10 @@ mod tests {
         check(b"", &["0 left"]);
         check(b"d\0\0\0\x06abd\0\0\0\x05cS\0\0\0\x04d\0\0\0\x09xy", &["abc", "7 left"]);
         check(b"d\0\0\0\x05ac\0\0\0\x04", &["a", "Done", "0 left"]);
+        check(
+            b"d\0\0\0\x05aX\0\0\0\x04",
+            &["a", "connection to client lost: it ended the session during COPY"],
+        );
         check(b"f\0\0\0\x08why\0", &["Failed(\"why\")", "0 left"]);
         check(b"d\0\0\0\x03", &["invalid message length"]);
         check(b"Q\0\0\0\x05\0", &["unexpected message type 0x51 during COPY from stdin"]);

@@ -1,7 +1,7 @@
 //! Replication connections and slots.
 
 use crate::{ask, begin, gist, start, wait_until};
-use redoubt_conformance::raw_client::{RawClient, startup};
+use redoubt_conformance::raw_client::{RawClient, message, startup};
 use redoubt_conformance::{Server, Suite, unused_port};
 
 const LOGICAL: &[&str] =
@@ -142,4 +142,36 @@ fn no_two_rows_have_the_same_position() {
         FROM (SELECT lsn, lag(lsn) OVER () AS before FROM pg_logical_slot_get_changes('s', NULL, NULL)
               WHERE data NOT LIKE 'BEGIN%') changes";
     assert_eq!(server.psql(rising), "3101|0");
+}
+
+#[test]
+fn a_position_that_is_confirmed_just_before_the_connection_ends_is_kept() {
+    let server = start("last-report", &["-cwal_level=logical"]);
+    let mut client = RawClient::session(server.port);
+    ask(&mut client, "CREATE TABLE t (a text)");
+    // In the second round the sender is still writing a long transaction when the client closes its socket.
+    for later_rows in [0, 4000] {
+        ask(&mut client, "SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
+        ask(&mut client, "INSERT INTO t VALUES ('confirmed')");
+        ask(
+            &mut client,
+            &format!("INSERT INTO t SELECT repeat('x', 4000) FROM generate_series(1, {later_rows})"),
+        );
+        let (mut sender, _) = connect(&server, "postgres", "database");
+        begin(&mut sender, "START_REPLICATION SLOT s LOGICAL 0/0 (\"skip-empty-xacts\" 'on')");
+        let commit = std::iter::from_fn(|| sender.receive())
+            .find(|message| message.body.get(25..).is_some_and(|text| text.starts_with(b"COMMIT")))
+            .expect("the transaction is sent");
+        let report = [b"r", &commit.body[1..9].repeat(3)[..], &[0; 9]].concat();
+        sender.send_bytes(&[message(b'd', &report), message(b'X', b"")].concat());
+        if later_rows == 0 {
+            sender.until_closed();
+        }
+        drop(sender);
+        wait_until("the slot is free", || ask(&mut client, "SELECT active FROM pg_replication_slots") == "f");
+        let repeated =
+            "SELECT count(*) FROM pg_logical_slot_peek_changes('s', NULL, 1) WHERE data ~ 'confirmed'";
+        assert_eq!(ask(&mut client, repeated), "0", "with {later_rows} later rows");
+        ask(&mut client, "SELECT pg_drop_replication_slot('s')");
+    }
 }

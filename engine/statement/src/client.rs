@@ -106,6 +106,8 @@ pub trait Client {
     fn exchange_copy(&mut self, data: &mut Vec<u8>, _patience: Duration) -> PgResult<CopyData> {
         self.read_copy(data)
     }
+    /// Appends the COPY data that have already arrived to `data`. It neither sends nor waits, so it also works once sending has failed.
+    fn read_arrived_copy(&mut self, _data: &mut Vec<u8>) {}
     /// A piece of COPY's data.
     fn copy_data(&mut self, data: &[u8]) -> PgResult<()>;
     /// COPY's data are complete.

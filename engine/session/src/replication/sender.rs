@@ -82,7 +82,19 @@ pub(super) fn stream(
 }
 
 impl Sender<'_> {
-    fn run(mut self, mut decoder: Decoder, start: Lsn) -> PgResult<()> {
+    fn run(mut self, decoder: Decoder, start: Lsn) -> PgResult<()> {
+        let result = self.send_changes(decoder, start);
+        // A client may confirm a position and close its connection while changes are still being sent.
+        if result.as_ref().is_err_and(|error| error.code() == code::CONNECTION_FAILURE) {
+            let mut reports = Vec::new();
+            self.client.read_arrived_copy(&mut reports);
+            // The lost connection is the error to report.
+            self.take_reports(&reports).ok();
+        }
+        result
+    }
+
+    fn send_changes(&mut self, mut decoder: Decoder, start: Lsn) -> PgResult<()> {
         let (instance, pid) = (self.session.instance.clone(), self.session.process_id());
         let wake = Arc::new(move || instance.wake(pid));
         let mut told = Lsn::ZERO;
@@ -92,7 +104,7 @@ impl Sender<'_> {
             let end = self.slot.log_end()?;
             while let Some(commit) = decoder.reader.next_commit(&end, Lsn::MAX)? {
                 if commit.lsn >= start {
-                    decoder.decode(&commit, &StatementScope::latest(self.session.tx())?, &mut self)?;
+                    decoder.decode(&commit, &StatementScope::latest(self.session.tx())?, self)?;
                 }
                 self.progress.sent_lsn = commit.end_lsn().get();
                 self.lags.iter_mut().for_each(|lag| lag.sent(commit.end_lsn().get(), commit.time_us));
