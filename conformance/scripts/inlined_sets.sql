@@ -47,3 +47,17 @@ EXPLAIN (COSTS OFF) EXECUTE listing;
 DROP FUNCTION stock_from, stock_labels, stock_records;
 DROP TABLE stock;
 DROP ROLE inlined_clerk, inlined_callers;
+-- An inlined function may lock the rows that it returns, also if it is STABLE.
+CREATE TABLE job (id int);
+INSERT INTO job VALUES (1), (2);
+CREATE FUNCTION locked_jobs(above int) RETURNS SETOF job LANGUAGE sql STABLE AS 'SELECT * FROM job WHERE id > above FOR UPDATE';
+BEGIN;
+SELECT * FROM locked_jobs(1);
+SELECT mode FROM pg_locks WHERE relation = 'job'::regclass AND mode <> 'AccessShareLock';
+SELECT * FROM (VALUES (0), (1)) v (n), locked_jobs(n) ORDER BY 1, 2;
+UPDATE job SET id = job.id + 10 FROM locked_jobs(1) l WHERE l.id = job.id RETURNING job.id;
+ROLLBACK;
+BEGIN READ ONLY;
+SELECT * FROM locked_jobs(1);
+ROLLBACK;
+SELECT locked_jobs(1);

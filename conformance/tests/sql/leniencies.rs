@@ -124,3 +124,32 @@ fn a_table_that_had_a_deferrable_key_becomes_a_view() {
                  CREATE RULE "_RETURN" AS ON SELECT TO t DO INSTEAD SELECT 1 AS n; TABLE t"#;
     assert_eq!(answer(sql), "1");
 }
+
+#[test]
+fn a_set_function_is_called_if_its_inlined_body_cannot_be_planned() {
+    let server = Server::start(&scratch_dir("leniency").join("data"));
+    let body = "SELECT id FROM entry WHERE CASE WHEN kind = 'id' THEN id = key::int ELSE name = key END";
+    server.psql(&format!(
+        "CREATE TABLE entry AS SELECT 1 AS id, 'name' AS kind, 'abc'::text AS name;
+         CREATE FUNCTION granted(key text) RETURNS SETOF int LANGUAGE sql STABLE AS $${body}$$;
+         GRANT EXECUTE ON FUNCTION granted TO public;
+         CREATE FUNCTION widened(key text) RETURNS SETOF bigint LANGUAGE sql STABLE AS $${body}$$;
+         CREATE FUNCTION nested(key text) RETURNS SETOF int LANGUAGE sql STABLE AS 'SELECT * FROM granted(key)';
+         CREATE FUNCTION in_routine(key text) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT * FROM granted(key)); END';
+         CREATE VIEW found AS SELECT * FROM granted('abc')"
+    ));
+    for sql in [
+        "SELECT * FROM granted('abc')",
+        "SELECT * FROM widened('abc')",
+        "SELECT * FROM nested('abc')",
+        "SELECT in_routine('abc')",
+        "TABLE found",
+        "SELECT g FROM (VALUES ('abc')) v (k), granted(k) g",
+        "PREPARE p (text) AS SELECT * FROM granted($1); EXECUTE p('abc')",
+        "SET redoubt.executor = datafusion; SELECT count(*) FROM granted('abc'), entry",
+    ] {
+        assert_eq!(server.psql(sql), "1", "{sql}");
+    }
+    let reached = server.try_psql("UPDATE entry SET kind = 'id'; SELECT * FROM granted('abc')");
+    assert!(reached.expect_err("a row reaches the cast").contains("invalid input syntax"));
+}

@@ -142,7 +142,7 @@ impl Session {
         let (mut query, params) = analyze_statement(dml, context)?;
         visit::params_to_constants(&mut query, bound.values);
         let again = query.clone();
-        self.tx().plan_query(&scope, query, &params, 0.0, || Ok(again))
+        self.tx().plan_query(&scope, query, &params, 0.0, || Ok(again.clone()))
     }
 
     fn execute_params(&self, name: &str, prepared: &Prepared, raw: &[ast::Expr]) -> PgResult<Vec<Datum>> {

@@ -5,6 +5,7 @@
 
 use crate::env::StatementEnv;
 use crate::privileges::guarded_among;
+use crate::run::Planned;
 use redoubt_analyze::properties::{self, Volatility};
 use redoubt_analyze::query::{Call, CallForm, ColumnType, CommandType, Expr, Query, RangeTblEntry, RteKind};
 use redoubt_analyze::{AnalyzeContext, Params, label_results, visit};
@@ -14,7 +15,7 @@ use redoubt_error::{ErrorClass, PgResult, unless_transient};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_plan::facts::Rewrite;
 use redoubt_plan::yields_null;
-use redoubt_version::is_built_in;
+use redoubt_version::{Leniency, is_built_in};
 
 /// Calls that nest deeper stay calls.
 const MAX_DEPTH: usize = 6;
@@ -26,10 +27,45 @@ pub(crate) struct Inlined {
     pub tables: Vec<Oid>,
     /// The inlined functions that not everybody may call. The current user may, and each run must check that again.
     pub guarded_functions: Vec<Oid>,
+    /// Set-returning functions were left as calls.
+    calls_sets: bool,
 }
 
-pub(crate) fn inline_calls(env: &StatementEnv<'_>, query: &mut Query) -> PgResult<Inlined> {
+impl Inlined {
+    /// Inlines the same calls in another copy of the query.
+    pub(crate) fn repeat(&self, env: &StatementEnv<'_>, query: &mut Query) -> PgResult<()> {
+        inline_calls(env, query, self.calls_sets).map(drop)
+    }
+}
+
+/// Inlines the calls of a query, and has it planned.
+///
+/// An inlined body is planned with its arguments, so planning can fail in an expression that no row would reach. Earlier
+/// releases inlined fewer set-returning functions, and ran such statements. So these functions are then called instead.
+pub(crate) fn plan_inlined(
+    env: &StatementEnv<'_>,
+    query: Query,
+    plan: &dyn Fn(Query, Inlined) -> PgResult<Planned>,
+) -> PgResult<Planned> {
+    if !visit::any_in_query(&query, &mut |node, _| candidate(node).is_some()) {
+        return plan(query, Inlined::default());
+    }
+    let attempt = |mut query, calls_sets| {
+        let inlined = inline_calls(env, &mut query, calls_sets)?;
+        plan(query, inlined)
+    };
+    let has_set =
+        visit::any_in_query(&query, &mut |node, _| candidate(node).is_some_and(|call| call.returns_set));
+    if !has_set || env.tx.refuses(Leniency::UnreachedErrorsInSetFunctions) {
+        return attempt(query, false);
+    }
+    unless_transient(attempt(query.clone(), false))?
+        .or_else(|first_error| unless_transient(attempt(query, true))?.map_err(|_| first_error))
+}
+
+fn inline_calls(env: &StatementEnv<'_>, query: &mut Query, calls_sets: bool) -> PgResult<Inlined> {
     let mut inliner = Inliner::new(env);
+    inliner.found.calls_sets = calls_sets;
     inliner.query(query).map(|()| inliner.found)
 }
 
@@ -177,10 +213,12 @@ impl<'a, 'e> Inliner<'a, 'e> {
         let Some(call) = candidate(&function.call).filter(|call| call.returns_set && !call.strict) else {
             return Ok(());
         };
-        if visit::any(&function.call, &mut |node, _| {
-            properties::calls_volatile(node)
-                || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
-        }) {
+        if self.found.calls_sets
+            || visit::any(&function.call, &mut |node, _| {
+                properties::calls_volatile(node)
+                    || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
+            })
+        {
             return Ok(());
         }
         // A call that is denied stays, and is refused like any other.
@@ -189,14 +227,12 @@ impl<'a, 'e> Inliner<'a, 'e> {
             return Ok(());
         }
         let Some(mut body) = self.replacement(call, &entry.columns)? else { return Ok(()) };
-        let mut only_reads = true;
-        visit::each_query(&mut body, 0, &mut |query, _| {
-            only_reads &= query.command == CommandType::Select && query.row_marks.is_empty()
-        });
+        let mut only_selects = true;
+        visit::each_query(&mut body, 0, &mut |query, _| only_selects &= query.command == CommandType::Select);
         let env = self.env;
         let context =
             AnalyzeContext { catalog: env.catalog, env, path: env.path, params: Params::fixed(Vec::new()) };
-        if only_reads && let Some(mut body) = label_results(body, &entry.columns, context)? {
+        if only_selects && let Some(mut body) = label_results(body, &entry.columns, context)? {
             self.found.guarded_functions.extend(guarded);
             visit::rewrite_query(&mut body, 1, &mut |node, depth| {
                 visit::put_argument(node, depth, &call.args)

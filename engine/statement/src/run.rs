@@ -3,7 +3,7 @@
 use crate::client::{Client, Format, OutputColumn};
 use crate::executor::Origin;
 use crate::guarded_calls::guarded_calls;
-use crate::inline::{Inlined, inline_calls};
+use crate::inline::{Inlined, plan_inlined};
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
@@ -202,13 +202,26 @@ impl<'s> Transaction<'s> {
     pub fn plan_query(
         self,
         scope: &StatementScope<'_>,
-        mut query: Query,
+        query: Query,
         params: &Params,
         fraction: f64,
-        again: impl FnOnce() -> PgResult<Query>,
+        again: impl Fn() -> PgResult<Query>,
     ) -> PgResult<Planned> {
         let began = Instant::now();
-        let inlined = inline_calls(&scope.env(), &mut query)?;
+        plan_inlined(&scope.env(), query, &|query, inlined| {
+            self.plan_for_best_executor(scope, (query, inlined), params, fraction, began, &again)
+        })
+    }
+
+    fn plan_for_best_executor(
+        self,
+        scope: &StatementScope<'_>,
+        (mut query, inlined): (Query, Inlined),
+        params: &Params,
+        fraction: f64,
+        began: Instant,
+        again: &dyn Fn() -> PgResult<Query>,
+    ) -> PgResult<Planned> {
         let RowSecurity { depends_on_user, applied, .. } = scope.env().apply_policies(&mut query)?;
         let only_for =
             (depends_on_user || !inlined.guarded_functions.is_empty()).then(|| self.facts.user_oid());
@@ -230,7 +243,7 @@ impl<'s> Transaction<'s> {
         let by_rows = plan(query, &self.planner_settings())?;
         let chosen = self.choose_executor(by_rows, fraction, &scope.env(), |settings| {
             let mut query = again()?;
-            inline_calls(&scope.env(), &mut query)?;
+            inlined.repeat(&scope.env(), &mut query)?;
             scope.env().apply_policies(&mut query)?;
             guarded_calls(scope, &mut query)?;
             plan(query, settings)
@@ -242,14 +255,15 @@ impl<'s> Transaction<'s> {
     pub fn plan_by_rows(
         self,
         scope: &StatementScope<'_>,
-        mut query: Query,
+        query: Query,
         params: &Params,
     ) -> PgResult<Planned> {
-        let inlined = inline_calls(&scope.env(), &mut query)?;
-        let RowSecurity { depends_on_user, .. } = scope.env().apply_policies(&mut query)?;
-        let only_for =
-            (depends_on_user || !inlined.guarded_functions.is_empty()).then(|| self.facts.user_oid());
-        Ok(Planned { only_for, ..self.plan_as_it_is(scope, query, params, inlined)? })
+        plan_inlined(&scope.env(), query, &|mut query, inlined| {
+            let RowSecurity { depends_on_user, .. } = scope.env().apply_policies(&mut query)?;
+            let only_for =
+                (depends_on_user || !inlined.guarded_functions.is_empty()).then(|| self.facts.user_oid());
+            Ok(Planned { only_for, ..self.plan_as_it_is(scope, query, params, inlined)? })
+        })
     }
 
     /// The same without row security: constraints hold for all rows, whoever may see them.

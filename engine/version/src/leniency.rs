@@ -55,6 +55,9 @@ leniencies! {
         OuterAggregateOverInnerCte,
         /// A grouping set with a key that cannot be sorted, beside one that cannot be hashed or an aggregate with ORDER BY or DISTINCT.
         UnsortableGroupingSets,
+        /// An error in a set-returning SQL function that only its inlining finds, such as a cast of its argument that no row reaches.
+        /// The function is called instead.
+        UnreachedErrorsInSetFunctions,
         /// FOR SHARE and the other row locks on a materialized view.
         MaterializedViewRowLocks,
         /// RETURNING `xmin`, `xmax`, `cmin` or `cmax` of a row that is routed to a partition with its table's order of columns.
