@@ -51,6 +51,8 @@ leniencies! {
         MixedCodePointCollations,
         /// ORDER BY a cast of an aggregate's DISTINCT argument, if the aggregate applies that cast anyway.
         DistinctOrderedByCast,
+        /// Naming one side of USING in GROUP BY, ORDER BY or DISTINCT ON, where PostgreSQL requires the merged column or the other side.
+        SideForMergedColumn,
         /// An aggregate of an outer query whose argument reads a WITH query of an inner one.
         OuterAggregateOverInnerCte,
         /// A grouping set with a key that cannot be sorted, beside one that cannot be hashed or an aggregate with ORDER BY or DISTINCT.
@@ -115,6 +117,13 @@ leniencies! {
         NestedEnumDomainOperators,
         /// DDL on a table that a function's query or loop is reading, unless it rewrites, empties or drops the table.
         DdlUnderInnerQuery,
+        /// DDL on a table of the unnamed portal's query, before its first Execute or after its last. The query is planned again.
+        DdlUnderIdlePortal,
+        /// An error in a row that a function's FOR loop is left before, unless computing the row has written something.
+        /// PostgreSQL computes 10 rows before the first round, and then 50 at a time.
+        UnreachedLoopErrors,
+        /// COMMIT or ROLLBACK in a loop over a data-modifying WITH, or over a cursor that changes rows. All changes are made first.
+        CommitInChangingLoop,
         /// Temporary tables, PREPARE, held cursors and LISTEN in the functions of an index or materialized view, if the table's owner
         /// runs the command. Other roles always get `42501`.
         UnrestrictedOwner,
