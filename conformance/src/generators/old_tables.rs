@@ -12,7 +12,7 @@ use std::process::Stdio;
 
 /// One of each format, in `conformance/upgrade`. They are of PostgreSQL 15.
 pub const OLD_DIRECTORIES: &[&str] =
-    &["format-5-aged", "format-4-keys", "format-3-embedded", "format-2-embedded"];
+    &["format-6-aged", "format-5-aged", "format-4-keys", "format-3-embedded", "format-2-embedded"];
 
 const STEPS_PER_TABLE: usize = 16;
 

@@ -70,6 +70,12 @@ fn format_3() {
     check("format-3-processes", &["--processes"]);
 }
 
+#[test]
+fn format_6() {
+    check("format-6-embedded", &[]);
+    check("format-6-processes", &["--processes"]);
+}
+
 pub(crate) fn kill_while_starting(command: impl Fn() -> Command) {
     // Page files are converted in the background, from the first second on.
     for life_ms in [10, 20, 35, 60, 100, 170, 300, 550, 1050, 1200] {
