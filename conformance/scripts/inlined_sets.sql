@@ -60,4 +60,5 @@ ROLLBACK;
 BEGIN READ ONLY;
 SELECT * FROM locked_jobs(1);
 ROLLBACK;
+\set VERBOSITY terse
 SELECT locked_jobs(1);
