@@ -1,17 +1,19 @@
 //! The engine's floor as one handle: pool, space, transactions, and the open tables and indexes.
 
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use redoubt_buffer::{BufferPool, MemVolume, PageId, PageVolume, RelKey, RelNode, Space};
+use redoubt_buffer::{BufferPool, Lsn, MemVolume, PageId, PageVolume, RelKey, RelNode, Space};
 use redoubt_error::PgResult;
-use redoubt_txn::{LockManager, Outcomes, TxnManager, Xid};
+use redoubt_txn::{LockManager, Outcomes, PreparedInfo, RowKey, RowVersion, Txn, TxnManager, Xid};
 use rustc_hash::FxHashMap;
 
 use crate::access_method::{AccessMethod, IndexKind};
 use crate::btree::BTree;
 use crate::gist::Gist;
 use crate::heap::{Heap, TableId};
+use crate::tuple::Tid;
 
 /// What upper layers hold in an `Arc` and build on.
 pub struct Engine {
@@ -88,11 +90,31 @@ impl Engine {
     }
 
     fn recover_prepared(&self) -> PgResult<()> {
-        // The catalogs are not open yet, so these handles have no names and are not kept.
+        self.txns.recover_prepared(self.version_reader())
+    }
+
+    /// PREPARE TRANSACTION; see [`Txn::prepare`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn prepare(&self, txn: &Txn, info: PreparedInfo, limit: usize) -> PgResult<Lsn> {
+        txn.prepare(info, limit, self.version_reader())
+    }
+
+    /// Reads the headers of row versions in any table.
+    fn version_reader(&self) -> impl FnMut(RowKey) -> PgResult<Option<RowVersion>> {
+        // During recovery the catalogs are not open yet, so these handles have no names and are not shared.
         let table = TableId { database: 0, relation: 0 };
-        self.txns.recover_prepared(|row| {
-            Heap::open(self.space.clone(), self.txns.clone(), row.node, table)?.successor(row)
-        })
+        let mut heaps = FxHashMap::default();
+        move |row| {
+            let heap = match heaps.entry(row.node) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => {
+                    new.insert(Heap::open(self.space.clone(), self.txns.clone(), row.node, table)?)
+                }
+            };
+            heap.version_at(Tid::new(row.block, row.slot))
+        }
     }
 
     fn over(txns: TxnManager) -> Arc<Self> {

@@ -17,7 +17,7 @@ use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use redoubt_page::Lsn;
-use redoubt_txn::{CommandId, Isolation, LockMode, LockOutcome, LockTag, LockWait, Snapshot, Txn};
+use redoubt_txn::{CommandId, Isolation, LockMode, LockOutcome, LockTag, LockWait, Snapshot, Txn, Xid};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
@@ -243,11 +243,22 @@ impl<'a> PageStore<'a> {
     /// # Errors
     /// Those of writing pages.
     pub fn overwrite(&self, catalog: &'static SystemCatalog, id: RowId, row: &[Datum]) -> PgResult<bool> {
+        self.overwrite_version(catalog, id, None, row)
+    }
+
+    /// The same, but with `xmin` only if that transaction has made the version in this place.
+    fn overwrite_version(
+        &self,
+        catalog: &'static SystemCatalog,
+        id: RowId,
+        xmin: Option<Xid>,
+        row: &[Datum],
+    ) -> PgResult<bool> {
         let mut tuple = Vec::new();
         form_tuple(&catalog.desc, row, &mut tuple)?;
         self.txn.note_catalog_change()?;
         let pending = self.session.begin_overwrite(keys_of_row(catalog.oid, row)?);
-        if !self.heap(catalog)?.update_in_place(Tid::new(id.block, id.slot), &tuple)? {
+        if !self.heap(catalog)?.update_in_place(Tid::new(id.block, id.slot), xmin, &tuple)? {
             return Ok(false);
         }
         // Whoever looks from now on sees it: there is no snapshot to wait for.
@@ -273,7 +284,8 @@ impl<'a> PageStore<'a> {
         }
         loop {
             let (next, updater) = (version.tuple().ctid(), version.tuple().xmax());
-            let is_replaced = updater.is_valid() && next.is_valid() && next != tid;
+            // The place of a rolled-back version may hold any row, even one whose long values are gone.
+            let is_replaced = next != tid && heap.successor(tid)? == Some(next);
             if !is_replaced || !heap.fetch_any(next, &mut version)? || version.tuple().xmin() != updater {
                 return Ok(());
             }
@@ -284,7 +296,7 @@ impl<'a> PageStore<'a> {
                     *value = new[at].clone();
                 }
             }
-            PageStore::overwrite(self, catalog, row_id(next), &row)?;
+            self.overwrite_version(catalog, row_id(next), Some(updater), &row)?;
             tid = next;
         }
     }

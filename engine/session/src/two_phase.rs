@@ -64,7 +64,8 @@ impl Session {
             database: self.facts.database,
             changes_catalog: self.catalog.has_changes(),
         };
-        tx.txn().prepare(info, self.settings.int(Parameter::MaxPreparedTransactions) as usize)
+        let limit = self.settings.int(Parameter::MaxPreparedTransactions) as usize;
+        self.facts.shared.engine.prepare(tx.txn(), info, limit)
     }
 
     pub(crate) fn finish_prepared(&self, gid: &str, commit: bool) -> PgResult<String> {

@@ -16,7 +16,7 @@ use crate::dependencies::Dependencies;
 use crate::interrupts::Interrupts;
 use crate::journal::Effects;
 use crate::locks::{HeldLocks, LastWait, LockTag};
-use crate::rowlocks::HeldRowLock;
+use crate::rowlocks::OwnedTiles;
 use crate::xid::Xid;
 
 /// For so many transactions after a wait for a lock, a connection is expected to wait again.
@@ -69,7 +69,7 @@ pub struct Backend {
     pub(crate) held: Mutex<HeldLocks>,
     pub(crate) granted: AtomicBool,
     pub(crate) wait: Mutex<LastWait>,
-    pub(crate) row_locks: Mutex<Vec<HeldRowLock>>,
+    pub(crate) row_locks: Mutex<OwnedTiles>,
     /// What its next commit has to tell readers.
     pub(crate) effects: Mutex<Effects>,
     /// See [`crate::Txn::logs_changes`].

@@ -57,7 +57,7 @@ pub use interrupts::{Interrupt, Interrupts};
 pub use journal::{Effects, Outcomes};
 pub use locks::{LockInfo, LockLife, LockManager, LockMode, LockOutcome, LockTag, LockWait, TupleLock};
 pub use manager::TxnManager;
-pub use prepared::PreparedInfo;
+pub use prepared::{PreparedInfo, RowVersion};
 pub use replay::ReplayLocks;
 pub use rowlocks::{RowKey, RowLockMode, RowLocks};
 pub use serializable::{

@@ -460,7 +460,7 @@ impl Inner {
         backend.top_xid.store(0, Ordering::Release);
         backend.combos.clear();
         self.changes.end(backend, xids);
-        self.row_locks.release_above(backend, 0, self);
+        self.row_locks.release_from(backend, Xid::INVALID, self);
         self.locks.release_transaction(backend, lsn);
         self.locks.transactions_ended(xids);
         self.locks.virtual_transaction_ended(backend);

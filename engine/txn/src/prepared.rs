@@ -1,5 +1,6 @@
 //! Two-phase commit: a prepared transaction runs on under a backend without a session (`README.md`).
 
+mod row_locks;
 mod store;
 
 use std::collections::BTreeMap;
@@ -7,17 +8,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
-use redoubt_buffer::{BlockNo, Lsn, RelNode};
+use redoubt_buffer::{BlockNo, Lsn};
 use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::Backend;
 use crate::manager::{Inner, TxnManager};
 use crate::replay::WRITER;
-use crate::rowlocks::{RowKey, RowLockMode};
+use crate::rowlocks::RowKey;
 use crate::serializable::Serial;
 use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
+pub use row_locks::RowVersion;
 use store::{Contents, Record, Store};
 
 const MAX_GID_BYTES: usize = 199;
@@ -62,23 +64,33 @@ struct Held {
 
 impl Txn {
     /// PREPARE TRANSACTION, of which there may be `limit` at a time. Returns when the record is durable, with its position.
-    /// No subtransaction is open.
+    /// No subtransaction is open. `version_at` reads the row version at a place.
     ///
     /// # Errors
     /// For a name that cannot be had or a transaction that cannot be prepared; `40001`; what the volume says.
     /// The caller aborts the transaction then, if it is still active.
-    pub fn prepare(&self, info: PreparedInfo, limit: usize) -> PgResult<Lsn> {
+    pub fn prepare(
+        &self,
+        info: PreparedInfo,
+        limit: usize,
+        version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
+    ) -> PgResult<Lsn> {
         let (prepared, gid) = (&self.manager().inner.prepared, info.gid.clone());
         prepared.reserve(&gid, limit)?;
-        let (held, lsn) =
-            self.hand_over(info.clone()).inspect_err(|_| drop(prepared.by_gid.lock().remove(&gid)))?;
+        let (held, lsn) = self
+            .hand_over(info.clone(), version_at)
+            .inspect_err(|_| drop(prepared.by_gid.lock().remove(&gid)))?;
         // Even if the wait fails the record may count, so the transaction is not given up.
         let durable = self.manager().space().pool().wait_durable(lsn);
         prepared.by_gid.lock().insert(gid, Entry { info: Some(info), held: Some(held) });
         durable.map(|()| lsn)
     }
 
-    fn hand_over(&self, info: PreparedInfo) -> PgResult<(Held, Lsn)> {
+    fn hand_over(
+        &self,
+        info: PreparedInfo,
+        version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
+    ) -> PgResult<(Held, Lsn)> {
         let (inner, session) = (&self.manager().inner, self.backend());
         let refuse = |what| PgError::new(code::FEATURE_NOT_SUPPORTED, format!("cannot PREPARE {what}"));
         if inner.exported.read().iter().any(|exported| exported.by == session.id()) {
@@ -89,24 +101,25 @@ impl Txn {
         })?;
         session.changes.lock().iter_mut().try_for_each(|pending| inner.changes.spill(info.xid, pending))?;
         let changes = session.changes.lock().clone();
+        // Registered until the prepared transaction holds the horizon itself.
+        let now = self.manager().snapshot_now(session, self.command());
+        let row_lock_tiles = row_locks::list(self, now.lsn(), version_at)?;
         let serial = self.serial();
         serial.iter().try_for_each(|serial| serial.decide(inner))?;
         let tables_read = serial.as_deref().map(Serial::detach);
-        // Registered until the prepared transaction holds the horizon itself.
-        let now = self.manager().snapshot_now(session, self.command());
-        let mut record = Record {
+        let record = Record {
             info,
             xids: self.end(),
             xmin: now.xmin(),
             locks,
             row_locks: Vec::new(),
+            row_lock_tiles,
             tables_read,
             changes,
         };
         let backend = inner.adopt(&record);
         *backend.effects.lock() = std::mem::take(&mut *session.effects.lock());
-        let row_locks = inner.row_locks.transfer(session, &backend, &record.xids).into_iter();
-        record.row_locks = row_locks.map(|(key, mode)| (key.node.0, key.block, key.slot, mode)).collect();
+        inner.row_locks.transfer(session, &backend);
         inner.keep_versions(&backend, &record, now.lsn());
         inner.release(session, &[], Lsn::ZERO);
         let written = inner.prepared.store.write(&inner.space, &record);
@@ -166,12 +179,15 @@ impl TxnManager {
         Ok(lsn)
     }
 
-    /// Takes over what earlier writers have prepared, and their slots; whatever else they left running has failed. `successor` gives the
-    /// version that has replaced a row version.
+    /// Takes over what earlier writers have prepared, and their slots; whatever else they left running has failed. `version_at` reads the
+    /// row version at a place.
     ///
     /// # Errors
     /// `XX001` for a damaged record; what the volume says.
-    pub fn recover_prepared(&self, successor: impl Fn(RowKey) -> PgResult<Option<RowKey>>) -> PgResult<()> {
+    pub fn recover_prepared(
+        &self,
+        mut version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
+    ) -> PgResult<()> {
         let inner = &self.inner;
         inner.changes.recover()?;
         let is_inherited = |xid: &Xid| inner.table.state(*xid) == Some(XidState::Running(WRITER));
@@ -186,13 +202,7 @@ impl TxnManager {
         for ((record, blocks), backend) in records.into_iter().zip(backends) {
             record.locks.iter().for_each(|&(tag, mode)| inner.locks.end_sessions_in_the_way(tag, mode));
             inner.keep_versions(&backend, &record, Lsn::ZERO);
-            for &(node, block, slot, mode) in &record.row_locks {
-                let mut next = Some(RowKey { node: RelNode(node), block, slot });
-                while let Some(key) = next {
-                    inner.row_locks.grant(&backend, record.info.xid, key, mode);
-                    next = if mode == RowLockMode::KeyShare { successor(key)? } else { None };
-                }
-            }
+            row_locks::restore(self, &backend, &record, &mut version_at)?;
             let Record { info, xids, tables_read, .. } = record;
             let serial = tables_read.map(|tables| Serial::recover(inner, &backend, &xids, &tables));
             let held = Some(Held { backend, xids, serial, blocks });
@@ -279,7 +289,7 @@ impl Inner {
     /// A row locked FOR KEY SHARE may be updated. Recovery finds its newest version from the one in the record, so none
     /// in between may be removed.
     fn keep_versions(&self, backend: &Backend, record: &Record, since: Lsn) {
-        if record.row_locks.iter().any(|(.., mode)| *mode == RowLockMode::KeyShare) {
+        if row_locks::has_key_share(record) {
             // No horizon is computed meanwhile: it could look here too early and at the session too late.
             let _exported = self.exported.write();
             backend.snapshots_to_extend().push((since, record.xmin));

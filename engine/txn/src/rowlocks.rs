@@ -1,29 +1,35 @@
-//! Row locks (`SELECT FOR UPDATE` and its kin), in memory.
+//! Row locks (`SELECT FOR UPDATE` and its kin), as bitmaps in memory (`README.md`).
 //!
-//! They die with the writer, as the transactions that have them do, so only PREPARE TRANSACTION writes them. A row
-//! being updated or deleted is not here: its page says so. Whoever locks a row looks at both under the page's latch,
-//! shared; whoever updates it, exclusive; so neither misses the other. Nobody waits here: the answer to
-//! a conflict is whom to wait for.
+//! A row that is being updated or deleted has no lock here: its page says so. Lockers check both under the page's shared
+//! latch and updaters under its exclusive latch, so neither misses the other. Nothing here waits for a transaction: a
+//! conflict is answered with the transactions to wait for.
 
-use std::hash::{BuildHasher, BuildHasherDefault};
+mod owners;
+mod tile;
+
+use std::hash::{BuildHasher, BuildHasherDefault, Hash};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, MutexGuard};
 use redoubt_buffer::RelNode;
 use redoubt_page::Lsn;
 use rustc_hash::{FxHashMap, FxHasher};
 
-use crate::backend::{Backend, BackendId};
+use crate::backend::BackendId;
 use crate::manager::Inner;
 use crate::table::XidState;
 use crate::transaction::Txn;
 use crate::xid::Xid;
+pub(crate) use owners::OwnedTiles;
+use tile::Place;
+pub(crate) use tile::{Bitmap, Tile};
 
 const SHARDS: usize = 64;
-/// Rows that share a slot of [`RowLocks::let_go`] wait for each other's commits.
-const RELEASE_SLOTS: usize = 64 * SHARDS;
+/// Rows that share a slot of [`RowLocks::released`] wait for each other's commits.
+const RELEASE_SLOTS: usize = 4096;
 
-type Shard = FxHashMap<RowKey, Vec<Holder>>;
+/// The holders of each tile, oldest first. No list is empty.
+type Shard = FxHashMap<Tile, Vec<Holder>>;
 
 /// How a row is locked, weakest first. Each covers those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
@@ -39,7 +45,7 @@ pub enum RowLockMode {
 }
 
 impl RowLockMode {
-    const ALL: [Self; 4] = [Self::KeyShare, Self::Share, Self::NoKeyUpdate, Self::Update];
+    pub(crate) const ALL: [Self; 4] = [Self::KeyShare, Self::Share, Self::NoKeyUpdate, Self::Update];
 
     /// The documentation's table "Conflicting Row-Level Locks".
     pub const fn conflicts_with(self, other: Self) -> bool {
@@ -65,247 +71,242 @@ pub struct RowKey {
 }
 
 /// The row locks of one instance.
+///
+/// A lock names a slot. It always means the row version that was there when it was taken, because only existing versions
+/// are locked and pruning calls [`RowLocks::forget`] for each one that it removes.
 pub struct RowLocks {
     shards: Box<[Mutex<Shard>]>,
-    /// By hash of the row: the last commit that has let go of a lock in each mode. It may not be durable yet, and whoever gets past
-    /// such a lock builds on it: its rows are what the lock was there for.
-    let_go: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
-    /// Locked rows in all shards; while there are none, looking costs one load.
-    rows: AtomicUsize,
-    /// Exclusive while locks change their backend, shared while they are copied to a new version.
-    transfers: RwLock<()>,
+    /// By hash of the row: the last commit that has released a lock in each mode. It may not be durable yet, but a
+    /// transaction that gets past such a lock must see it.
+    released: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
+    /// The number of tiles in all shards. While it is zero, a look-up costs one load.
+    tiles: AtomicUsize,
 }
 
-#[derive(Clone, Copy)]
-struct Holder {
+/// Who holds a lock, and in which mode.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Owner {
     xid: Xid,
     backend: BackendId,
     mode: RowLockMode,
 }
 
-/// One row lock of a backend, to be released with the (sub)transaction at this depth.
-pub(crate) struct HeldRowLock {
-    depth: u32,
-    key: RowKey,
-    xid: Xid,
+/// One owner's locks in one tile.
+struct Holder {
+    owner: Owner,
+    rows: Bitmap,
+}
+
+/// The owners of the locks on one row version.
+struct Owners<'a> {
+    holders: std::slice::Iter<'a, Holder>,
+    place: Place,
+}
+
+impl Iterator for Owners<'_> {
+    type Item = Owner;
+
+    #[inline]
+    fn next(&mut self) -> Option<Owner> {
+        self.holders.find(|holder| holder.rows.contains(self.place)).map(|holder| holder.owner)
+    }
 }
 
 impl Default for RowLocks {
     fn default() -> Self {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
-            let_go: (0..RELEASE_SLOTS).map(|_| Default::default()).collect(),
-            rows: AtomicUsize::new(0),
-            transfers: RwLock::default(),
+            released: (0..RELEASE_SLOTS).map(|_| Default::default()).collect(),
+            tiles: AtomicUsize::new(0),
         }
     }
 }
 
 impl RowLocks {
-    /// Locks a row version for `txn`, whose number is `xid`, unless running transactions of others stand in the way;
-    /// then those are the answer. The caller has the row's page latched, at least shared.
+    /// Locks a row version for `txn`, whose number is `xid`. If other running transactions have conflicting locks, it
+    /// locks nothing and returns them. The caller has the row's page latched, at least shared.
     pub fn try_lock(&self, txn: &Txn, xid: Xid, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
         let inner = &txn.manager().inner;
-        let own = txn.backend().id();
-        let mut shard = self.shard(key);
-        let holders = shard.entry(key).or_default();
-        let is_new = holders.is_empty();
-        holders.retain(|holder| inner.is_running(holder.xid) || self.note_end(inner, key, holder));
-        let others = |holder: &&Holder| holder.backend != own && holder.mode.conflicts_with(mode);
-        let in_the_way: Vec<Xid> = holders.iter().filter(others).map(|holder| holder.xid).collect();
-        let is_held = holders.iter().any(|holder| holder.backend == own && holder.mode >= mode);
-        if in_the_way.is_empty() && !is_held {
-            holders.push(Holder { xid, backend: own, mode });
-            let held = HeldRowLock { depth: txn.nesting(), key, xid };
-            txn.backend().row_locks.lock().push(held);
+        let own = Owner { xid, backend: txn.backend().id(), mode };
+        let (tile, place) = Tile::of(key);
+        let mut shard = self.shard(tile);
+        let holders = shard.entry(tile).or_default();
+        let (mut in_the_way, mut is_covered, mut own_rows) = (Vec::new(), false, None);
+        for Holder { owner, rows } in holders.iter_mut() {
+            if !rows.contains(place) {
+                if *owner == own {
+                    own_rows = Some(rows);
+                }
+            } else if owner.backend == own.backend {
+                is_covered |= owner.mode >= mode;
+            } else if owner.mode.conflicts_with(mode) && self.is_held(inner, key, *owner) {
+                in_the_way.push(owner.xid);
+            }
         }
-        let is_empty = holders.is_empty();
-        self.count(&mut shard, key, is_new, is_empty);
-        if in_the_way.is_empty() {
-            self.build_on(txn, key, mode);
+        if !in_the_way.is_empty() {
+            return in_the_way;
         }
+        match own_rows {
+            _ if is_covered => (),
+            Some(rows) => rows.insert(place),
+            None => {
+                self.push_holder(holders, own, Bitmap::of(place));
+                drop(shard);
+                txn.backend().row_locks.lock().add(xid, tile);
+            }
+        }
+        self.depend_on_releases(txn, key, mode);
         in_the_way
     }
 
-    /// The running transactions of others that have the row version locked in a conflicting mode. The caller
-    /// has the row's page latched exclusively.
+    /// The other running transactions that have the row version locked in a conflicting mode. The caller has the row's
+    /// page latched exclusively.
     pub fn in_the_way(&self, txn: &Txn, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
-        let in_the_way = self.conflicts(txn, key, mode);
-        // Last: who has let go since has said so before.
-        self.build_on(txn, key, mode);
-        in_the_way
-    }
-
-    fn conflicts(&self, txn: &Txn, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
-        if self.rows.load(Ordering::Acquire) == 0 {
-            return Vec::new();
-        }
         let (inner, own) = (&txn.manager().inner, txn.backend().id());
-        let shard = self.shard(key);
-        let Some(holders) = shard.get(&key) else { return Vec::new() };
-        let others = |holder: &&Holder| {
-            holder.backend != own
-                && holder.mode.conflicts_with(mode)
-                && (inner.is_running(holder.xid) || self.note_end(inner, key, holder))
+        let blocks = |owner: &Owner| {
+            owner.backend != own && owner.mode.conflicts_with(mode) && self.is_held(inner, key, *owner)
         };
-        holders.iter().filter(others).map(|holder| holder.xid).collect()
-    }
-
-    /// Whoever has got past the locks on a row sees from now on what those have committed who had them.
-    fn build_on(&self, txn: &Txn, key: RowKey, mode: RowLockMode) {
-        let let_go = self.let_go[place(key)].iter().zip(RowLockMode::ALL);
-        let conflicting = let_go.filter(|(_, other)| other.conflicts_with(mode));
-        let last = conflicting.map(|(lsn, _)| lsn.load(Ordering::Acquire)).max().unwrap_or_default();
-        txn.backend().meet(Lsn::new(last));
-    }
-
-    /// Remembers the commit of somebody who has ended. The answer is that he has the lock no more.
-    fn note_end(&self, inner: &Inner, key: RowKey, holder: &Holder) -> bool {
-        // Who has left the table was durable before.
-        if let Some(XidState::Committed(lsn)) = inner.table.state(holder.xid) {
-            self.let_go[place(key)][holder.mode as usize].fetch_max(lsn.get(), Ordering::AcqRel);
-        }
-        false
+        let in_the_way =
+            self.with_owners(key, |owners| owners.filter(blocks).map(|owner| owner.xid).collect());
+        // This comes last, because a commit is noted before its lock is removed.
+        self.depend_on_releases(txn, key, mode);
+        in_the_way
     }
 
     /// The strongest lock that `txn` has on a row version.
     pub fn held_by(&self, txn: &Txn, key: RowKey) -> Option<RowLockMode> {
-        if self.rows.load(Ordering::Acquire) == 0 {
-            return None;
-        }
-        let shard = self.shard(key);
-        let own = shard.get(&key)?.iter().filter(|holder| holder.backend == txn.backend().id());
-        own.map(|holder| holder.mode).max()
+        let own = txn.backend().id();
+        self.with_owners(key, |owners| {
+            owners.filter(|owner| owner.backend == own).map(|owner| owner.mode).max()
+        })
     }
 
-    /// The transaction that has locked a row version last, among those that have it locked.
+    /// One of the transactions that have a row version locked, usually the latest.
     pub fn last_holder(&self, key: RowKey) -> Option<Xid> {
-        Some(self.shard(key).get(&key)?.last()?.xid)
+        self.with_owners(key, |owners| owners.last().map(|owner| owner.xid))
     }
 
-    /// The locks on a row version, oldest first. Their transactions may have ended.
+    /// The locks on a row version. Their transactions may have ended.
     pub fn holders(&self, key: RowKey) -> Vec<(Xid, RowLockMode)> {
-        self.shard(key).get(&key).into_iter().flatten().map(|holder| (holder.xid, holder.mode)).collect()
+        self.with_owners(key, |owners| owners.map(|owner| (owner.xid, owner.mode)).collect())
     }
 
-    /// A row version was replaced by another: what others hold on it they hold on its successor too. The
-    /// caller has both pages latched exclusively.
+    /// Copies the locks of other transactions to the version with which `txn` has replaced a row version. The caller has
+    /// both pages latched exclusively.
     pub fn carry_over(&self, txn: &Txn, from: RowKey, to: RowKey) {
-        if self.rows.load(Ordering::Acquire) == 0 {
-            return;
-        }
-        let is_others = |holder: &Holder| holder.backend != txn.backend().id();
-        if !self.shard(from).get(&from).is_some_and(|holders| holders.iter().any(is_others)) {
-            return;
-        }
-        let inner = &txn.manager().inner;
-        let _no_transfer = self.transfers.read();
-        let holders: Vec<Holder> = self.shard(from).get(&from).cloned().unwrap_or_default();
-        for holder in holders.into_iter().filter(is_others) {
-            let Some(backend) = inner.backends.find(holder.backend) else { continue };
-            self.grant(&backend, holder.xid, to, holder.mode);
-            if !inner.is_running(holder.xid) {
-                // It ended meanwhile and may have seen its list without this entry.
-                self.remove(inner, to, holder.xid);
-            }
-        }
-    }
-
-    /// Adds a lock that is known to conflict with none.
-    pub(crate) fn grant(&self, backend: &Backend, xid: Xid, key: RowKey, mode: RowLockMode) {
-        let mut shard = self.shard(key);
-        let is_new = !shard.contains_key(&key);
-        shard.entry(key).or_default().push(Holder { xid, backend: backend.id(), mode });
-        self.count(&mut shard, key, is_new, false);
-        // At depth 1 it may outlive the subtransaction that locked the row; the end of its number is
-        // what counts, so that delays nobody.
-        backend.row_locks.lock().push(HeldRowLock { depth: 1, key, xid });
-    }
-
-    /// Moves a session's locks to its prepared transaction, and lists those of the numbers `xids` (sorted).
-    pub(crate) fn transfer(&self, from: &Backend, to: &Backend, xids: &[Xid]) -> Vec<(RowKey, RowLockMode)> {
-        let _no_copy = self.transfers.write();
-        let (all, mut list) = (std::mem::take(&mut *from.row_locks.lock()), Vec::new());
-        for held in &all {
-            let mut shard = self.shard(held.key);
-            for holder in
-                shard.get_mut(&held.key).into_iter().flatten().filter(|holder| holder.backend == from.id())
-            {
-                holder.backend = to.id();
-                list.extend(xids.binary_search(&holder.xid).is_ok().then_some((held.key, holder.mode)));
-            }
-        }
-        *to.row_locks.lock() = all;
-        list
-    }
-
-    /// How many row versions are locked.
-    pub fn len(&self) -> usize {
-        self.rows.load(Ordering::Acquire)
-    }
-
-    /// Whether none is.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Releases what (sub)transactions deeper than `depth` had; the table knows their end already, or it is
-    /// about to be told by the caller.
-    pub(crate) fn release_above(&self, backend: &Backend, depth: u32, inner: &Inner) {
+        let (inner, own) = (&txn.manager().inner, txn.backend().id());
         loop {
-            let released: Vec<HeldRowLock> = {
-                let mut held = backend.row_locks.lock();
-                if held.is_empty() {
-                    return;
-                }
-                held.extract_if(.., |held| held.depth > depth).collect()
-            };
-            if released.is_empty() {
-                return;
+            let others: Vec<Owner> =
+                self.with_owners(from, |owners| owners.filter(|owner| owner.backend != own).collect());
+            if others.is_empty() || others.into_iter().all(|owner| self.copy_lock(inner, owner, from, to)) {
+                break;
             }
-            released.iter().for_each(|held| self.remove(inner, held.key, held.xid));
+        }
+        // The update did not conflict with FOR KEY SHARE, so it does not depend on a commit that has just released such a
+        // lock. A deletion of the new version must.
+        let mode = RowLockMode::KeyShare;
+        let released = Lsn::new(self.releases(from)[mode as usize].load(Ordering::Acquire));
+        if released > inner.space.pool().vdl() {
+            self.note_release(to, mode, released);
         }
     }
 
-    pub(crate) fn adopt_by_parent(&self, backend: &Backend, depth: u32) {
-        backend.row_locks.lock().iter_mut().for_each(|held| held.depth = held.depth.min(depth));
-    }
-
-    fn remove(&self, inner: &Inner, key: RowKey, xid: Xid) {
-        let mut shard = self.shard(key);
-        let Some(holders) = shard.get_mut(&key) else { return };
-        holders.retain(|holder| holder.xid != xid || self.note_end(inner, key, holder));
-        let is_empty = holders.is_empty();
-        self.count(&mut shard, key, false, is_empty);
-    }
-
-    /// Keeps the count of rows, and drops an entry without holders.
-    fn count(&self, shard: &mut MutexGuard<'_, Shard>, key: RowKey, is_new: bool, is_empty: bool) {
-        if is_empty {
-            shard.remove(&key);
+    /// Drops all locks on row versions that are being removed from their page, so that none passes to the next row in the
+    /// same slot. The caller has the page latched exclusively.
+    pub fn forget(&self, rows: impl Iterator<Item = RowKey>) {
+        if self.is_empty() {
+            return;
         }
-        match (is_new, is_empty) {
-            (true, false) => drop(self.rows.fetch_add(1, Ordering::AcqRel)),
-            (false, true) => drop(self.rows.fetch_sub(1, Ordering::AcqRel)),
-            _ => (),
+        for (tile, place) in rows.map(Tile::of) {
+            // A holder without rows stays until its owner ends, because the owner lists it.
+            self.shard(tile)
+                .get_mut(&tile)
+                .into_iter()
+                .flatten()
+                .for_each(|holder| holder.rows.remove(place));
         }
     }
 
-    fn shard(&self, key: RowKey) -> MutexGuard<'_, Shard> {
-        self.shards[place(key) % SHARDS].lock()
+    /// Whether no transaction has a row lock.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.tiles.load(Ordering::Acquire) == 0
+    }
+
+    /// The memory of the bitmaps and of the tables that find them.
+    pub fn bytes(&self) -> usize {
+        let of_shard = |shard: &Shard| {
+            let holders: usize = shard.values().map(Vec::capacity).sum();
+            shard.capacity() * size_of::<(Tile, Vec<Holder>)>() + holders * size_of::<Holder>()
+        };
+        self.shards.iter().map(|shard| of_shard(&shard.lock())).sum()
+    }
+
+    /// Passes the owners of the locks on a row version to `read`, under the shard's mutex. Without locks, the result is the
+    /// default.
+    #[inline]
+    fn with_owners<T: Default>(&self, key: RowKey, read: impl FnOnce(Owners<'_>) -> T) -> T {
+        if self.is_empty() {
+            return T::default();
+        }
+        let (tile, place) = Tile::of(key);
+        let shard = self.shard(tile);
+        let Some(holders) = shard.get(&tile) else { return T::default() };
+        read(Owners { holders: holders.iter(), place })
+    }
+
+    #[inline]
+    fn push_holder(&self, holders: &mut Vec<Holder>, owner: Owner, rows: Bitmap) {
+        if holders.is_empty() {
+            // Most tiles never get a second holder.
+            *holders = Vec::with_capacity(1);
+            self.tiles.fetch_add(1, Ordering::AcqRel);
+        }
+        holders.push(Holder { owner, rows });
+    }
+
+    /// Whether a lock's transaction is still running. If it has committed, that is noted as by a release.
+    fn is_held(&self, inner: &Inner, key: RowKey, owner: Owner) -> bool {
+        match inner.table.state(owner.xid) {
+            Some(XidState::Running(_)) => return true,
+            Some(XidState::Committed(lsn)) => self.note_release(key, owner.mode, lsn),
+            // A transaction leaves the table only when it is durable.
+            Some(XidState::Aborted) | None => (),
+        }
+        false
+    }
+
+    #[inline]
+    fn note_release(&self, key: RowKey, mode: RowLockMode, commit: Lsn) {
+        self.releases(key)[mode as usize].fetch_max(commit.get(), Ordering::AcqRel);
+    }
+
+    /// Makes a transaction that has got past the locks on a row see the commits that released them.
+    fn depend_on_releases(&self, txn: &Txn, key: RowKey, mode: RowLockMode) {
+        let mut last = 0;
+        for (lsn, other) in self.releases(key).iter().zip(&RowLockMode::ALL) {
+            if other.conflicts_with(mode) {
+                last = last.max(lsn.load(Ordering::Acquire));
+            }
+        }
+        txn.backend().meet(Lsn::new(last));
+    }
+
+    #[inline]
+    fn releases(&self, key: RowKey) -> &[AtomicU64; RowLockMode::ALL.len()] {
+        &self.released[hash(key) % RELEASE_SLOTS]
+    }
+
+    #[inline]
+    fn shard(&self, tile: Tile) -> MutexGuard<'_, Shard> {
+        self.shards[hash(tile) % SHARDS].lock()
     }
 }
 
-/// A row's slot, which also decides its shard.
-fn place(key: RowKey) -> usize {
-    let hash = BuildHasherDefault::<FxHasher>::default().hash_one(key);
-    (hash >> 32) as usize % RELEASE_SLOTS
-}
-
-impl Inner {
-    fn is_running(&self, xid: Xid) -> bool {
-        matches!(self.table.state(xid), Some(XidState::Running(_)))
-    }
+/// The upper half of a hash, since the shards' tables choose their buckets by the lower half.
+#[inline]
+fn hash(value: impl Hash) -> usize {
+    (BuildHasherDefault::<FxHasher>::default().hash_one(value) >> 32) as usize
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! One transaction: its numbers, its commands, its subtransactions, its end.
 
+mod numbers;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
@@ -10,10 +12,10 @@ use redoubt_error::{PgError, PgResult, code};
 use crate::backend::Backend;
 use crate::combo::RowCommand;
 use crate::locks::{LockLife, LockMode, LockOutcome, LockTag, LockWait};
-use crate::manager::{TxnManager, too_many_subtransactions};
+use crate::manager::TxnManager;
 use crate::serializable::{Serial, SerialOptions};
 use crate::snapshot::Snapshot;
-use crate::status::{StatusMissing, fits_one_commit};
+use crate::status::StatusMissing;
 use crate::table::XidState;
 use crate::xid::{CommandId, Xid};
 
@@ -44,7 +46,7 @@ pub struct Txn {
     backend: Arc<Backend>,
     /// An [`Isolation`].
     isolation: AtomicU8,
-    /// The number of the innermost subtransaction, 0 while it has none.
+    /// The number of the innermost subtransaction, 0 until it may write with one.
     current: AtomicU64,
     /// Open levels, for those who need only that.
     depth: AtomicU32,
@@ -64,6 +66,10 @@ pub struct Txn {
 struct State {
     /// The transaction and its open subtransactions, outermost first; empty when it has ended.
     levels: Vec<Level>,
+    /// The numbers of the transaction and of its subtransactions that have not failed, ascending.
+    xids: Vec<Xid>,
+    /// So many numbers at the end of `xids` were used only for row locks, and are free for the next subtransactions.
+    spare_xids: usize,
     next_sub: u32,
     /// The one snapshot of a repeatable-read transaction.
     snapshot: Option<Snapshot>,
@@ -75,24 +81,23 @@ struct State {
 struct Level {
     sub: SubId,
     xid: Option<Xid>,
-    /// Numbers of its subtransactions that have ended well.
-    committed: Vec<Xid>,
+    /// Whether its number may be stored somewhere, or has been used only for row locks.
+    may_write: bool,
+}
+
+impl Level {
+    const TOP: Self = Self { sub: SubId::TOP, xid: None, may_write: true };
 }
 
 impl State {
     fn serial(&self) -> Option<Arc<Serial>> {
         self.snapshot.as_ref()?.serial.clone()
     }
-
-    fn xids(&self) -> impl Iterator<Item = Xid> {
-        self.levels.iter().flat_map(|level| level.xid.iter().chain(&level.committed)).copied()
-    }
 }
 
 impl Txn {
     pub(crate) fn new(txns: TxnManager, backend: Arc<Backend>, isolation: Isolation) -> Self {
         backend.next_local_xid();
-        let top = Level { sub: SubId::TOP, xid: None, committed: Vec::new() };
         Self {
             txns,
             backend,
@@ -107,7 +112,9 @@ impl Txn {
             needs_quorum: AtomicBool::new(false),
             relation_locks: AtomicU32::new(0),
             state: Mutex::new(State {
-                levels: vec![top],
+                levels: vec![Level::TOP],
+                xids: Vec::new(),
+                spare_xids: 0,
                 next_sub: 2,
                 snapshot: None,
                 exports: 0,
@@ -190,12 +197,25 @@ impl Txn {
     #[inline]
     pub fn xid_for_temporary_work(&self) -> PgResult<Xid> {
         match self.current.load(Ordering::Relaxed) {
-            0 => self.assign(),
+            0 => self.assign(true),
             xid => Ok(Xid::new(xid)),
         }
     }
 
-    /// The number of the innermost subtransaction, if it has one.
+    /// A number to lock rows with, in a temporary table or another one. It must not be stored: if the subtransaction commits
+    /// without having asked for [`Txn::xid`], the next one gets the same number.
+    ///
+    /// # Errors
+    /// As [`Txn::xid`].
+    #[inline]
+    pub fn xid_for_row_locks(&self, is_temporary: bool) -> PgResult<Xid> {
+        if !is_temporary {
+            self.needs_quorum.store(true, Ordering::Relaxed);
+        }
+        self.xid_if_assigned().map_or_else(|| self.assign(false), Ok)
+    }
+
+    /// The number of the innermost subtransaction, if it has one that it may write with.
     pub fn xid_if_assigned(&self) -> Option<Xid> {
         let xid = Xid::new(self.current.load(Ordering::Relaxed));
         xid.is_valid().then_some(xid)
@@ -204,36 +224,6 @@ impl Txn {
     /// The number of the whole transaction, if it has one.
     pub fn top_xid(&self) -> Option<Xid> {
         self.backend.top_xid()
-    }
-
-    #[cold]
-    fn assign(&self) -> PgResult<Xid> {
-        let mut state = self.state.lock();
-        let inner = &self.txns.inner;
-        let mut innermost = Xid::INVALID;
-        let serial = state.serial();
-        for level in &mut state.levels {
-            innermost = match level.xid {
-                Some(xid) => xid,
-                None => {
-                    let top = self.backend.top_xid();
-                    if top.is_some_and(|top| !fits_one_commit(top, self.txns.next_xid())) {
-                        return Err(too_many_subtransactions());
-                    }
-                    let xid = inner.assign(self.backend.id())?;
-                    if top.is_none() {
-                        self.backend.top_xid.store(xid.get(), Ordering::Release);
-                        inner.changes.begin(&self.backend);
-                    }
-                    serial.iter().for_each(|serial| inner.conflicts.lock().add_xid(serial, xid));
-                    level.xid = Some(xid);
-                    xid
-                }
-            };
-        }
-        assert!(innermost.is_valid(), "an ended transaction has no number to give");
-        self.current.store(innermost.get(), Ordering::Relaxed);
-        Ok(innermost)
     }
 
     /// Whether `xid` is this transaction or one of its living subtransactions.
@@ -341,7 +331,7 @@ impl Txn {
     pub fn adopt_snapshot(&self, snapshot: Snapshot) {
         let mut state = self.state.lock();
         if let Some(serial) = &snapshot.serial {
-            state.xids().for_each(|xid| self.txns.inner.conflicts.lock().add_xid(serial, xid));
+            state.xids.iter().for_each(|&xid| self.txns.inner.conflicts.lock().add_xid(serial, xid));
         }
         state.snapshot = Some(snapshot);
         self.has_read.store(true, Ordering::Relaxed);
@@ -455,64 +445,6 @@ impl Txn {
         self.txns.state(xid)
     }
 
-    /// Starts a subtransaction inside the innermost one.
-    ///
-    /// # Errors
-    /// `54000` after 2^32 - 2 of them.
-    pub fn begin_sub(&self) -> PgResult<SubId> {
-        let mut state = self.state.lock();
-        assert!(!state.levels.is_empty(), "the transaction has ended");
-        let sub = SubId(state.next_sub);
-        state.next_sub = state.next_sub.checked_add(1).ok_or_else(|| {
-            let message = "cannot have more than 2^32-1 subtransactions in a transaction";
-            PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message)
-        })?;
-        state.levels.push(Level { sub, xid: None, committed: Vec::new() });
-        self.depth.fetch_add(1, Ordering::Relaxed);
-        self.current.store(0, Ordering::Relaxed);
-        Ok(sub)
-    }
-
-    /// Ends the innermost subtransaction well: what it did and holds becomes its parent's.
-    ///
-    /// # Panics
-    /// When there is none.
-    pub fn commit_sub(&self) {
-        let mut state = self.state.lock();
-        assert!(state.levels.len() > 1, "there is no subtransaction to end");
-        let ended = state.levels.pop().expect("the length was checked");
-        self.depth.fetch_sub(1, Ordering::Relaxed);
-        let depth = state.levels.len();
-        let parent = state.levels.last_mut().expect("the length was checked");
-        parent.committed.extend(ended.xid);
-        parent.committed.extend(ended.committed);
-        self.current.store(parent.xid.map_or(0, Xid::get), Ordering::Relaxed);
-        drop(state);
-        self.txns.inner.locks.adopt_by_parent(&self.backend, depth as u32);
-        self.txns.inner.row_locks.adopt_by_parent(&self.backend, depth as u32);
-    }
-
-    /// Ends the innermost subtransaction with nothing done: what it wrote has failed, what it locked is free.
-    ///
-    /// # Panics
-    /// When there is none.
-    pub fn abort_sub(&self) {
-        let mut state = self.state.lock();
-        assert!(state.levels.len() > 1, "there is no subtransaction to end");
-        let ended = state.levels.pop().expect("the length was checked");
-        self.depth.fetch_sub(1, Ordering::Relaxed);
-        let depth = state.levels.len();
-        let parent = state.levels.last().expect("the length was checked");
-        self.current.store(parent.xid.map_or(0, Xid::get), Ordering::Relaxed);
-        drop(state);
-        let inner = &self.txns.inner;
-        let failed: Vec<Xid> = ended.xid.into_iter().chain(ended.committed).collect();
-        failed.iter().for_each(|&xid| inner.table.set_aborted(xid));
-        inner.row_locks.release_above(&self.backend, depth as u32, inner);
-        inner.locks.release_above(&self.backend, depth as u32);
-        inner.locks.transactions_ended(&failed);
-    }
-
     /// Commits, and returns the position that must be durable before the client may be told: its own commit
     /// record, or for a transaction that has no number what it has built on and changed for good. Waits for neither. Subtransactions
     /// still open end well.
@@ -555,7 +487,7 @@ impl Txn {
         let mut state = self.state.lock();
         assert!(state.levels.is_empty(), "a transaction ends before the next begins");
         self.backend.next_local_xid();
-        state.levels.push(Level { sub: SubId::TOP, xid: None, committed: Vec::new() });
+        state.levels.push(Level::TOP);
         state.next_sub = 2;
         self.depth.store(1, Ordering::Relaxed);
         self.command.store(0, Ordering::Relaxed);
@@ -577,8 +509,8 @@ impl Txn {
         assert!(!state.levels.is_empty(), "a transaction ends once");
         self.current.store(0, Ordering::Relaxed);
         let snapshot = state.snapshot.take();
-        // A subtransaction has a number only if the transaction has one.
-        let mut xids = if state.levels[0].xid.is_some() { state.xids().collect() } else { Vec::new() };
+        let xids = std::mem::take(&mut state.xids);
+        state.spare_xids = 0;
         state.levels.clear();
         let exports = std::mem::take(&mut state.exports);
         drop(state);
@@ -586,7 +518,6 @@ impl Txn {
             self.txns.inner.exported.write().retain(|exported| exported.by != self.backend.id());
         }
         drop(snapshot);
-        xids.sort_unstable();
         xids
     }
 }

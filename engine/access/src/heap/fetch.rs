@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use redoubt_buffer::{Access, BlockNo, PinnedPage, ReadAhead};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
-use redoubt_txn::{Horizon, Read, RowKey, Snapshot, StatusMissing, ViewCache, Xid, XidState};
+use redoubt_txn::{Horizon, Read, RowVersion, Snapshot, StatusMissing, ViewCache, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::page::{Item, item};
@@ -224,24 +224,34 @@ impl Heap {
         }
         let mut buf = FetchBuf::default();
         while !self.fetch(tid, snapshot, &mut buf)? {
-            let Some(next) = self.successor(self.row_key(tid))? else { return Ok(None) };
-            tid = Tid::new(next.block, next.slot);
+            let Some(next) = self.successor(tid)? else { return Ok(None) };
+            tid = next;
         }
         Ok(Some(tid))
     }
 
-    /// The version that has replaced one, unless its maker has failed.
-    pub(crate) fn successor(&self, key: RowKey) -> PgResult<Option<RowKey>> {
-        let mut buf = FetchBuf::default();
-        if !self.fetch_short(Tid::new(key.block, key.slot), &mut buf)? {
+    /// The version that has replaced one, unless that update was rolled back.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn successor(&self, tid: Tid) -> PgResult<Option<Tid>> {
+        let Some(RowVersion { xmax, next: Some(next), .. }) = self.version_at(tid)? else { return Ok(None) };
+        let next = Tid::new(next.block, next.slot);
+        let is_successor = self.txns.state_blocking(xmax)? != XidState::Aborted
+            && self.version_at(next)?.is_some_and(|version| version.xmin == xmax);
+        Ok(is_successor.then_some(next))
+    }
+
+    /// The header of the row version at this place, if there is one.
+    pub(crate) fn version_at(&self, tid: Tid) -> PgResult<Option<RowVersion>> {
+        if tid.block >= self.nblocks() {
             return Ok(None);
         }
-        let (next, maker) = (buf.tuple().ctid(), buf.tuple().xmax());
-        let is_there = next.is_valid()
-            && self.txns.state_blocking(maker)? != XidState::Aborted
-            && self.fetch_short(next, &mut buf)?
-            && buf.tuple().xmin() == maker;
-        Ok(is_there.then(|| self.row_key(next)))
+        let pin = self.pin(tid.block)?;
+        let page = pin.read();
+        let Item::Tuple(row) = item(&page, tid.slot) else { return Ok(None) };
+        let next = row.ctid().is_valid().then(|| self.row_key(row.ctid()));
+        Ok(Some(RowVersion { xmin: row.xmin(), xmax: row.xmax(), next }))
     }
 
     /// If the last [`Heap::fetch_from_index`] missed its page, fetches a window of the blocks that come next.

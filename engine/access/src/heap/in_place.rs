@@ -4,6 +4,7 @@
 use redoubt_buffer::Lsn;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::Op;
+use redoubt_txn::Xid;
 
 use crate::heap::Heap;
 use crate::heap::page::tuple;
@@ -14,16 +15,17 @@ const KEPT_BYTES: usize = HEADER_BYTES - 2;
 
 impl Heap {
     /// Replaces a row's values by those of `row`, made by [`crate::form_tuple`]. Returns false, having done nothing, when
-    /// there is no row or the new one does not fit the page.
+    /// there is no row, when `xmin` is given and did not make it, or when the new one does not fit the page.
     ///
     /// # Errors
     /// What the volume says.
-    pub fn update_in_place(&self, tid: Tid, row: &[u8]) -> PgResult<bool> {
+    pub fn update_in_place(&self, tid: Tid, xmin: Option<Xid>, row: &[u8]) -> PgResult<bool> {
         redoubt_txn::mark_time_coarsely(&self.space)?;
         let pin = self.pin(tid.block)?;
         let mut mtr = self.pool().begin_mtr(1, row.len() + 64)?;
         let page = mtr.latch(&pin);
-        let Some(old) = tuple(mtr.page(page), tid.slot) else { return Ok(false) };
+        let old = tuple(mtr.page(page), tid.slot).filter(|old| xmin.is_none_or(|xmin| old.xmin() == xmin));
+        let Some(old) = old else { return Ok(false) };
         if row.len() > mtr.page(page).reclaimable_free_bytes() + old.bytes().len() {
             return Ok(false);
         }

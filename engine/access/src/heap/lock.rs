@@ -7,7 +7,7 @@ use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
 use crate::heap::modify::{RowQueue, Stop, TmResult, check, check_end, no_such_row};
 use crate::heap::page::tuple;
-use crate::tuple::{Tid, mask};
+use crate::tuple::{Tid, TupleRef, mask};
 
 /// What came of locking a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,14 +53,16 @@ impl Heap {
     ) -> PgResult<TmResult> {
         redoubt_functions::memory::check()?;
         let RowQueue { txn, tid, mode, .. } = *queue;
-        let xid = self.xid_of(txn)?;
+        let xid = txn.xid_for_row_locks(self.is_temporary())?;
         let outcome = self.drive(queue, wait, || {
-            let successor = self.try_lock(txn, tid, xid, mode, wait, buf)?;
-            // Somebody is replacing it without touching its key: the lock has to hold for what follows, too.
-            match successor {
-                Some((next, maker)) => self.lock_successors(txn, next, maker, xid, mode),
-                None => Ok(()),
+            // If the row was updated without a change of its key, FOR KEY SHARE locks the later versions first. So this
+            // version stays unlocked if one of them cannot be locked.
+            let mut followed = Xid::INVALID;
+            while let Some((next, maker)) = self.try_lock((txn, xid), tid, mode, wait, followed, buf)? {
+                self.lock_successors(txn, next, maker, xid)?;
+                followed = maker;
             }
+            Ok(())
         })?;
         if outcome.is_ok() {
             self.complete(buf.bytes_mut())?;
@@ -138,24 +140,21 @@ impl Heap {
             if !stamps.xmax.is_valid() || !txn.is_own(stamps.xmax) {
                 return Ok(TmResult::SelfModified { cmax: txn.made_by(stamps.command) });
             }
-            let next = buf.tuple().ctid();
-            if !next.is_valid() {
-                return Ok(TmResult::Deleted { xmax: stamps.xmax });
-            }
+            let Some(next) = self.successor(at)? else { return Ok(TmResult::Deleted { xmax: stamps.xmax }) };
             at = next;
         }
         Err(PgError::internal(format!("a row of this transaction has no version at {at:?}")))
     }
 
-    /// Locks the version if nothing stands in the way; returns its successor, with its maker, when a running
-    /// transaction has replaced it compatibly.
+    /// Locks the version if nothing stands in the way. If a transaction other than `followed` has replaced it compatibly, it
+    /// locks nothing yet and returns the successor and that transaction.
     fn try_lock(
         &self,
-        txn: &Txn,
+        (txn, xid): (&Txn, Xid),
         tid: Tid,
-        xid: Xid,
         mode: RowLockMode,
         wait: LockWait,
+        followed: Xid,
         buf: &mut FetchBuf,
     ) -> Result<Option<(Tid, Xid)>, Stop> {
         let pin = self.pin(tid.block)?;
@@ -171,28 +170,27 @@ impl Heap {
             return Err(Stop::Busy(vec![row.xmax()]));
         }
         check(txn, row, txn.command(), compatible)?;
+        if keys_only
+            && row.xmax() != followed
+            && let Some(update) = standing_update(txn, row)?
+        {
+            return Ok(Some(update));
+        }
         let busy = self.txns.row_locks().try_lock(txn, xid, self.row_key(tid), mode);
         if !busy.is_empty() {
             return Err(Stop::Busy(busy));
         }
         buf.fill(row);
-        let replaced = row.xmax().is_valid() && row.ctid().is_valid();
-        Ok((replaced && keys_only).then(|| (row.ctid(), row.xmax())))
+        Ok(None)
     }
 
-    /// Locks the versions that follow a locked one for FOR KEY SHARE. Fails if the row has ended further on, or has got
-    /// another key there.
-    fn lock_successors(
-        &self,
-        txn: &Txn,
-        mut tid: Tid,
-        mut maker: Xid,
-        xid: Xid,
-        mode: RowLockMode,
-    ) -> Result<(), Stop> {
+    /// Locks the version that `maker` has put at `tid` and the later ones FOR KEY SHARE. Fails if the row was deleted further
+    /// on, or has got another key there.
+    fn lock_successors(&self, txn: &Txn, mut tid: Tid, mut maker: Xid, xid: Xid) -> Result<(), Stop> {
         loop {
             let pin = self.pin(tid.block)?;
             let page = pin.read();
+            // The update may have been rolled back since the last look, and its version pruned.
             if txn.state_of(maker)? == XidState::Aborted {
                 return Ok(());
             }
@@ -201,15 +199,21 @@ impl Heap {
                 return Err(Stop::Never(TmResult::Deleted { xmax: maker }));
             };
             check_end(txn, row, |keys_updated| !keys_updated)?;
-            let busy = self.txns.row_locks().try_lock(txn, xid, self.row_key(tid), mode);
+            let busy = self.txns.row_locks().try_lock(txn, xid, self.row_key(tid), RowLockMode::KeyShare);
             if !busy.is_empty() {
                 return Err(Stop::Busy(busy));
             }
-            let (ctid, xmax) = (row.ctid(), row.xmax());
-            if !xmax.is_valid() || !ctid.is_valid() {
-                return Ok(());
-            }
-            (tid, maker) = (ctid, xmax);
+            let Some(update) = standing_update(txn, row)? else { return Ok(()) };
+            (tid, maker) = update;
         }
     }
+}
+
+/// Where the next version is and who made it, if the row version has an update that was not rolled back. A rolled-back
+/// update leaves its `ctid` behind, although VACUUM may have freed that slot or truncated its block.
+#[inline]
+fn standing_update(txn: &Txn, row: TupleRef<'_>) -> Result<Option<(Tid, Xid)>, Stop> {
+    let (next, maker) = (row.ctid(), row.xmax());
+    let stands = maker.is_valid() && next.is_valid() && txn.state_of(maker)? != XidState::Aborted;
+    Ok(stands.then_some((next, maker)))
 }

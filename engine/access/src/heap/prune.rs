@@ -4,13 +4,14 @@
 //! to the first living version, or the stub of a dead row, until vacuum has removed the index entries. Heap-only
 //! versions leave nothing behind. See PostgreSQL's `README.HOT`.
 
-use redoubt_buffer::{Latched, Mtr};
+use redoubt_buffer::{BlockNo, Latched, Mtr};
 use redoubt_page::{Op, PAGE_BYTES, Page};
 use redoubt_txn::{Horizon, StatusMissing, Xid};
 
+use crate::heap::Heap;
 use crate::heap::fetch::Chain;
 use crate::heap::page::{DEAD_ITEM, Item, item, items, prune_hint, redirect_item, set_prune_hint};
-use crate::tuple::{TupleRef, mask};
+use crate::tuple::{Tid, TupleRef, mask};
 
 /// What pruning a page changes; slots count from 1.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -146,8 +147,10 @@ impl Pruning {
         self.changed.has(slot)
     }
 
-    /// Carries it out, within [`PRUNING_BYTES`].
-    pub(super) fn apply(&self, mtr: &mut Mtr<'_>, page: Latched) {
+    /// Carries it out on a block of `heap`, within [`PRUNING_BYTES`]. The row locks on the removed versions go with them.
+    pub(super) fn apply(&self, heap: &Heap, block: BlockNo, mtr: &mut Mtr<'_>, page: Latched) {
+        let slots = self.redirects.iter().map(|(root, _)| root).chain(&self.dead).chain(&self.unused);
+        heap.txns.row_locks().forget(slots.map(|&slot| heap.row_key(Tid::new(block, slot))));
         for &(slot, target) in &self.redirects {
             mtr.change(page, &Op::ReplaceItem { slot: slot - 1, bytes: &redirect_item(target) });
         }

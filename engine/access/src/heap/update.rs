@@ -201,7 +201,7 @@ impl Update<'_> {
             }
             let pruning = Pruning::plan(mtr.page(page), &horizon)?;
             heap.pruned.fetch_add(pruning.reclaimed(mtr.page(page)), std::sync::atomic::Ordering::Relaxed);
-            pruning.apply(&mut mtr, page);
+            pruning.apply(heap, self.tid.block, &mut mtr, page);
             if !has_room(mtr.page(page), row.len(), spare_bytes(mtr.page(page), row.len())) {
                 if has_room(mtr.page(page), row.len(), 0) {
                     // It leaves to make spare room here, and must not take that of another page.

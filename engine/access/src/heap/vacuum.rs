@@ -231,7 +231,7 @@ impl Vacuum<'_> {
             }
         };
         self.stats.rows_removed += plan.removed(mtr.page(page)) as u64;
-        plan.apply(&mut mtr, page);
+        plan.apply(heap, block, &mut mtr, page);
         content.stubs = stubs_on(mtr.page(page));
         if self.indexes.is_empty() {
             remove_stubs(&mut mtr, page, &std::mem::take(&mut content.stubs));

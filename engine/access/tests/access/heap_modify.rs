@@ -298,7 +298,7 @@ fn an_insertion_taken_back_is_dead_at_once() {
     assert!(all(&heap, txn.statement_snapshot().unwrap()).is_empty());
     let keep = insert(&heap, &txn, 2, 0);
     txn.commit().unwrap();
-    assert!(heap.update_in_place(keep, &row(2, 77, "changed where it lies")).unwrap());
+    assert!(heap.update_in_place(keep, None, &row(2, 77, "changed where it lies")).unwrap());
     let snapshot = begin(&engine).statement_snapshot().unwrap();
     assert_eq!(all(&heap, snapshot), [(keep, 2, 77)]);
     volume.assert_pool_matches(engine.pool());

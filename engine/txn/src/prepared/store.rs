@@ -10,6 +10,7 @@ use redoubt_page::Op;
 use serde::{Deserialize, Serialize};
 
 use super::PreparedInfo;
+use super::row_locks::LockedTile;
 use crate::commit_record::mark_time;
 use crate::locks::{LockMode, LockTag};
 use crate::rowlocks::RowLockMode;
@@ -30,8 +31,12 @@ pub(super) struct Record {
     /// Every transaction below was settled when it was prepared.
     pub(super) xmin: Xid,
     pub(super) locks: Vec<(LockTag, LockMode)>,
-    /// Storage, block, slot, mode.
+    /// Row locks up to format 6: storage, block, slot and mode.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) row_locks: Vec<(u32, u32, u16, RowLockMode)>,
+    /// Row locks from format 7 on.
+    #[serde(default)]
+    pub(super) row_lock_tiles: Vec<LockedTile>,
     /// If it is serializable.
     pub(super) tables_read: Option<Vec<TableId>>,
     /// What it has in the change log.

@@ -2,4 +2,5 @@
 
 mod age;
 mod locks;
+mod row_locks;
 mod visibility;

@@ -1,0 +1,139 @@
+//! The row locks in the record of a prepared transaction.
+//!
+//! The record does not change when a row locked FOR KEY SHARE is updated or pruned. So it names only versions that cannot be
+//! removed while the transaction is prepared, and recovery follows their update chains.
+
+use redoubt_buffer::{Lsn, RelNode};
+use redoubt_error::PgResult;
+use serde::{Deserialize, Serialize};
+
+use super::store::Record;
+use crate::backend::Backend;
+use crate::manager::TxnManager;
+use crate::rowlocks::{Bitmap, RowKey, RowLockMode, Tile};
+use crate::table::XidState;
+use crate::transaction::Txn;
+use crate::xid::Xid;
+
+/// What a row version's header says about its place in the update chain.
+#[derive(Clone, Copy, Debug)]
+pub struct RowVersion {
+    /// The transaction that made it.
+    pub xmin: Xid,
+    /// The transaction that replaced or deleted it, if any.
+    pub xmax: Xid,
+    /// Where `xmax` put the next version. If it was rolled back, the place may hold another row by now.
+    pub next: Option<RowKey>,
+}
+
+/// The storage, first block and first slot of a tile, a mode, and the rows that are locked in that mode.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct LockedTile(u32, u32, u16, RowLockMode, Bitmap);
+
+/// Lists the row locks of a transaction that is being prepared. It has a snapshot at `horizon`.
+pub(super) fn list(
+    txn: &Txn,
+    horizon: Lsn,
+    mut version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
+) -> PgResult<Vec<LockedTile>> {
+    let (txns, backend) = (txn.manager(), txn.backend());
+    let (locks, mut list) = (txns.row_locks(), Vec::new());
+    for tile in locks.tiles_of(backend) {
+        backend.check_for_interrupts()?;
+        for mode in RowLockMode::ALL {
+            let mut rows = locks.rows_of(backend, tile, mode);
+            // The stronger modes keep updates away, so their versions stay.
+            if mode == RowLockMode::KeyShare {
+                for key in tile.rows(&rows) {
+                    if !version_at(key)?.map_or(Ok(false), |version| stays(txns, version, horizon))? {
+                        rows.remove(Tile::of(key).1);
+                    }
+                }
+                // A slot may have been pruned and filled with another row before it was read.
+                rows.intersect(&locks.rows_of(backend, tile, mode));
+            }
+            if !rows.is_empty() {
+                let RowKey { node, block, slot } = tile.first_row();
+                list.push(LockedTile(node.0, block, slot, mode, rows));
+            }
+        }
+    }
+    Ok(list)
+}
+
+/// Whether a snapshot at `horizon` keeps a version from being pruned. Every locked row has such a version among its locked ones.
+fn stays(txns: &TxnManager, version: RowVersion, horizon: Lsn) -> PgResult<bool> {
+    Ok(matches!(txns.state_blocking(version.xmin)?, XidState::Committed(_))
+        && !matches!(txns.state_blocking(version.xmax)?, XidState::Committed(lsn) if lsn <= horizon))
+}
+
+/// Whether the record has a lock FOR KEY SHARE.
+pub(super) fn has_key_share(record: &Record) -> bool {
+    locked_tiles(record).any(|(_, _, mode)| mode == RowLockMode::KeyShare)
+}
+
+/// Takes the row locks of a record again, for the backend of its transaction.
+pub(super) fn restore(
+    txns: &TxnManager,
+    backend: &Backend,
+    record: &Record,
+    mut version_at: impl FnMut(RowKey) -> PgResult<Option<RowVersion>>,
+) -> PgResult<()> {
+    let (locks, xid) = (txns.row_locks(), record.info.xid);
+    for (tile, rows, mode) in locked_tiles(record) {
+        if mode != RowLockMode::KeyShare {
+            locks.grant(backend, xid, tile, &rows, mode);
+            continue;
+        }
+        for mut key in tile.rows(&rows) {
+            // A record of format 6 may name a version that is gone.
+            let mut found = version_at(key)?;
+            while let Some(version) = found {
+                let (tile, place) = Tile::of(key);
+                if locks.rows_of(backend, tile, mode).contains(place) {
+                    break;
+                }
+                locks.grant(backend, xid, tile, &Bitmap::of(place), mode);
+                let Some(next) = version.next else { break };
+                if txns.state_blocking(version.xmax)? == XidState::Aborted {
+                    break;
+                }
+                (key, found) = (next, version_at(next)?.filter(|next| next.xmin == version.xmax));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The locks of a record of any format.
+fn locked_tiles(record: &Record) -> impl Iterator<Item = (Tile, Bitmap, RowLockMode)> {
+    let tile_of = |node, block, slot| Tile::of(RowKey { node: RelNode(node), block, slot });
+    let single = record.row_locks.iter().map(move |&(node, block, slot, mode)| {
+        let (tile, place) = tile_of(node, block, slot);
+        (tile, Bitmap::of(place), mode)
+    });
+    let tiles = record.row_lock_tiles.iter();
+    single.chain(
+        tiles.map(move |&LockedTile(node, block, slot, mode, rows)| {
+            (tile_of(node, block, slot).0, rows, mode)
+        }),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_of_format_6_has_its_row_locks() {
+        let json = r#"{"info": {"xid": 9, "gid": "g", "prepared_us": 0, "owner": 10, "database": 5, "changes_catalog": false},
+            "xids": [9], "xmin": 8, "locks": [], "row_locks": [[7, 70, 6, "Update"], [7, 0, 1, "KeyShare"]],
+            "tables_read": null, "changes": null}"#;
+        let record: Record = serde_json::from_str(json).expect("releases have written such records");
+        let found: Vec<_> =
+            locked_tiles(&record).map(|(tile, rows, mode)| (tile.rows(&rows), mode)).collect();
+        let row = |block, slot| vec![RowKey { node: RelNode(7), block, slot }];
+        assert_eq!(found, [(row(70, 6), RowLockMode::Update), (row(0, 1), RowLockMode::KeyShare)]);
+        assert!(has_key_share(&record));
+    }
+}

@@ -1,0 +1,168 @@
+//! Each backend's list of its row locks, and the operations that change a lock's owner or end it.
+//!
+//! A subtransaction's number is above its parent's. So the locks of a subtransaction and of everything inside it are those
+//! whose number is at least its own: they are at the end of the list.
+
+use std::collections::hash_map::Entry;
+use std::sync::atomic::Ordering;
+
+use super::{Bitmap, Owner, RowKey, RowLockMode, RowLocks, Tile};
+use crate::backend::Backend;
+use crate::manager::Inner;
+use crate::table::XidState;
+use crate::xid::Xid;
+
+/// The list keeps room for so many transaction numbers from one transaction to the next.
+const KEPT_NUMBERS: usize = 16;
+/// A shard that has room for more tiles than this shrinks when it is mostly empty.
+const KEPT_TILES: usize = 64;
+
+/// The tiles in which a backend has locks, by ascending transaction number. A tile is listed once for each of its holders.
+#[derive(Default)]
+pub(crate) struct OwnedTiles(Vec<(Xid, Vec<Tile>)>);
+
+impl OwnedTiles {
+    #[inline]
+    pub(super) fn add(&mut self, xid: Xid, tile: Tile) {
+        match self.0.binary_search_by_key(&xid, |(xid, _)| *xid) {
+            Ok(at) => self.0[at].1.push(tile),
+            Err(at) => self.0.insert(at, (xid, vec![tile])),
+        }
+    }
+
+    /// Takes the tiles of the highest number, if that is at least `first`.
+    #[inline]
+    fn pop_from(&mut self, first: Xid) -> Option<(Xid, Vec<Tile>)> {
+        let last = self.0.pop_if(|(xid, _)| *xid >= first)?;
+        if self.0.is_empty() {
+            self.0.shrink_to(KEPT_NUMBERS);
+        }
+        Some(last)
+    }
+}
+
+impl RowLocks {
+    /// Releases the locks of a backend's numbers from `first` on. The table of transactions already has their end.
+    pub(crate) fn release_from(&self, backend: &Backend, first: Xid, inner: &Inner) {
+        loop {
+            let Some((xid, tiles)) = backend.row_locks.lock().pop_from(first) else { return };
+            let state = inner.table.state(xid);
+            for tile in tiles {
+                self.release_in(tile, xid, state);
+            }
+        }
+    }
+
+    /// Removes one of the holders that `xid` has in a tile.
+    fn release_in(&self, tile: Tile, xid: Xid, state: Option<XidState>) {
+        let mut shard = self.shard(tile);
+        let Entry::Occupied(mut entry) = shard.entry(tile) else { unreachable!("a listed tile is locked") };
+        let holders = entry.get_mut();
+        let at = holders.iter().rposition(|holder| holder.owner.xid == xid);
+        let holder = holders.remove(at.expect("a tile is listed once for each holder"));
+        if let Some(XidState::Committed(lsn)) = state {
+            tile.for_each_row(&holder.rows, |key| self.note_release(key, holder.owner.mode, lsn));
+        }
+        if holders.is_empty() {
+            entry.remove();
+            self.tiles.fetch_sub(1, Ordering::AcqRel);
+            let len = shard.len();
+            if shard.capacity() > KEPT_TILES && shard.capacity() / 8 > len {
+                shard.shrink_to(2 * len);
+            }
+        }
+    }
+
+    /// Gives the locks of the subtransactions that have committed into `parent` to that number, so that they share its bitmaps.
+    pub(crate) fn merge_into(&self, backend: &Backend, parent: Xid) {
+        let mut owned = backend.row_locks.lock();
+        while let Some((xid, tiles)) = owned.pop_from(Xid::new(parent.get() + 1)) {
+            for tile in tiles {
+                let mut shard = self.shard(tile);
+                let holders = shard.get_mut(&tile).expect("a listed tile is locked");
+                let at = holders.iter().rposition(|holder| holder.owner.xid == xid);
+                let at = at.expect("a tile is listed once for each holder");
+                let (owner, rows) = (Owner { xid: parent, ..holders[at].owner }, holders[at].rows);
+                if let Some(merged) = holders.iter_mut().find(|holder| holder.owner == owner) {
+                    merged.rows.insert_all(&rows);
+                    holders.remove(at);
+                } else {
+                    holders[at].owner = owner;
+                    owned.add(parent, tile);
+                }
+            }
+        }
+    }
+
+    /// Moves a session's locks to its prepared transaction.
+    pub(crate) fn transfer(&self, from: &Backend, to: &Backend) {
+        let (mut owned, mut adopted) = (from.row_locks.lock(), to.row_locks.lock());
+        for &tile in owned.0.iter().flat_map(|(_, tiles)| tiles) {
+            let mut shard = self.shard(tile);
+            let holders = shard.get_mut(&tile).into_iter().flatten();
+            holders
+                .filter(|holder| holder.owner.backend == from.id())
+                .for_each(|holder| holder.owner.backend = to.id());
+        }
+        *adopted = std::mem::take(&mut *owned);
+    }
+
+    /// Adds locks that are known to conflict with none.
+    pub(crate) fn grant(&self, backend: &Backend, xid: Xid, tile: Tile, rows: &Bitmap, mode: RowLockMode) {
+        let owner = Owner { xid, backend: backend.id(), mode };
+        self.add(&mut backend.row_locks.lock(), owner, tile, rows);
+    }
+
+    fn add(&self, owned: &mut OwnedTiles, owner: Owner, tile: Tile, rows: &Bitmap) {
+        let mut shard = self.shard(tile);
+        let holders = shard.entry(tile).or_default();
+        match holders.iter_mut().find(|holder| holder.owner == owner) {
+            Some(holder) => holder.rows.insert_all(rows),
+            None => {
+                self.push_holder(holders, owner, *rows);
+                owned.add(owner.xid, tile);
+            }
+        }
+    }
+
+    /// Copies another backend's lock from a row version to its successor. Returns false if the lock has been released or
+    /// has got another owner since the caller saw it.
+    pub(super) fn copy_lock(&self, inner: &Inner, owner: Owner, from: RowKey, to: RowKey) -> bool {
+        let backend = inner.backends.find(owner.backend);
+        // While its list is locked, the backend neither merges nor transfers its locks, nor begins to release them.
+        let owned = backend.as_ref().map(|backend| backend.row_locks.lock());
+        if !self.with_owners(from, |mut owners| owners.any(|other| other == owner)) {
+            return false;
+        }
+        if self.is_held(inner, from, owner)
+            && let Some(mut owned) = owned
+        {
+            let (tile, place) = Tile::of(to);
+            self.add(&mut owned, owner, tile, &Bitmap::of(place));
+        }
+        true
+    }
+
+    /// The tiles in which a backend has locks, in the order of the tables' blocks.
+    pub(crate) fn tiles_of(&self, backend: &Backend) -> Vec<Tile> {
+        let mut tiles: Vec<Tile> =
+            backend.row_locks.lock().0.iter().flat_map(|(_, tiles)| tiles).copied().collect();
+        tiles.sort_unstable_by_key(|tile| {
+            let RowKey { node, block, slot } = tile.first_row();
+            (node.0, block, slot)
+        });
+        tiles.dedup();
+        tiles
+    }
+
+    /// The rows of a tile that a backend has locked in one mode.
+    pub(crate) fn rows_of(&self, backend: &Backend, tile: Tile, mode: RowLockMode) -> Bitmap {
+        let mut rows = Bitmap::default();
+        for holder in self.shard(tile).get(&tile).into_iter().flatten() {
+            if holder.owner.backend == backend.id() && holder.owner.mode == mode {
+                rows.insert_all(&holder.rows);
+            }
+        }
+        rows
+    }
+}

@@ -1,0 +1,118 @@
+//! The unit in which row locks are stored: a bitmap of 4 slots on each of 64 consecutive blocks.
+//!
+//! A bitmap of one page would be nearly empty for wide rows. This shape is full whether a page has 4 rows or 200.
+
+use redoubt_buffer::RelNode;
+
+use super::RowKey;
+
+const BLOCKS: u32 = u64::BITS;
+const SLOTS: u16 = 4;
+
+/// A group of places in a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Tile {
+    node: RelNode,
+    first_block: u32,
+    first_slot: u16,
+}
+
+/// One place within its tile.
+#[derive(Clone, Copy)]
+pub(crate) struct Place {
+    word: usize,
+    bit: u64,
+}
+
+/// Some places of a tile. There is a word for each slot, with a bit for each block.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Bitmap([u64; SLOTS as usize]);
+
+impl Tile {
+    /// The tile of a row version, and its place there.
+    #[inline]
+    pub(crate) fn of(key: RowKey) -> (Self, Place) {
+        // Slots count from 1.
+        let (word, bit) = (key.slot.wrapping_sub(1) % SLOTS, key.block % BLOCKS);
+        let tile =
+            Self { node: key.node, first_block: key.block - bit, first_slot: key.slot.wrapping_sub(word) };
+        (tile, Place { word: word.into(), bit: 1 << bit })
+    }
+
+    /// The tile's first place, from which [`Tile::of`] finds the tile again.
+    pub(crate) fn first_row(self) -> RowKey {
+        RowKey { node: self.node, block: self.first_block, slot: self.first_slot }
+    }
+
+    /// Calls `visit` for each row version in a bitmap of this tile.
+    #[inline]
+    pub(crate) fn for_each_row(self, rows: &Bitmap, mut visit: impl FnMut(RowKey)) {
+        for word in 0..SLOTS {
+            let mut bits = rows.0[usize::from(word)];
+            while bits != 0 {
+                let block = self.first_block + bits.trailing_zeros();
+                visit(RowKey { node: self.node, block, slot: self.first_slot.wrapping_add(word) });
+                bits &= bits - 1;
+            }
+        }
+    }
+
+    /// The row versions in a bitmap of this tile.
+    pub(crate) fn rows(self, rows: &Bitmap) -> Vec<RowKey> {
+        let mut keys = Vec::new();
+        self.for_each_row(rows, |key| keys.push(key));
+        keys
+    }
+}
+
+impl Bitmap {
+    #[inline]
+    pub(crate) fn of(place: Place) -> Self {
+        let mut rows = Self::default();
+        rows.insert(place);
+        rows
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    #[inline]
+    pub(crate) fn contains(&self, place: Place) -> bool {
+        self.0[place.word] & place.bit != 0
+    }
+
+    #[inline]
+    pub(crate) fn insert(&mut self, place: Place) {
+        self.0[place.word] |= place.bit;
+    }
+
+    pub(crate) fn remove(&mut self, place: Place) {
+        self.0[place.word] &= !place.bit;
+    }
+
+    pub(crate) fn insert_all(&mut self, other: &Self) {
+        self.0.iter_mut().zip(&other.0).for_each(|(own, other)| *own |= other);
+    }
+
+    pub(crate) fn intersect(&mut self, other: &Self) {
+        self.0.iter_mut().zip(&other.0).for_each(|(own, other)| *own &= other);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_row_has_a_place_of_its_own() {
+        for block in [0, 1, 63, 64, 1000, u32::MAX] {
+            for slot in [0, 1, 4, 5, 291, u16::MAX] {
+                let key = RowKey { node: RelNode(7), block, slot };
+                let (tile, place) = Tile::of(key);
+                assert_eq!(tile.rows(&Bitmap::of(place)), [key]);
+                assert_eq!(Tile::of(tile.first_row()).0, tile);
+            }
+        }
+    }
+}

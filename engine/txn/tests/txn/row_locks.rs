@@ -1,0 +1,186 @@
+//! Row locks: their memory, their subtransactions, and how they follow a row.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use redoubt_buffer::{BufferPool, MemVolume, RelNode, Space};
+use redoubt_txn::RowLockMode::{KeyShare, NoKeyUpdate, Share, Update};
+use redoubt_txn::{Isolation, RowKey, RowLockMode, Txn, TxnManager, Xid, XidState};
+
+fn open(volume: &MemVolume) -> TxnManager {
+    let pool = BufferPool::new(Arc::new(volume.clone()), 256);
+    TxnManager::open(Arc::new(Space::create(&pool, 1).unwrap())).unwrap()
+}
+
+fn begin(txns: &TxnManager, pid: i32) -> Txn {
+    txns.begin(&txns.connect(pid), Isolation::ReadCommitted)
+}
+
+fn key(block: u32, slot: u16) -> RowKey {
+    RowKey { node: RelNode(1), block, slot }
+}
+
+#[track_caller]
+fn lock(txn: &Txn, key: RowKey, mode: RowLockMode) {
+    let xid = txn.xid_for_row_locks(false).unwrap();
+    assert!(txn.manager().row_locks().try_lock(txn, xid, key, mode).is_empty());
+}
+
+fn blockers(txn: &Txn, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
+    txn.manager().row_locks().in_the_way(txn, key, mode)
+}
+
+#[test]
+fn a_lock_takes_two_bytes_at_most_whatever_the_rows_width() {
+    const ROWS: u32 = 1_000_000;
+    let txns = open(&MemVolume::new());
+    for (rows_per_page, has_subtransactions) in [(200, false), (5, false), (1, false), (1, true)] {
+        let txn = begin(&txns, 1);
+        let first = txn.xid().unwrap();
+        for row in 0..ROWS {
+            if has_subtransactions {
+                txn.begin_sub().unwrap();
+            }
+            lock(&txn, key(row / rows_per_page, (row % rows_per_page) as u16 + 1), Update);
+            if has_subtransactions {
+                txn.commit_sub();
+            }
+        }
+        let bytes = txns.row_locks().bytes();
+        assert!(bytes < 2 * ROWS as usize, "{bytes} bytes with {rows_per_page} rows on a page");
+        assert!(txns.next_xid().get() <= first.get() + 2, "subtransactions that only lock share a number");
+        txn.commit().unwrap();
+        assert!(txns.row_locks().is_empty());
+        assert!(txns.row_locks().bytes() < 200_000, "the tables have shrunk");
+    }
+}
+
+/// The model is a list of locks for each open level. Whoever is told to wait for a number must be woken when the lock goes.
+#[test]
+fn subtransactions_keep_and_release_exactly_their_locks() {
+    let txns = open(&MemVolume::new());
+    let (txn, other) = (begin(&txns, 1), begin(&txns, 2));
+    let mut levels: Vec<Vec<(RowKey, RowLockMode)>> = vec![Vec::new()];
+    let mut awaited: Vec<(RowKey, Xid)> = Vec::new();
+    let mut seed = 1u64;
+    let mut random = |below: u64| {
+        seed = seed.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
+        (seed >> 33) % below
+    };
+    for _ in 0..20_000 {
+        let row = key(random(3) as u32 * 40, random(12) as u16 + 1);
+        match random(8) {
+            0 | 1 if levels.len() < 7 => {
+                txn.begin_sub().unwrap();
+                levels.push(Vec::new());
+            }
+            // The second level never commits, or every row would soon be locked for good.
+            2 if levels.len() > 2 => {
+                txn.commit_sub();
+                let ended = levels.pop().unwrap();
+                levels.last_mut().unwrap().extend(ended);
+            }
+            3 if levels.len() > 1 => {
+                txn.abort_sub();
+                levels.pop();
+            }
+            4 if random(3) == 0 => assert!(txn.is_own(txn.xid().unwrap())),
+            5 | 6 if levels.len() > 1 => {
+                let mode = [KeyShare, Share, NoKeyUpdate, Update][random(4) as usize];
+                lock(&txn, row, mode);
+                levels.last_mut().unwrap().push((row, mode));
+            }
+            _ => awaited.extend(blockers(&other, row, Update).into_iter().map(|xid| (row, xid))),
+        }
+        let strongest = |row| levels.iter().flatten().filter(|lock| lock.0 == row).map(|lock| lock.1).max();
+        assert_eq!(txns.row_locks().held_by(&txn, row), strongest(row));
+        awaited.retain(|&(_, xid)| matches!(txns.state(xid), Ok(XidState::Running(_))));
+        assert!(awaited.iter().all(|&(row, _)| strongest(row).is_some()), "a waiter sleeps at a free row");
+    }
+}
+
+#[test]
+fn a_number_that_was_written_with_is_not_used_again() {
+    let txns = open(&MemVolume::new());
+    let txn = begin(&txns, 1);
+    txn.begin_sub().unwrap();
+    lock(&txn, key(0, 1), Update);
+    let written = txn.xid().unwrap();
+    txn.commit_sub();
+    txn.begin_sub().unwrap();
+    lock(&txn, key(0, 2), Update);
+    txn.abort_sub();
+    txn.commit().unwrap();
+    assert!(matches!(txns.state(written), Ok(XidState::Committed(_))));
+}
+
+#[test]
+fn a_forgotten_version_leaves_its_slot_unlocked() {
+    let txns = open(&MemVolume::new());
+    let (holder, other) = (begin(&txns, 1), begin(&txns, 2));
+    lock(&holder, key(0, 1), KeyShare);
+    txns.row_locks().carry_over(&other, key(0, 1), key(0, 2));
+    txns.row_locks().forget([key(0, 1)].into_iter());
+    assert!(blockers(&other, key(0, 1), Update).is_empty());
+    assert_eq!(blockers(&other, key(0, 2), Update), [holder.xid().unwrap()]);
+}
+
+/// The deletion of a parent has to see a child whose commit is not durable yet, also if the parent was updated in between.
+#[test]
+fn a_released_key_share_lock_is_remembered_for_the_next_version() {
+    let volume = MemVolume::new();
+    let txns = open(&volume);
+    let (child, parent) = (begin(&txns, 1), begin(&txns, 2));
+    lock(&child, key(0, 1), KeyShare);
+    volume.hold();
+    let commit = child.commit().unwrap();
+    assert!(blockers(&parent, key(0, 1), NoKeyUpdate).is_empty());
+    txns.row_locks().carry_over(&parent, key(0, 1), key(0, 2));
+    assert!(parent.backend().dependency() < commit);
+    assert!(blockers(&parent, key(0, 2), Update).is_empty());
+    assert_eq!(parent.backend().dependency(), commit);
+}
+
+/// An updater copies locks while their owner merges, rolls back and commits them. The mutex stands for the page's latch.
+#[test]
+fn locks_follow_a_row_while_their_subtransactions_end() {
+    let txns = open(&MemVolume::new());
+    let (version, is_done) = (std::sync::Mutex::new(0), AtomicBool::new(false));
+    let row = |version: u32| key(version % 1000 * 16, 1);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let updater = begin(&txns, 2);
+            while !is_done.load(Ordering::Relaxed) {
+                let mut version = version.lock().unwrap();
+                txns.row_locks().carry_over(&updater, row(*version), row(*version + 1));
+                txns.row_locks().forget([row(*version)].into_iter());
+                *version += 1;
+                drop(version);
+                thread::yield_now();
+            }
+        });
+        let backend = txns.connect(1);
+        let held = (0..2000).all(|round| {
+            let txn = txns.begin(&backend, Isolation::ReadCommitted);
+            txn.begin_sub().unwrap();
+            let latch = version.lock().unwrap();
+            lock(&txn, row(*latch), KeyShare);
+            drop(latch);
+            let is_kept = round % 2 == 0;
+            if is_kept {
+                txn.commit_sub()
+            } else {
+                txn.abort_sub()
+            }
+            txn.begin_sub().unwrap();
+            lock(&txn, key(1, 9), KeyShare);
+            txn.abort_sub();
+            let latch = version.lock().unwrap();
+            txns.row_locks().held_by(&txn, row(*latch)).is_some() == is_kept
+        });
+        is_done.store(true, Ordering::Relaxed);
+        assert!(held);
+    });
+    assert!(txns.row_locks().is_empty());
+}
