@@ -318,7 +318,7 @@ impl Settings {
             let is_mode = |entry: &mut Undo| entry.target == Target::Known(Parameter::TransactionReadOnly);
             let modes: Vec<_> = self.undo.extract_if(own.., is_mode).collect();
             modes.into_iter().rev().for_each(|entry| self.restore(entry));
-            for entry in &mut self.undo {
+            for entry in &mut self.undo[own..] {
                 entry.level = entry.level.min(level - 1);
             }
             return;

@@ -75,12 +75,9 @@ impl Settings {
             first.previous = previous;
             return;
         }
-        let mut at = 0;
         // A SET LOCAL does not.
-        self.undo.retain(|entry| {
-            at += 1;
-            at <= undo || entry.target != target
-        });
+        let first = undo.min(self.undo.len());
+        self.undo.extract_if(first.., |entry| entry.target == target).for_each(drop);
         self.restore(Undo { level: 0, local: true, target, previous });
         // Whoever has changed nothing finds the same as before, and its plans good.
         if Arc::ptr_eq(&self.formats, &after.0) {
