@@ -432,6 +432,20 @@ fn heaps_are_opened_in_one_place() {
     );
 }
 
+/// Only a `RunningStatement` registers its tables and finishes its work.
+#[test]
+fn plans_are_run_in_one_place() {
+    const ALLOWED: [&str; 2] =
+        ["engine/statement/src/plan_cache/executions.rs", "engine/statement/src/running.rs"];
+    let runs = |path: &PathBuf| !path.starts_with("engine/exec") && read(path).contains("Execution::new(");
+    let sources = [tracked("engine/*/src/*.rs"), tracked("src/*.rs")].concat();
+    assert_eq!(
+        Vec::from_iter(sources.into_iter().filter(runs)),
+        ALLOWED.map(PathBuf::from),
+        "use RunningStatement"
+    );
+}
+
 /// In the planner a negative attribute number need not be a system column.
 #[test]
 fn the_planner_asks_an_attribute_for_its_kind() {

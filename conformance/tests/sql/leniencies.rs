@@ -51,6 +51,16 @@ fn a_loop_may_index_and_extend_the_table_that_it_reads() {
 }
 
 #[test]
+fn a_loop_does_not_fail_at_a_row_that_it_never_reaches() {
+    let sql = "CREATE TABLE t AS SELECT generate_series(1, 5) AS a;
+               CREATE FUNCTION inverse(a int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 2 / (3 - a); END';
+               CREATE FUNCTION first_of(q text) RETURNS int LANGUAGE plpgsql
+                   AS 'DECLARE n int; BEGIN FOR n IN EXECUTE q LOOP RETURN n; END LOOP; END';
+               SELECT first_of('SELECT inverse(a) FROM t'), first_of('SELECT 2 / (3 - a) FROM t FOR UPDATE')";
+    assert_eq!(answer(sql), "1|1");
+}
+
+#[test]
 fn queries_do_not_rely_on_a_text_form_that_can_change() {
     let server = Server::start(&scratch_dir("leniency").join("data"));
     server.psql(

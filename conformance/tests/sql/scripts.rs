@@ -90,6 +90,14 @@ fn tables_with_a_past_answer_alike_on_18() {
     check(scripts().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
 }
 
+/// PostgreSQL 18 prints the same for these.
+#[test]
+fn statements_end_alike_on_18() {
+    const TOPICS: [&str; 3] = ["ddl_beside_statements.sql", "loop_batches.sql", "statements_left_early.sql"];
+    let is_chosen = |script: &PathBuf| TOPICS.iter().any(|topic| script.ends_with(topic));
+    check(scripts().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
+}
+
 fn check(scripts: Vec<PathBuf>, settings: &[&str]) {
     let mut failed = Vec::new();
     for script in scripts {

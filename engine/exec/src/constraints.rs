@@ -92,13 +92,7 @@ impl<'a> Exec<'a> {
     /// The same by the bound of now, if that is no longer the plan's.
     fn fits_narrowed_bound(&self, node: &ModifyTable) -> PgResult<bool> {
         let relations = self.ctx.storage.relations;
-        let is_narrowed = node.rules.relation.class.relispartition
-            && relations
-                .writing_plans()
-                .borrow()
-                .last()
-                .is_some_and(|own| own.narrowed.contains(&node.relid));
-        if !is_narrowed {
+        if !node.rules.relation.class.relispartition || !relations.is_narrowed(node.relid) {
             return Ok(true);
         }
         let Some(rules) = relations.rules_of(node.relid)? else { return Ok(true) };

@@ -60,8 +60,8 @@ pub trait Relations {
     /// Those of locking and of reading pages.
     fn lock_unchanged(&self, table: &Arc<Relation>, mode: LockMode) -> PgResult<bool>;
 
-    /// The plans that are changing rows now, one inside the other. DDL in their functions must leave their targets alone.
-    fn writing_plans(&self) -> &RefCell<Vec<WritingPlan>>;
+    /// Whether a default partition has lost values to a new partition since a running statement was planned.
+    fn is_narrowed(&self, partition: Oid) -> bool;
 
     /// Whether others have changed the catalogs since the statement began.
     fn has_old_catalogs(&self) -> bool;
@@ -155,11 +155,16 @@ pub trait Relations {
         Err(PgError::unsupported("changing rows that foreign keys refer to"))
     }
 
-    /// An execution of such a plan: that of its last run, if it was kept.
-    fn internal_execution(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<crate::Execution>;
-
-    /// Takes it back after a run without an error.
-    fn end_internal_execution(&self, execution: Box<crate::Execution>);
+    /// Starts such a plan, lends its execution to `run`, and finishes it. Returns what `run` does.
+    ///
+    /// # Errors
+    /// Those of `run`.
+    fn run_internal(
+        &self,
+        plan: &Arc<Plan>,
+        params: &[Datum],
+        run: &mut dyn FnMut(&mut crate::Execution) -> PgResult<bool>,
+    ) -> PgResult<bool>;
 
     /// A foreign key's copies in the partitions whose detach is pending, which are then locked. They keep it.
     ///
@@ -283,34 +288,7 @@ impl OpenTable {
     }
 }
 
-/// A plan that is changing rows now.
-pub struct WritingPlan {
-    /// The plan.
-    pub plan: Arc<Plan>,
-    /// Default partitions that have lost values to a partition which one of its functions has added.
-    pub narrowed: Vec<Oid>,
-}
-
-/// Keeps a plan among [`Relations::writing_plans`].
-pub(crate) struct Writing<'a>(&'a RefCell<Vec<WritingPlan>>);
-
-impl Drop for Writing<'_> {
-    fn drop(&mut self) {
-        self.0.borrow_mut().pop();
-    }
-}
-
-impl<'a> ExecContext<'a> {
-    /// To be held while a plan runs.
-    #[inline]
-    pub(crate) fn writing(&self, plan: &Arc<Plan>) -> Option<Writing<'a>> {
-        (!plan.read_only).then(|| {
-            let plans = self.storage.relations.writing_plans();
-            plans.borrow_mut().push(WritingPlan { plan: plan.clone(), narrowed: Vec::new() });
-            Writing(plans)
-        })
-    }
-
+impl ExecContext<'_> {
     /// Fails if the session was asked to stop.
     ///
     /// # Errors

@@ -9,12 +9,12 @@ use crate::node::PlanState;
 use crate::recheck::Candidates;
 use crate::referential::EventQueue;
 use crate::sent_texts::SentTexts;
-use crate::spill::Work;
 use crate::spill::tuple_store::TupleStore;
 use crate::subplan::SubPlanState;
 use crate::table::TableRow;
 use crate::triggers::Touched;
 use redoubt_access::Tid;
+use redoubt_analyze::query::CommandType;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::explain::Measurements;
@@ -227,14 +227,15 @@ pub enum Selected<'a> {
     Row(&'a [Datum]),
 }
 
-/// An execution of a plan: a portal's state. It holds no borrow, so it may be kept between calls.
+/// An execution of a plan. It holds no borrow, so it may be kept between calls. Other crates run one only through the
+/// `RunningStatement` of `engine/statement`.
 pub struct Execution {
     plan: Arc<Plan>,
     runtime: Runtime,
     root: PlanState,
     done: bool,
     is_fetched_whole: bool,
-    /// All rows and the number of the next, if the plan runs to its end before the first is given.
+    /// All rows and the number of the next, if the plan has run to its end before the first was given.
     kept: Option<Box<(TupleStore, usize)>>,
     /// The parameters, until the plans that rules have made of the statement have run.
     for_rules: Option<Box<[Datum]>>,
@@ -306,14 +307,7 @@ impl Execution {
         true
     }
 
-    /// As [`Execution::new`], measuring rows and loops of every node and, with `timing`, times.
-    pub fn measured(plan: Arc<Plan>, params: &[Datum], timing: bool) -> Execution {
-        let mut execution = Execution::new(plan, params);
-        execution.measure(timing);
-        execution
-    }
-
-    /// Makes a new execution a [measured](Execution::measured) one.
+    /// Makes a new execution measure the rows and loops of every node and, with `timing`, their times.
     pub fn measure(&mut self, timing: bool) {
         self.runtime.meter = Some(Box::new(Meter::new(self.plan.nodes.len(), timing)));
     }
@@ -324,7 +318,7 @@ impl Execution {
     }
 
     /// Whether it is measured.
-    pub fn is_measured(&self) -> bool {
+    fn is_measured(&self) -> bool {
         self.runtime.meter.is_some()
     }
 
@@ -347,11 +341,34 @@ impl Execution {
         found
     }
 
-    /// As [`Execution::new`], but the first fetch runs the plan to its end, constraints and triggers included, and keeps
-    /// its rows. For a statement that changes something and whose rows may never all be fetched.
-    pub fn at_once(plan: Arc<Plan>, params: &[Datum], work: &Work) -> Execution {
-        let kept = Some(Box::new((TupleStore::new(work, plan.columns.len()), 0)));
-        Execution { kept, ..Execution::new(plan, params) }
+    /// Runs the plan to its end, constraints and triggers included, and keeps its rows to be fetched.
+    ///
+    /// # Errors
+    /// Those of the statement.
+    pub fn run_and_keep_rows(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
+        let work = &ctx.storage.work;
+        let mut rows = TupleStore::new(work, self.plan.columns.len());
+        self.fetch(ctx, u64::MAX, &mut |row| rows.push_row(work, row.iter().cloned()))?;
+        self.kept = Some(Box::new((rows, 0)));
+        Ok(())
+    }
+
+    /// Does the work that is left when no more rows are wanted: changes, checks of constraints, and AFTER triggers. Of a query,
+    /// only the data-modifying WITH queries go on.
+    ///
+    /// # Errors
+    /// Those of the statement.
+    pub fn finish(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
+        if self.plan.command != CommandType::Select || self.plan.rewritten.is_some() {
+            return self.fetch(ctx, u64::MAX, &mut |_| Ok(())).map(drop);
+        }
+        self.drive_to_end(ctx, |exec, _| exec.finish_ctes().and_then(|()| exec.run_events()))
+    }
+
+    /// Whether its nodes will not run again: they have ended or failed.
+    #[inline]
+    pub fn is_done(&self) -> bool {
+        self.done
     }
 
     /// What was measured so far; nothing unless the execution was made to measure.
@@ -363,18 +380,22 @@ impl Execution {
     }
 
     /// Fails with `40001` on changing a row that this snapshot does not see.
-    pub(crate) fn crosschecked(mut self, snapshot: Option<Arc<Snapshot>>) -> Execution {
+    pub(crate) fn crosscheck(&mut self, snapshot: Option<Arc<Snapshot>>) {
         self.runtime.crosscheck = snapshot;
-        self
     }
 
-    /// Lends the nodes to what drives them itself.
-    pub(crate) fn drive<T>(
+    /// Lends the nodes to a caller that runs them itself, and for the last time.
+    pub(crate) fn drive_to_end<T>(
         &mut self,
         ctx: &ExecContext<'_>,
-        run: impl FnOnce(&mut Exec<'_>, &mut PlanState) -> T,
-    ) -> T {
-        let _writing = ctx.writing(&self.plan);
+        run: impl FnOnce(&mut Exec<'_>, &mut PlanState) -> PgResult<T>,
+    ) -> PgResult<T> {
+        let result = self.drive(ctx, run);
+        (self.done, self.has_failed) = (true, result.is_err());
+        result
+    }
+
+    fn drive<T>(&mut self, ctx: &ExecContext<'_>, run: impl FnOnce(&mut Exec<'_>, &mut PlanState) -> T) -> T {
         let mut exec = Exec::resume(&self.plan, ctx, std::mem::take(&mut self.runtime));
         (exec.shared_plan, exec.is_fetched_whole) = (Some(&self.plan), self.is_fetched_whole);
         let result = run(&mut exec, &mut self.root);
@@ -404,18 +425,15 @@ impl Execution {
         if self.for_rules.is_some() {
             self.run_rewritten(ctx, &mut |_| Ok(()))?;
         }
-        let Some(mut kept) = self.kept.take() else { return self.step(ctx) };
-        let (rows, at) = &mut *kept;
-        while self.step(ctx)? {
-            rows.push_row(&ctx.storage.work, self.row().iter().cloned())?;
-        }
+        let Some(kept) = &mut self.kept else { return self.step(ctx) };
+        let (rows, at) = &mut **kept;
+        ctx.storage.txn.backend().check_for_interrupts()?;
         if *at == rows.len() {
             return Ok(false);
         }
         let row = rows.row(*at)?;
         self.runtime.frame[self.plan.first_column.index()..][..row.len()].clone_from_slice(row);
         *at += 1;
-        self.kept = Some(kept);
         Ok(true)
     }
 
@@ -482,9 +500,8 @@ impl Execution {
             if let Some(query) = query {
                 selected(Selected::Begins(query))?;
             }
-            let mut started = other.map(|other| {
-                Execution::new(other.clone(), params).crosschecked(self.runtime.crosscheck.clone())
-            });
+            let mut started = other.map(|other| Execution::new(other.clone(), params));
+            started.iter_mut().for_each(|other| other.crosscheck(self.runtime.crosscheck.clone()));
             let execution = started.as_mut().unwrap_or(&mut *self);
             ctx.storage.relations.in_next_command(&ctx.storage.snapshot, &mut |ctx| {
                 while execution.step(ctx)? {

@@ -41,7 +41,7 @@ mod tally;
 mod triggers;
 
 pub use bloom::is_bloom_key_of;
-pub use context::{ExecContext, OpenTable, Relations, Storage, WritingPlan};
+pub use context::{ExecContext, OpenTable, Relations, Storage};
 pub use exclusion::{Rival, RivalSearch, excludes, find_rival, value_type};
 pub use exec::{EachRow, EachSentRow, Execution, Selected};
 pub use foreign::{ForeignChange, ForeignRead};

@@ -5,7 +5,7 @@ use redoubt_analyze::Params;
 use redoubt_analyze::query::ColumnType;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env};
-use redoubt_sql::tree::{FetchDirection, UtilityStatement};
+use redoubt_sql::tree::{DmlStatement, FetchDirection, UtilityStatement};
 use redoubt_statement::client::Client;
 use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::transaction::Transaction;
@@ -28,8 +28,10 @@ pub type Columns = Arc<[(Arc<str>, ColumnType)]>;
 /// What a cursor reads.
 #[derive(Clone)]
 pub enum CursorQuery {
-    /// A query, or a change with RETURNING.
+    /// A query that changes no rows.
     Planned(Planned),
+    /// A statement that changes rows. It runs at the first fetch, and is planned again if DDL has changed its tables by then.
+    Change(Planned, Box<DmlStatement>, Params),
     /// EXECUTE, SHOW, EXPLAIN, FETCH or CALL. It runs at the first fetch.
     Utility(Box<UtilityStatement>, Params, Columns),
 }

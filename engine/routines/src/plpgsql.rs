@@ -7,6 +7,7 @@ mod conditions;
 mod cursors;
 mod expression;
 mod extra_checks;
+mod for_query;
 mod holds;
 mod linked;
 mod machine;

@@ -18,7 +18,6 @@ pub use procedure::{
     FoundCall, columns_of_call, do_block, find_call, output_columns, parameters_of_call, run_call,
 };
 pub use query_text::read_query;
-pub use result::may_stop_early;
 pub(crate) use result::{Shape, same_columns, shape_of_result};
 pub use sql::{argument_names, body_to_inline};
 
@@ -62,7 +61,7 @@ pub fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> Pg
         _ => Err(memory::out_of_memory()),
     };
     depth.set(depth.get() - 1);
-    result
+    result.inspect_err(|_| tx.abort_dropped_queries())
 }
 
 /// Runs a function's body one level deeper, as its owner and under its own settings where it says so.
@@ -94,6 +93,12 @@ pub fn with_settings_of<T>(
 /// The types of a call's arguments; the declared ones where the caller does not know.
 pub(crate) fn argument_types(row: &PgProc, context: &CallContext<'_>, args: &[Datum]) -> Vec<Oid> {
     if context.arg_types.len() == args.len() { context.arg_types.to_vec() } else { row.proargtypes.clone() }
+}
+
+/// The refusal of COMMIT or ROLLBACK in a loop over a statement that changes rows.
+pub fn commit_in_changing_loop() -> PgError {
+    let message = "cannot perform transaction commands inside a cursor loop that is not read-only";
+    PgError::new(code::INVALID_TRANSACTION_TERMINATION, message)
 }
 
 /// `pg_language.lanname`.

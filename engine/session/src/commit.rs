@@ -99,6 +99,7 @@ impl Session {
             let has_actions = !self.state.temporary.on_commit.borrow().is_empty();
             if has_actions { ddl::act_on_commit(self.tx()) } else { Ok(()) }
         });
+        let ready = ready.and_then(|()| self.tx().check_statements_ended());
         let ready = ready.and_then(|()| self.record_origin_progress());
         let ready = ready.and_then(|()| match self.foreign.are_in_use() {
             true => self.tx().txn().wait_for_observed(),

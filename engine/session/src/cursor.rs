@@ -5,20 +5,24 @@
 //! run its plan backward: the rows and their order are the same then.
 
 pub(crate) mod current_of;
+mod declaration;
 mod in_routines;
 
 use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
 use crate::session::Session;
+use declaration::{check_declaration, runs_backward};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{CallContext, Datum, Env, Oid, Rows, types};
-use redoubt_plan::{NodeId, NodeKind, Plan};
+use redoubt_plan::Plan;
 use redoubt_routines::caller::{CursorQuery, Sink};
 use redoubt_sql::tree::{DeclareCursor, DmlStatement, Fetch, FetchDirection};
 use redoubt_statement::block::State;
 use redoubt_statement::client::{Client, Format, OutputColumn};
+use redoubt_statement::definitions::TableDefinitions;
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::running::RunningStatement;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::Snapshot;
@@ -54,8 +58,11 @@ pub(crate) struct Cursor {
     level: usize,
     /// What it sees; nothing once all rows are kept.
     snapshot: Option<Snapshot>,
-    execution: Option<Execution>,
-    /// Rows that the execution has delivered.
+    /// A query is started when the cursor is opened, and a change at the first fetch.
+    statement: Option<RunningStatement>,
+    /// The tables of a change that has not been started, as they were when the cursor was opened.
+    definitions: Option<TableDefinitions>,
+    /// Rows that the statement has delivered.
     delivered: u64,
     rows: Vec<Vec<Datum>>,
     /// Where each of them was read.
@@ -140,10 +147,17 @@ impl Session {
         scroll: Scroll,
         text: &str,
     ) -> PgResult<Cursor> {
-        let (execution, columns) = self.begin_cursor(&query, &params, text)?;
+        let (tx, columns) = (self.tx(), self.begin_cursor(&query, &params, text)?);
         Ok(Cursor {
-            execution,
-            snapshot: Some(self.tx().txn().statement_snapshot()?),
+            snapshot: Some(tx.txn().statement_snapshot()?),
+            definitions: match &query {
+                CursorQuery::Change(planned, ..) => Some(TableDefinitions::of(tx, &planned.plan)?),
+                _ => None,
+            },
+            statement: match &query {
+                CursorQuery::Planned(planned) => Some(tx.start_new(&planned.plan, &params, Owner::Client)),
+                _ => None,
+            },
             text_columns: columns.clone(),
             columns,
             query,
@@ -168,13 +182,18 @@ impl Session {
     fn with_cursor<T>(&self, name: &str, f: impl FnOnce(&mut Cursor) -> PgResult<T>) -> PgResult<T> {
         let found = self.cursors.borrow_mut().remove(name);
         let mut cursor = found.ok_or_else(|| no_cursor(name))?;
-        let depth = self.state.running.borrow().len();
-        self.state.running.borrow_mut().extend(cursor.plan().cloned());
         let result = if cursor.failed { Err(cannot_be_run(name)) } else { f(&mut cursor) };
-        self.state.running.borrow_mut().truncate(depth);
-        cursor.failed |= result.is_err();
-        self.cursors.borrow_mut().insert(name.to_string(), cursor);
+        if result.is_err() {
+            cursor.failed = true;
+            cursor.statement.take().into_iter().for_each(RunningStatement::abort);
+        }
+        self.put_back(name.to_string(), cursor);
         result
+    }
+
+    /// Returns a cursor that was taken out to run. If its functions have opened another of its name, that one is closed.
+    fn put_back(&self, name: String, cursor: Cursor) {
+        self.cursors.borrow_mut().insert(name, cursor).into_iter().for_each(Cursor::close);
     }
 
     /// FETCH and MOVE; gives the command tag.
@@ -231,13 +250,6 @@ impl Session {
         })
     }
 
-    /// The plans of the cursors and portals that have rows still to give.
-    pub(crate) fn portal_plans(&self) -> Vec<Arc<Plan>> {
-        let cursors = self.cursors.borrow();
-        let portals = self.portals.values().filter_map(|portal| portal.suspended_plan());
-        cursors.values().filter_map(Cursor::plan).chain(portals).cloned().collect()
-    }
-
     /// The columns that FETCH returns.
     pub(crate) fn columns_of_fetch(&self, fetch: &Fetch) -> Option<Arc<[OutputColumn]>> {
         let cursors = self.cursors.borrow();
@@ -249,15 +261,26 @@ impl Session {
 
     /// CLOSE; without a name, of all.
     pub(crate) fn close_cursor(&self, name: Option<&str>) -> PgResult<()> {
-        match name {
-            None => self.cursors.borrow_mut().clear(),
-            Some(name) => {
-                if self.cursors.borrow_mut().remove(name).is_none() {
-                    return Err(no_cursor(name));
-                }
-            }
+        let Some(name) = name else {
+            self.portals.clear();
+            self.close_cursors(|_| true);
+            return Ok(());
+        };
+        // A routine's cursor variable may be empty, but it never means the unnamed portal.
+        if name.is_empty() {
+            return self.cursors.borrow_mut().remove(name).map(Cursor::close).ok_or_else(|| no_cursor(name));
         }
-        Ok(())
+        if self.close_portal(name) { Ok(()) } else { Err(no_cursor(name)) }
+    }
+
+    /// Closes the portal or cursor of a name, and says whether there was one.
+    pub(crate) fn close_portal(&self, name: &str) -> bool {
+        self.portals.close(name) || self.cursors.borrow_mut().remove(name).map(Cursor::close).is_some()
+    }
+
+    fn close_cursors(&self, is_chosen: impl Fn(&Cursor) -> bool) {
+        let mut cursors = self.cursors.borrow_mut();
+        cursors.extract_if(|_, cursor| is_chosen(cursor)).for_each(|(_, cursor)| cursor.close());
     }
 
     /// Whether this transaction has declared a cursor WITH HOLD.
@@ -270,20 +293,19 @@ impl Session {
         if self.cursors.borrow().is_empty() {
             return Ok(());
         }
-        let mut cursors = self.cursors.take();
-        cursors.retain(|_, cursor| cursor.hold);
-        let mut result = Ok(());
+        self.close_cursors(|cursor| !cursor.hold || cursor.failed && cursor.snapshot.is_some());
+        let (mut cursors, mut result) = (self.cursors.take(), Ok(()));
         for cursor in cursors.values_mut().filter(|cursor| cursor.snapshot.is_some()) {
             result = result.and_then(|()| cursor.keep_all(self));
         }
-        // If one failed, the transaction's abort drops this transaction's.
-        self.cursors.replace(cursors);
+        // Their queries' functions may have opened others. If one failed, the rollback closes this transaction's.
+        self.cursors.replace(cursors).into_values().for_each(Cursor::close);
         result
     }
 
     /// The transaction, or its part above this many savepoints, is undone: so are its cursors.
     pub(crate) fn drop_cursors(&self, above: usize) {
-        self.cursors.borrow_mut().retain(|_, cursor| cursor.snapshot.is_none() || cursor.level < above);
+        self.close_cursors(|cursor| cursor.snapshot.is_some() && cursor.level >= above);
     }
 
     /// Savepoints are released down to this many: their cursors belong to the one below.
@@ -307,78 +329,15 @@ fn forward_only() -> PgError {
         .hint("Declare it with SCROLL option to enable backward scan.")
 }
 
-/// Refuses what does not go together, and decides how the cursor goes back.
-fn check_declaration(declare: &DeclareCursor, plan: &Plan) -> PgResult<Scroll> {
-    let has = |test: fn(&NodeKind) -> bool| plan.nodes.iter().any(|node| test(&node.kind));
-    if has(|kind| matches!(kind, NodeKind::ModifyTable(_))) {
-        let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
-        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
-    }
-    let locks = has(|kind| matches!(kind, NodeKind::LockRows(_)));
-    if locks {
-        let strength = locking_words(declare);
-        let refuse = |code, what: &str, rest: &str, kind: &str| {
-            let message = format!("DECLARE {what} ... {strength} is {rest}");
-            Err(PgError::new(code, message).detail(format!("{kind} cursors must be READ ONLY.")))
-        };
-        if declare.hold {
-            return refuse(code::FEATURE_NOT_SUPPORTED, "CURSOR WITH HOLD", "not supported", "Holdable");
-        }
-        if declare.scroll == Some(true) {
-            return refuse(code::FEATURE_NOT_SUPPORTED, "SCROLL CURSOR", "not supported", "Scrollable");
-        }
-        if declare.insensitive == Some(true) {
-            let code = code::INVALID_CURSOR_DEFINITION;
-            return refuse(code, "INSENSITIVE CURSOR", "not valid", "Insensitive");
-        }
-    }
-    Ok(how_to_scroll(declare.scroll, plan, locks))
-}
-
-fn how_to_scroll(scroll: Option<bool>, plan: &Plan, locks: bool) -> Scroll {
-    match scroll {
-        Some(true) if matches!(plan.nodes[plan.root.index()].kind, NodeKind::Material(_)) => Scroll::Again,
-        Some(true) => Scroll::Kept,
-        Some(false) => Scroll::Never,
-        None if !locks && runs_backward(plan, plan.root) => Scroll::Again,
-        None => Scroll::Never,
-    }
-}
-
-fn locking_words(declare: &DeclareCursor) -> &'static str {
-    use redoubt_sql::tree::LockStrength as S;
-    match declare.query.locking.first().map(|locking| locking.strength) {
-        Some(S::KeyShare) => "FOR KEY SHARE",
-        Some(S::Share) => "FOR SHARE",
-        Some(S::NoKeyUpdate) => "FOR NO KEY UPDATE",
-        _ => "FOR UPDATE",
-    }
-}
-
-/// Whether PostgreSQL would run such a plan backward (its ExecSupportsBackwardScan).
-fn runs_backward(plan: &Plan, id: NodeId) -> bool {
-    match &plan.nodes[id.index()].kind {
-        NodeKind::SeqScan(_)
-        | NodeKind::IndexScan(_)
-        | NodeKind::TidScan(_)
-        | NodeKind::FunctionScan(_)
-        | NodeKind::TuplestoreScan(_)
-        | NodeKind::ValuesScan(_)
-        | NodeKind::CteScan(_)
-        | NodeKind::Material(_)
-        | NodeKind::Sort { .. } => true,
-        NodeKind::Result { child, .. } => child.is_some_and(|child| runs_backward(plan, child)),
-        NodeKind::SubqueryScan { child, .. } => runs_backward(plan, *child),
-        NodeKind::Limit(node) => runs_backward(plan, node.child),
-        NodeKind::Append { children, .. } => children.iter().all(|child| runs_backward(plan, *child)),
-        _ => false,
-    }
-}
-
 impl Cursor {
     /// The plan that it is running.
     fn plan(&self) -> Option<&Arc<Plan>> {
-        self.execution.as_ref().map(Execution::plan)
+        self.statement.as_ref().map(RunningStatement::plan)
+    }
+
+    /// Ends its statement. A change has been completed by the first fetch, or was never started.
+    fn close(self) {
+        self.statement.into_iter().for_each(RunningStatement::close);
     }
 
     /// The columns of a FETCH. BINARY counts in the simple protocol; in the extended one the FETCH's Bind decides.
@@ -389,6 +348,7 @@ impl Cursor {
     /// Moves, delivering the rows passed to FETCH's rules; says how many.
     fn go(&mut self, session: &Session, direction: FetchDirection, sink: Sink<'_>) -> PgResult<u64> {
         use FetchDirection as D;
+        self.run_change(session)?;
         match direction {
             D::Forward(0) | D::Backward(0) | D::Relative(0) => self.same(session, sink),
             D::Forward(count) if count > 0 => self.forward(session, count as u64, sink),
@@ -415,10 +375,8 @@ impl Cursor {
 
     /// To where so many rows had been delivered; to the start, if the plan does not keep them.
     fn go_back(&mut self, delivered: u64) {
-        self.delivered = delivered;
-        if !self.execution.as_mut().is_some_and(|execution| execution.go_back(delivered as usize)) {
-            self.execution = self.plan().map(|plan| Execution::new(plan.clone(), &self.params));
-            self.delivered = 0;
+        if let Some(statement) = &mut self.statement {
+            self.delivered = statement.go_back(delivered, &self.params);
         }
     }
 
@@ -449,7 +407,9 @@ impl Cursor {
         self.pass(session, low, high, &mut |row, _| redoubt_functions::memory::keep_row(&mut rows, row))?;
         let scope = StatementScope::current(session.tx())?;
         let env = scope.env();
-        rows.iter().rev().try_for_each(|row| sink(row, &env))?;
+        rows.iter()
+            .rev()
+            .try_for_each(|row| session.check_for_interrupts().and_then(|()| sink(row, &env)))?;
         Ok(high - low + 1)
     }
 
@@ -486,21 +446,22 @@ impl Cursor {
             None => StatementScope::current(session.tx())?,
         };
         let env = scope.env();
-        if self.scroll == Scroll::Again && self.execution.is_some() && self.delivered >= first {
+        if self.scroll == Scroll::Again && self.statement.is_some() && self.delivered >= first {
             self.go_back(first - 1);
         }
         let (mut passed, mut next) = (0, first);
         while next <= last {
             let kept = next.checked_sub(self.dropped + 1).and_then(|index| self.rows.get(index as usize));
             if let Some(row) = kept {
+                session.check_for_interrupts()?;
                 sink(row, &env)?;
             } else if self.scroll != Scroll::Kept && self.count.is_none() && next == self.delivered + 1 {
                 return Ok(passed + self.stream(&scope, &env, last - self.delivered, sink)?);
-            } else if self.count.is_some_and(|count| next > count) || !self.step_to(&scope, &env, next)? {
+            } else if self.count.is_some_and(|count| next > count) || !self.step_to(&scope, next)? {
                 break;
             } else {
-                let execution = self.execution.as_ref().expect("it has just delivered a row");
-                sink(execution.row(), &env)?;
+                let statement = self.statement.as_ref().expect("it has just delivered a row");
+                sink(statement.row(), &env)?;
             }
             passed += 1;
             next += 1;
@@ -508,7 +469,7 @@ impl Cursor {
         Ok(passed)
     }
 
-    /// Delivers the execution's next rows in one run of it, and says how many.
+    /// Delivers the statement's next rows in one run of it, and says how many.
     fn stream(
         &mut self,
         scope: &StatementScope<'_>,
@@ -516,11 +477,8 @@ impl Cursor {
         limit: u64,
         sink: Sink<'_>,
     ) -> PgResult<u64> {
-        let Some(execution) = &mut self.execution else { return Ok(0) };
-        let datafusion = scope.tx.datafusion_for(execution.plan());
-        let storage =
-            Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
-        let rows = execution.fetch(&ExecContext { env, storage: &storage }, limit, &mut |row| {
+        let Some(statement) = &mut self.statement else { return Ok(0) };
+        let rows = statement.fetch(scope, limit, &mut |row| {
             self.delivered += 1;
             sink(row, env)
         })?;
@@ -528,23 +486,18 @@ impl Cursor {
         Ok(rows)
     }
 
-    /// Runs the execution until it has delivered a row; false at the end.
-    fn step_to(&mut self, scope: &StatementScope<'_>, env: &dyn Env, row: u64) -> PgResult<bool> {
-        let tx = scope.tx;
-        let Some(execution) = &mut self.execution else { return Ok(false) };
-        let datafusion = tx.datafusion_for(execution.plan());
-        let storage =
-            Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
-        let context = ExecContext { env, storage: &storage };
+    /// Runs the statement until it has delivered a row; false at the end.
+    fn step_to(&mut self, scope: &StatementScope<'_>, row: u64) -> PgResult<bool> {
+        let Some(statement) = &mut self.statement else { return Ok(false) };
         while self.delivered < row {
-            if !execution.next(&context)? {
+            if !statement.next_row(scope)? {
                 self.count = Some(self.delivered);
                 return Ok(false);
             }
             self.delivered += 1;
             if self.scroll == Scroll::Kept {
-                redoubt_functions::memory::keep_row(&mut self.rows, execution.row())?;
-                self.places.push(execution.scanned_row());
+                redoubt_functions::memory::keep_row(&mut self.rows, statement.row())?;
+                self.places.push(statement.execution().scanned_row());
             }
         }
         Ok(true)
@@ -552,17 +505,23 @@ impl Cursor {
 
     /// Reads all rows that may be asked for later, so that the transaction is needed no more.
     fn keep_all(&mut self, session: &Session) -> PgResult<()> {
+        if self.failed {
+            // It has no statement left, and no FETCH will ask for its rows.
+            self.snapshot = None;
+            return Ok(());
+        }
         match self.scroll {
             Scroll::Kept => {}
             Scroll::Never => self.dropped = self.delivered,
             Scroll::Again => self.go_back(0),
         }
         let scroll = std::mem::replace(&mut self.scroll, Scroll::Kept);
-        self.count.take_if(|_| self.execution.is_some());
+        self.count.take_if(|_| self.statement.is_some());
         let read = self.pass(session, u64::MAX, u64::MAX, &mut |_, _| Ok(()));
         self.scroll = scroll;
         read?;
-        (self.execution, self.snapshot) = (None, None);
+        self.statement.take().into_iter().for_each(RunningStatement::close);
+        self.snapshot = None;
         Ok(())
     }
 }

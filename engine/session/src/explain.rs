@@ -6,7 +6,6 @@ use redoubt_buffer::Usage;
 use redoubt_commands::ddl;
 use redoubt_commands::options::option_boolean;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Execution;
 use redoubt_functions::{Datum, io, types};
 use redoubt_plan::explain::{
     ExplainContext, ExplainFormat, ExplainOptions, Measurements, PlanningMemory, Report, Serialization,
@@ -16,7 +15,9 @@ use redoubt_sql::tree::{
     CreateTableAs, CreateTableAsSource, DefElem, DmlStatement, Explain, StatementKind, UtilityStatement,
 };
 use redoubt_statement::client::{Client, Format, OutputColumn};
-use redoubt_statement::run::{Bound, Planned, fetch};
+use redoubt_statement::in_use::Owner;
+use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
 
@@ -76,7 +77,7 @@ impl Session {
             Some(create) => {
                 Some(self.measure_creation(create, bound, (&mut planned, params), options.shown.timing)?)
             }
-            None => Some(self.measure(&planned, &params, &mut options, client)?),
+            None => Some(self.measure(&planned, &params, &mut options)?),
         };
         // A statement can change what a stable function returns, as by `set_config`. A scan that ran is always shown.
         let stats = measured.iter().flat_map(|measured| &measured.nodes);
@@ -152,36 +153,36 @@ impl Session {
         (planned, params): (&mut Planned, Vec<Datum>),
         timing: bool,
     ) -> PgResult<Measurements> {
-        let (started, mut explained) = (Instant::now(), ddl::Explained { timing, execution: None });
+        let (started, mut explained) = (Instant::now(), ddl::Explained { timing, measured: None });
         ddl::create_table_as(self.tx(), create, bound, Some(&mut explained), |_| {
             Ok((planned.clone(), params.clone()))
         })?;
         self.tx().txn().advance_command()?;
-        let mut execution =
-            explained.execution.unwrap_or_else(|| Execution::measured(planned.plan.clone(), &params, timing));
-        planned.plan = execution.plan().clone();
-        Ok(Measurements { execution_ms: milliseconds(started), ..execution.measurements() })
+        let (plan, measured) = explained.measured.unwrap_or_else(|| {
+            // WITH NO DATA has run nothing.
+            let mut unused = self.tx().start_measured(&planned.plan, &params, Owner::Inner, timing);
+            let measured = unused.measurements();
+            unused.abort();
+            (planned.plan.clone(), measured)
+        });
+        planned.plan = plan;
+        Ok(Measurements { execution_ms: milliseconds(started), ..measured })
     }
 
     /// Runs the plan and throws its rows away.
-    fn measure(
-        &self,
-        planned: &Planned,
-        params: &[Datum],
-        options: &mut Options,
-        client: &mut dyn Client,
-    ) -> PgResult<Measurements> {
+    fn measure(&self, planned: &Planned, params: &[Datum], options: &mut Options) -> PgResult<Measurements> {
         let scope = StatementScope::current(self.tx())?;
-        let mut execution = Execution::measured(planned.plan.clone(), params, options.shown.timing);
+        let mut statement =
+            self.tx().start_measured(&planned.plan, params, Owner::Client, options.shown.timing);
         let started = Instant::now();
         if let Some(output) = &mut options.serialization {
             let (env, mut bytes, mut used) = (scope.env(), Vec::new(), Usage::default());
             let write = if output.is_binary { io::send } else { io::output };
-            while fetch(self.tx(), &scope, &mut execution, None, 1, client)?.1 {
+            while statement.next_row(&scope)? {
                 let (started, before) = (options.shown.timing.then(Instant::now), Usage::so_far());
                 bytes.clear();
                 for (value, column) in
-                    execution.row().iter().zip(&*planned.columns).filter(|(value, _)| !value.is_null())
+                    statement.row().iter().zip(&*planned.columns).filter(|(value, _)| !value.is_null())
                 {
                     write(value, column.type_oid, &env, &mut bytes)?;
                 }
@@ -192,11 +193,12 @@ impl Session {
             }
             output.usage = redoubt_exec::shown_usage(used);
         } else {
-            fetch(self.tx(), &scope, &mut execution, None, u64::MAX, client)?;
+            statement.will_fetch_all();
+            statement.fetch(&scope, ALL_ROWS, &mut |_| Ok(()))?;
         }
-        let mut measured = execution.measurements();
+        let mut measured = statement.measurements();
         measured.execution_ms = milliseconds(started);
-        Ok(measured)
+        statement.finish(&scope).map(|_| measured)
     }
 }
 

@@ -1,22 +1,18 @@
 //! The extended query protocol: prepared statements and portals.
 
-use crate::cursor::cannot_be_run;
-use crate::held_rows::HeldRows;
-use crate::portal::{changes_nothing, check_counts, check_types_known, have_formats, with_formats};
-use crate::portals::Portal;
+use crate::portal::{check_counts, check_types_known, have_formats, with_formats};
+use crate::portals::{Portal, PortalState};
 use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Execution;
 use redoubt_functions::Oid;
-use redoubt_sql::tree::{DmlStatement, Statement, StatementKind};
+use redoubt_sql::tree::{DmlStatement, Statement};
 use redoubt_statement::analyzed::KeptAnalysis;
-use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::block::State;
-use redoubt_statement::captured::Captured;
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::plan_cache::CachedPlan;
-use redoubt_statement::run::{Planned, fetch, tag};
+use redoubt_statement::run::Planned;
+use redoubt_statement::running::changes_rows;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -93,6 +89,7 @@ impl Session {
     }
 
     fn prepare(&mut self, name: &str, text: &str, types: &[Oid]) -> PgResult<()> {
+        self.before_other_statement()?;
         if name.is_empty() && self.prepare_as_before(text, types)? {
             return Ok(());
         }
@@ -290,20 +287,23 @@ impl Session {
         values: BindValues<'_, '_>,
         result_formats: &[i16],
     ) -> PgResult<()> {
-        if !portal.is_empty()
-            && (self.portals.get(portal).is_some() || self.cursors.get_mut().contains_key(portal))
-        {
+        if portal.is_empty() {
+            self.portals.close_unnamed();
+        } else if self.portals.get(portal).is_some() || self.cursors.get_mut().contains_key(portal) {
             return Err(PgError::new(code::DUPLICATE_CURSOR, format!("cursor \"{portal}\" already exists")));
         }
+        self.before_other_statement()?;
         check_counts(statement, formats.len(), values.len(), prepared.param_types.len())?;
         let mut bound = Box::new(Portal {
             columns: prepared.columns_in(result_formats)?,
             formats: if prepared.dml.is_some() { Box::default() } else { result_formats.into() },
             planned: None,
             params: self.portals.take_spare_params(),
-            bound_under: None,
-            running: None,
-            finished: false,
+            level: self.block.depth(),
+            state: PortalState::Bound,
+            snapshot: None,
+            definitions: None,
+            statement: None,
             held: None,
             for_log: None,
             prepared: prepared.clone(),
@@ -318,7 +318,7 @@ impl Session {
             }
             if prepared.dml.is_some() {
                 bound.planned = Some(self.plan_to_bind(&mut scope, prepared, &bound.params)?);
-                bound.bound_under = Some(scope.snapshot);
+                bound.snapshot = Some(scope.snapshot);
             }
         }
         if self.may_log_statements() {
@@ -326,7 +326,7 @@ impl Session {
             bound.for_log = Some((name.to_string(), self.shown_parameters(bound.bound())?));
         }
         if let Some(planned) =
-            bound.planned.take_if(|planned| !portal.is_empty() && changes_nothing(&planned.plan))
+            bound.planned.take_if(|planned| !portal.is_empty() && !changes_rows(&planned.plan))
         {
             return self.bind_cursor(portal, planned, bound.params, bound.columns, &prepared.text);
         }
@@ -357,8 +357,7 @@ impl Session {
     /// # Errors
     /// As [`Session::parse`].
     pub fn describe_portal(&mut self, name: &str, client: &mut dyn Client) -> PgResult<()> {
-        let columns = match self.portals.get(name) {
-            None => self.of_cursor(name, |cursor| Some(cursor.columns.clone())),
+        let utility = match self.portals.get(name) {
             Some(portal) if portal.planned.is_some() => {
                 match portal.prepared.returns_rows() {
                     true => client.repeated_row_description(&portal.columns),
@@ -366,162 +365,16 @@ impl Session {
                 }
                 return Ok(());
             }
-            Some(portal) => self.columns_of(&portal.prepared).and_then(|columns| {
-                columns.map(|columns| with_formats(&columns, &portal.formats)).transpose()
-            }),
+            portal => portal.map(|portal| (portal.prepared.clone(), portal.formats.clone())),
+        };
+        let columns = match utility {
+            None => self.of_cursor(name, |cursor| Some(cursor.columns.clone())),
+            Some((prepared, formats)) => self
+                .columns_of(&prepared)
+                .and_then(|columns| columns.map(|columns| with_formats(&columns, &formats)).transpose()),
         };
         let described = columns.map(|columns| describe_columns(columns.as_deref(), client));
         self.settle_extended(described, "", client)
-    }
-
-    /// Execute: up to `limit` rows of a portal, all if it is 0.
-    ///
-    /// # Errors
-    /// As [`Session::parse`].
-    pub fn execute(&mut self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<()> {
-        self.begin_message();
-        self.execute_portal(name, limit, false, client)
-    }
-
-    /// Execute of the unnamed portal, which has arrived together with its Bind and so begins no new statement.
-    ///
-    /// # Errors
-    /// As [`Session::parse`].
-    pub fn execute_just_bound(&mut self, limit: u64, client: &mut dyn Client) -> PgResult<()> {
-        self.observe_asynchronous_commits();
-        self.execute_portal("", limit, true, client)
-    }
-
-    fn execute_portal(
-        &mut self,
-        name: &str,
-        limit: u64,
-        is_reported: bool,
-        client: &mut dyn Client,
-    ) -> PgResult<()> {
-        let mut portal = self.portals.remove(name);
-        let (text, for_log) = match &mut portal {
-            Some(portal) => (portal.prepared.text.clone(), portal.for_log.take()),
-            None => match self.of_cursor(name, |cursor| cursor.text.clone()) {
-                Ok(text) => (text, Some((format!("fetch from {name}"), None))),
-                Err(error) => return self.settle_extended(Err(error), "", client),
-            },
-        };
-        if !is_reported {
-            self.report_running(&text);
-        }
-        let limit = if limit == 0 { u64::MAX } else { limit };
-        let result = self.logged(&text, for_log.as_ref(), |session| {
-            session.start_statement_timer()?;
-            match portal.as_deref_mut() {
-                Some(Portal { held: Some(held), .. }) => held.send(session, limit, client),
-                Some(portal) if portal.finished && !portal.prepared.returns_rows() => {
-                    Err(cannot_be_run(name))
-                }
-                Some(portal) => session.run_portal(portal, limit, client),
-                None => session.run_cursor(name, &text, limit, client),
-            }
-        });
-        self.stop_statement_timer();
-        if let Some(portal) = portal.filter(|_| result.is_ok() && self.txn.get().is_some()) {
-            self.portals.insert(name, portal);
-        }
-        self.settle_extended(result, &text, client)
-    }
-
-    fn run_portal(&mut self, portal: &mut Portal, limit: u64, client: &mut dyn Client) -> PgResult<()> {
-        let Some(statement) = &portal.prepared.statement else {
-            client.empty_query();
-            return Ok(());
-        };
-        let StatementKind::Utility(utility) = &statement.kind else {
-            return self.run_portal_plan(portal, limit, client);
-        };
-        let began = self.begin_counting();
-        let text = &*portal.prepared.text;
-        let is_limited = limit != u64::MAX && self.columns_of(&portal.prepared)?.is_some();
-        let mut captured = Captured::default();
-        self.portal_formats = Some(portal.formats.clone());
-        let receiver: &mut dyn Client = if is_limited { &mut captured } else { &mut *client };
-        self.block.take_needs_commit();
-        let frame = self.tx().begin_utility_audit(utility, self.audited_text(text), portal.bound());
-        let tag = self.run_client_utility(utility, text, portal.bound(), receiver);
-        self.tx().end_utility_audit(frame, &tag);
-        self.portal_formats = None;
-        let tag = tag?;
-        self.count_parsed(began, statement, text, &tag);
-        if self.block.take_needs_commit() {
-            self.finish_implicit()?;
-        } else if !matches!(**utility, redoubt_sql::tree::UtilityStatement::Transaction(_))
-            && self.tx().refuses(redoubt_version::Leniency::UtilitiesInPipeline)
-        {
-            self.block.begin_pipeline();
-        }
-        portal.finished = true;
-        if is_limited {
-            return portal.held.insert(Box::new(HeldRows::new(captured, tag))).send(self, limit, client);
-        }
-        self.complete(&tag, client);
-        Ok(())
-    }
-
-    fn run_portal_plan(&mut self, portal: &mut Portal, limit: u64, client: &mut dyn Client) -> PgResult<()> {
-        let began = self.begin_counting();
-        self.block.check_not_failed()?;
-        self.block.begin_pipeline();
-        self.tx().ensure_transaction()?;
-        let planned = portal.planned.as_ref().expect("a planned statement was planned at Bind");
-        if portal.finished {
-            self.complete(&tag(&planned.plan, 0, 0), client);
-            return Ok(());
-        }
-        self.report_plan(&planned.plan);
-        self.count_plan(&planned.plan);
-        let mut audit = AuditedPlan::default();
-        if portal.running.is_none() {
-            // The transaction may have become read-only since Bind.
-            self.tx().check_read_only(&planned.plan)?;
-            let text = self.audited_text(&portal.prepared.text);
-            audit = self.tx().audit_plan(&planned.plan, Some(text), portal.bound())?;
-        }
-        let limit = if portal.prepared.returns_rows() { limit } else { u64::MAX };
-        let is_locked = portal.bound_under.is_some();
-        let (suspended, snapshot) = portal.running.take().unzip();
-        let scope = match (snapshot, portal.bound_under.take()) {
-            (Some(snapshot), _) => StatementScope::new(self.tx(), snapshot),
-            (None, Some(earlier)) => StatementScope::renewed(self.tx(), earlier),
-            (None, None) => StatementScope::current(self.tx()),
-        }?;
-        if !is_locked && suspended.is_none() && !changes_nothing(&planned.plan) {
-            // A command since Bind may have changed the role or its privileges.
-            self.tx().check_privileges(&scope, planned)?;
-        }
-        let mut execution = suspended.unwrap_or_else(|| {
-            let (plan, params) = (&planned.plan, &portal.params);
-            let mut execution = match limit == u64::MAX || changes_nothing(plan) {
-                true if is_locked => scope.execution_of(plan, params),
-                true => Box::new(Execution::new(plan.clone(), params)),
-                false => Box::new(Execution::at_once(plan.clone(), params, &self.tx().work())),
-            };
-            self.tx().begin_auto_explain(&mut execution);
-            execution
-        });
-        let (rows, more) =
-            fetch(self.tx(), &scope, &mut execution, Some(&portal.columns[..]), limit, client)?;
-        audit.finish(rows.max(execution.processed()));
-        self.tx().txn().advance_command()?;
-        if more {
-            portal.running = Some((execution, scope.snapshot));
-            self.count_fetch(began, &portal.prepared.text, rows, false);
-            client.portal_suspended();
-            return Ok(());
-        }
-        portal.finished = true;
-        let tag = tag(&planned.plan, rows, execution.processed());
-        scope.keep_execution(execution);
-        self.count_statement(began, &portal.prepared.text, &tag);
-        self.complete(&tag, client);
-        Ok(())
     }
 
     /// Close of a statement or portal; one that does not exist is no error.
@@ -532,8 +385,7 @@ impl Session {
         if statement {
             self.prepared.borrow_mut().remove(name);
         } else {
-            self.portals.remove(name);
-            self.cursors.get_mut().remove(name);
+            self.close_portal(name);
         }
         client.close_complete();
         Ok(())
@@ -553,7 +405,12 @@ impl Session {
 
     /// As [`Session::settle`], but an error comes back, so that the connection skips to Sync.
     #[inline]
-    fn settle_extended(&mut self, result: PgResult<()>, text: &str, client: &mut dyn Client) -> PgResult<()> {
+    pub(crate) fn settle_extended(
+        &mut self,
+        result: PgResult<()>,
+        text: &str,
+        client: &mut dyn Client,
+    ) -> PgResult<()> {
         result.map_err(|error| self.fail_extended(error, text, client))
     }
 

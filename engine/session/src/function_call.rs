@@ -6,10 +6,9 @@ use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Execution;
-use redoubt_functions::Oid;
-use redoubt_functions::io;
+use redoubt_functions::{Datum, Oid, io};
 use redoubt_statement::client::{Client, Format};
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::scope::StatementScope;
 use std::sync::Arc;
 
@@ -52,6 +51,7 @@ impl Session {
         self.block.check_not_failed()?;
         let tx = self.tx();
         tx.ensure_transaction()?;
+        self.before_other_statement()?;
         let scope = StatementScope::current(tx)?;
         let (function, env) = (called(&scope, call)?, scope.env());
         let mut values = Vec::new();
@@ -73,10 +73,13 @@ impl Session {
             .and_then(|only| only.kind.as_dml());
         let query = query.ok_or_else(|| PgError::internal("a call is a query"))?;
         let planned = tx.plan(&query, &Params::fixed(function.proargtypes.clone()))?;
-        let mut execution = Execution::new(planned.plan.clone(), &values);
-        scope.with_executor(|context| execution.next(context))?;
+        let mut value = Datum::Null;
+        scope.run(&planned.plan, &values, Owner::Client, 1, &mut |row| {
+            value = row[0].clone();
+            Ok(())
+        })?;
         tx.txn().advance_command()?;
-        let (value, type_oid, mut bytes) = (&execution.row()[0], planned.columns[0].type_oid, Vec::new());
+        let (value, type_oid, mut bytes) = (&value, planned.columns[0].type_oid, Vec::new());
         match read_format(call.result_format)? {
             _ if value.is_null() => return Ok(None),
             Format::Binary => io::send(value, type_oid, &env, &mut bytes)?,

@@ -93,10 +93,6 @@ impl Connection for Session {
     fn has_cursors(&self) -> bool {
         !self.cursors.borrow().is_empty()
     }
-
-    fn portal_plans(&self) -> Vec<std::sync::Arc<redoubt_plan::Plan>> {
-        Session::portal_plans(self)
-    }
 }
 
 impl Functions for Session {

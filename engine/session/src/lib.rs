@@ -18,6 +18,7 @@ mod configuration_files;
 mod cron;
 mod cursor;
 mod event_triggers;
+mod execute;
 mod explain;
 mod extended;
 mod function_call;

@@ -7,7 +7,6 @@ use crate::session::Session;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, io, types};
-use redoubt_plan::{NodeKind, Plan};
 use redoubt_routines::routine::{self, output_columns};
 use redoubt_sql::tree::{
     CreateTableAs, CreateTableAsSource, DmlStatement, FuncCall, Statement, StatementKind, UtilityStatement,
@@ -31,11 +30,6 @@ fn planned_part(statement: &StatementKind) -> Option<DmlStatement> {
         }) => Some(DmlStatement::Select(query.clone())),
         _ => None,
     }
-}
-
-/// Whether a plan may stop anywhere, as a cursor's does.
-pub(crate) fn changes_nothing(plan: &Plan) -> bool {
-    !plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::ModifyTable(_)))
 }
 
 impl Session {

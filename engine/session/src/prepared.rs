@@ -8,12 +8,12 @@ use redoubt_analyze::{
     Place, analyze_default, analyze_expression, analyze_statement, resolve_type_name, visit, without_position,
 };
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Execution};
 use redoubt_functions::{ArrayValue, Attribute, CallContext, Datum, Env, Oid, Rows, types};
 use redoubt_sql::tree::{self as ast, Execute, Ident, Statement, StatementKind, TypeName};
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::executor::Origin;
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::plan_cache::{CachedPlan, FIRST_CUSTOM_PLANS, unless_data_exception};
 use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::scope::{StatementScope, analysis};
@@ -185,12 +185,12 @@ impl Session {
         let settings = self.tx().planner_settings();
         let plan =
             Arc::new(self.tx().with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?);
-        let storage = scope.storage();
-        let mut execution = Execution::new(plan, &[]);
-        if !execution.next(&ExecContext { env: &env, storage: &storage })? {
-            return Err(PgError::internal("a SELECT without FROM has one row"));
-        }
-        Ok(execution.row().to_vec())
+        let mut values = None;
+        scope.run(&plan, &[], Owner::Inner, 1, &mut |row| {
+            values = Some(row.to_vec());
+            Ok(())
+        })?;
+        values.ok_or_else(|| PgError::internal("a SELECT without FROM has one row"))
     }
 
     /// Plans a prepared statement, for these values if there are any, and locks its tables.

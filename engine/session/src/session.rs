@@ -364,7 +364,7 @@ impl Session {
         match self.block.fail() {
             State::Idle | State::Implicit => self.abort(),
             State::Block if self.block.depth() > 0 => {
-                self.portals.clear();
+                self.portals.close_from(self.block.depth());
                 self.abort_subtransaction();
             }
             State::Block => {

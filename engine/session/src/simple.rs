@@ -128,6 +128,7 @@ impl Session {
             client.empty_query();
             return Ok(());
         }
+        self.take_over_unnamed_portal()?;
         let several = statements.len() > 1;
         let last = statements.len() - 1;
         for (index, statement) in statements.iter().enumerate() {
@@ -154,6 +155,16 @@ impl Session {
             self.stop_statement_timer();
         }
         Ok(())
+    }
+
+    /// A simple query runs in the place of the unnamed portal, which is closed.
+    #[inline]
+    fn take_over_unnamed_portal(&self) -> PgResult<()> {
+        if self.portals.is_empty() {
+            return Ok(());
+        }
+        self.portals.close_unnamed();
+        self.before_other_statement()
     }
 
     /// Parses a message's text. BEGIN and COMMIT come with every transaction: they are remembered.
@@ -188,6 +199,7 @@ impl Session {
             return Ok(None);
         }
         let Some(normalised) = redoubt_sql::normalise(text) else { return Ok(None) };
+        self.take_over_unnamed_portal()?;
         self.tx().ensure_transaction()?;
         let Some((planned, scope, params)) = self.tx().plan_of_text(text, normalised)? else {
             return Ok(None);

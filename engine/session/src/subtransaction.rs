@@ -24,6 +24,7 @@ impl Session {
     pub(crate) fn undo(&self, level: u32) {
         self.transaction_timer.take();
         self.drop_cursors(0);
+        self.tx().abort_statements(0);
         self.large_objects.take();
         self.state.triggers.deferred.take();
         self.said.borrow_mut().clear();
@@ -54,6 +55,7 @@ impl TransactionControl for Session {
         self.state.ledger.borrow_mut().release(level);
         self.state.triggers.deferred.borrow_mut().end_subtransaction(true);
         self.release_cursors(level - 1);
+        self.tx().release_statements(level);
         self.large_objects.borrow_mut().release(level);
         self.said.borrow_mut().release(level);
         self.end_settings_level(level as u32 + 1, true);
@@ -66,6 +68,7 @@ impl TransactionControl for Session {
         self.tx().publish_changes(level, false);
         self.state.triggers.deferred.borrow_mut().end_subtransaction(false);
         self.drop_cursors(level);
+        self.tx().abort_statements(level);
         self.large_objects.borrow_mut().close_from(level);
         let mut said = self.said.borrow_mut();
         said.roll_back(level);
@@ -77,6 +80,7 @@ impl TransactionControl for Session {
 
     fn end_in_procedure(&self, commit: bool, chain: bool) -> PgResult<()> {
         let chained = chain.then(|| self.current_modes());
+        self.portals.clear();
         let ended = match commit {
             true => self.end_transaction().map(drop),
             false => {

@@ -84,7 +84,7 @@ impl Session {
             return Ok(());
         }
         let (txn, isolation) = (self.tx().txn(), isolation_named(level.as_str()));
-        let is_nested = self.state.call_depth.get() > 0 || !self.state.running.borrow().is_empty();
+        let is_nested = self.state.call_depth.get() > 0 || self.state.is_in_executor.get();
         let is_fixed = is_nested
             || [txn.isolation(), isolation].contains(&Isolation::Serializable)
             || self.tx().refuses(Leniency::LateTransactionModes);

@@ -27,7 +27,6 @@ impl Session {
         bound: Bound<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        self.portals.forget_locks();
         if let UtilityStatement::Transaction(statement) = utility {
             return self.transaction_statement(statement);
         }
@@ -394,11 +393,13 @@ impl Session {
                 self.begin_subtransaction()?;
             }
             Action::Release(level) => {
+                self.portals.release(level - 1);
                 while self.tx().subtransactions() >= level {
                     self.commit_subtransaction();
                 }
             }
             Action::RollbackTo(level) => {
+                self.portals.close_from(level);
                 while self.tx().subtransactions() >= level {
                     self.abort_subtransaction();
                 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 impl Transaction<'_> {
     /// Has a new execution timed, if its plan may have to be logged.
     #[inline]
-    pub fn begin_auto_explain(self, execution: &mut Execution) {
+    pub(crate) fn begin_auto_explain(self, execution: &mut Execution) {
         if self.settings.int(Parameter::AutoExplainLogMinDuration) >= 0 {
             self.time_if_sampled(execution);
         }
@@ -38,7 +38,7 @@ impl Transaction<'_> {
 impl StatementScope<'_> {
     /// Logs the plan of an execution that has ended, if it was timed and slow. Without a text it is the client's statement.
     #[inline]
-    pub fn end_auto_explain(&self, execution: &mut Execution, text: Option<&str>) {
+    pub(crate) fn end_auto_explain(&self, execution: &mut Execution, text: Option<&str>) {
         if let Some(spent) = execution.stop_clock() {
             self.log_plan(execution, spent, text);
         }

@@ -30,8 +30,6 @@ pub trait Connection {
     fn foreign_connections(&self) -> &dyn Any;
     /// A subscription is about to be made, changed or dropped.
     fn subscription_changes(&self, subscription: Oid, stops_worker: bool);
-    /// The plans of the cursors and portals that have rows still to give.
-    fn portal_plans(&self) -> Vec<std::sync::Arc<redoubt_plan::Plan>>;
     /// Whether any cursor is open.
     fn has_cursors(&self) -> bool;
     /// Whether `pg_stat_statements` counts the statements of routines.

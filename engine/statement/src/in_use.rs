@@ -1,51 +1,240 @@
-//! The relations that the session's unfinished queries use. Locks keep other sessions' DDL from them, but not its own.
+//! The register of the session's running statements, and the relations that they use. Locks keep other sessions' DDL away
+//! from those relations, but not the session's own.
 
-use crate::run::reads;
+use crate::settings::Parameter;
 use crate::transaction::Transaction;
+use parking_lot::Mutex;
+use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
+use redoubt_plan::range::RangeKind;
 use redoubt_plan::{NodeKind, Plan, PlanNode, children};
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// While it lives, a query's tables and indexes keep their storage.
-#[must_use]
-pub struct InnerQuery<'a> {
-    all: &'a RefCell<Vec<Arc<Plan>>>,
-    plan: Arc<Plan>,
+/// Who has started a statement. That decides which DDL it keeps from the tables that it only reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// The client, a portal or a cursor. All DDL is refused.
+    Client,
+    /// A routine or a command. Unless `redoubt.strict` is on, only DDL that replaces or drops storage is refused.
+    Inner,
 }
 
-impl Drop for InnerQuery<'_> {
+/// The running statements of a session. Each has a handle, so that it can be kept between messages.
+pub(crate) type Register = Arc<Mutex<Statements>>;
+
+#[derive(Default)]
+pub(crate) struct Statements {
+    /// In the order of their numbers.
+    running: Vec<Entry>,
+    started: u64,
+    /// The outermost subtransaction with a query that was dropped before it had ended.
+    dropped_query: Option<usize>,
+    /// The same for statements that change rows.
+    dropped_change: Option<usize>,
+}
+
+struct Entry {
+    number: u64,
+    plan: Arc<Plan>,
+    owner: Owner,
+    /// How many subtransactions are around it.
+    level: usize,
+    changes_rows: bool,
+    /// The table that CREATE TABLE AS fills with its rows.
+    target: Option<Oid>,
+    /// Default partitions that have lost values to a partition which was added while it ran.
+    narrowed: Vec<Oid>,
+}
+
+impl Entry {
+    fn plans(&self) -> impl Iterator<Item = &Plan> {
+        plans_of(&self.plan)
+    }
+
+    fn reads(&self, table: Oid) -> bool {
+        self.plans().flat_map(named_tables).any(|named| named == table)
+    }
+
+    fn writes(&self, table: Oid) -> bool {
+        self.target == Some(table) || self.plans().flat_map(written_tables).any(|written| written == table)
+    }
+}
+
+impl Statements {
+    #[inline]
+    fn position(&self, number: u64) -> Option<usize> {
+        match self.running.last() {
+            Some(last) if last.number == number => Some(self.running.len() - 1),
+            _ => self.running.binary_search_by_key(&number, |entry| entry.number).ok(),
+        }
+    }
+
+    #[inline]
+    fn remove(&mut self, number: u64) -> Option<Entry> {
+        let at = self.position(number)?;
+        Some(self.running.remove(at))
+    }
+}
+
+/// A statement's place in the register.
+pub(crate) struct Registration {
+    state: State,
+    number: u64,
+}
+
+enum State {
+    /// It has an entry, unless a rollback has removed that.
+    Running(Register),
+    Complete,
+    Aborted,
+}
+
+impl Registration {
+    #[inline]
+    pub(crate) fn is_aborted(&self) -> bool {
+        match &self.state {
+            State::Running(register) => register.lock().position(self.number).is_none(),
+            State::Complete => false,
+            State::Aborted => true,
+        }
+    }
+
+    /// Gives up the statement's relations, because all its work is done. Returns false if it had been aborted.
+    #[inline]
+    pub(crate) fn complete(&mut self) -> bool {
+        if let State::Running(register) = &self.state {
+            let was_running = register.lock().remove(self.number).is_some();
+            self.state = if was_running { State::Complete } else { State::Aborted };
+        }
+        matches!(self.state, State::Complete)
+    }
+
+    pub(crate) fn abort(&mut self) {
+        self.complete();
+        self.state = State::Aborted;
+    }
+
+    pub(crate) fn add_target(&self, table: Oid) {
+        self.change(|entry| entry.target = Some(table));
+    }
+
+    pub(crate) fn set_level(&self, level: usize) {
+        self.change(|entry| entry.level = level);
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Entry)) {
+        let State::Running(register) = &self.state else { return };
+        let mut statements = register.lock();
+        if let Some(at) = statements.position(self.number) {
+            change(&mut statements.running[at]);
+        }
+    }
+
+    /// Leaves a mark that only a rollback removes.
+    #[cold]
+    fn note_dropped(&self, register: &Register) {
+        let statements = &mut *register.lock();
+        let Some(entry) = statements.remove(self.number) else { return };
+        let mark =
+            if entry.changes_rows { &mut statements.dropped_change } else { &mut statements.dropped_query };
+        *mark = Some(mark.map_or(entry.level, |level| level.min(entry.level)));
+    }
+}
+
+impl Drop for Registration {
+    #[inline]
     fn drop(&mut self) {
-        let mut all = self.all.borrow_mut();
-        if let Some(at) = all.iter().rposition(|plan| Arc::ptr_eq(plan, &self.plan)) {
-            all.remove(at);
+        if let State::Running(register) = &self.state {
+            self.note_dropped(register);
         }
     }
 }
 
-impl<'a> Transaction<'a> {
-    /// To be held by a routine or a command while it runs a plan.
-    pub fn begin_inner_query(self, plan: &Arc<Plan>) -> InnerQuery<'a> {
-        self.state.inner_queries.borrow_mut().push(plan.clone());
-        InnerQuery { all: &self.state.inner_queries, plan: plan.clone() }
+impl Transaction<'_> {
+    #[inline]
+    pub(crate) fn register(self, plan: &Arc<Plan>, owner: Owner, changes_rows: bool) -> Registration {
+        let (register, plan, level) = (self.state.running.clone(), plan.clone(), self.subtransactions());
+        let mut statements = register.lock();
+        statements.started += 1;
+        let number = statements.started;
+        statements.running.push(Entry {
+            number,
+            plan,
+            owner,
+            level,
+            changes_rows,
+            target: None,
+            narrowed: Vec::new(),
+        });
+        drop(statements);
+        Registration { state: State::Running(register), number }
     }
 
-    /// Whether a cursor or a portal has rows of a table still to give.
-    pub fn has_portal_on(self, table: Oid) -> bool {
-        self.host.portal_plans().iter().any(|plan| reads(plan, table))
+    /// Aborts the statements of the subtransactions from `level` on, which are rolled back. Level 0 is the transaction.
+    pub fn abort_statements(self, level: usize) {
+        let mut statements = self.state.running.lock();
+        statements.running.retain(|entry| entry.level < level);
+        statements.dropped_query.take_if(|dropped| *dropped >= level);
+        statements.dropped_change.take_if(|dropped| *dropped >= level);
     }
 
-    /// The tables and indexes that any unfinished query scans, and the tables that one changes.
+    /// Hands the statements of the subtransaction at `level`, which commits, to its parent.
+    pub fn release_statements(self, level: usize) {
+        let Statements { running, dropped_query, dropped_change, .. } = &mut *self.state.running.lock();
+        let levels =
+            running.iter_mut().map(|entry| &mut entry.level).chain(dropped_query).chain(dropped_change);
+        levels.for_each(|own| *own = (*own).min(level - 1));
+    }
+
+    /// Counts the queries that a failing routine has dropped as aborted. The planner ignores some errors of the calls that it
+    /// folds, so no rollback need follow.
+    pub fn abort_dropped_queries(self) {
+        self.state.running.lock().dropped_query = None;
+    }
+
+    /// Before a commit, checks that every statement has been finished or aborted.
+    ///
+    /// # Errors
+    /// `XX000` if one that changes rows has not, because its changes may be incomplete or unchecked. A query does no harm, and
+    /// is reported only under `redoubt.verify_plans`.
+    #[inline]
+    pub fn check_statements_ended(self) -> PgResult<()> {
+        let mut statements = self.state.running.lock();
+        let has_change =
+            statements.dropped_change.is_some() || statements.running.iter().any(|entry| entry.changes_rows);
+        let has_query = statements.dropped_query.take().is_some() || !statements.running.is_empty();
+        if has_change || has_query && self.settings.bool(Parameter::VerifyPlans) {
+            return Err(PgError::internal(
+                "a statement of this transaction was neither finished nor aborted",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Whether no DDL may touch a table, because it is being written, or read for the client.
+    pub fn is_in_use(self, table: Oid) -> bool {
+        let is_read = |entry: &Entry| entry.owner == Owner::Client && entry.reads(table);
+        self.is_writing_to(table) || self.state.running.lock().running.iter().any(is_read)
+    }
+
+    /// Whether any running statement reads a table.
+    pub fn is_reading(self, table: Oid) -> bool {
+        self.state.running.lock().running.iter().any(|entry| entry.reads(table))
+    }
+
+    /// Whether a running statement writes to a table, or a command that has called the function which asks.
+    pub fn is_writing_to(self, table: Oid) -> bool {
+        let depth = self.state.call_depth.get();
+        self.state.maintained.borrow().iter().any(|(oid, outer)| *oid == table && *outer < depth)
+            || self.state.running.lock().running.iter().any(|entry| entry.writes(table))
+    }
+
+    /// The tables and indexes that any running statement scans, and the tables that one changes.
     pub fn storage_in_use(self) -> BTreeSet<Oid> {
-        let mut plans = self.host.portal_plans();
-        plans.extend_from_slice(&self.state.running.borrow());
-        plans.extend_from_slice(&self.state.inner_queries.borrow());
-        plans.extend(self.state.writing.borrow().iter().map(|writing| writing.plan.clone()));
-        let mut used = BTreeSet::new();
-        for node in
-            plans.iter().flat_map(|plan| plan.others().iter().chain([plan])).flat_map(|plan| unpruned(plan))
-        {
+        let statements = self.state.running.lock();
+        let mut used: BTreeSet<Oid> = statements.running.iter().filter_map(|entry| entry.target).collect();
+        for node in statements.running.iter().flat_map(Entry::plans).flat_map(unpruned) {
             match &node.kind {
                 NodeKind::SeqScan(node) => used.extend([node.scan.relid]),
                 NodeKind::TidScan(node) => used.extend([node.scan.relid]),
@@ -57,6 +246,44 @@ impl<'a> Transaction<'a> {
         }
         used
     }
+
+    /// Tells the running statements that default partitions have lost values to a new partition.
+    pub fn note_narrowed(self, partitions: &[Oid]) {
+        for entry in self.state.running.lock().running.iter_mut().filter(|entry| entry.changes_rows) {
+            entry.narrowed.extend_from_slice(partitions);
+        }
+    }
+
+    /// Whether a running statement was planned before a partition lost values.
+    pub(crate) fn is_narrowed(self, partition: Oid) -> bool {
+        self.state.running.lock().running.iter().any(|entry| entry.narrowed.contains(&partition))
+    }
+}
+
+/// A statement's plan, and the others that rules have made of it.
+pub(crate) fn plans_of(plan: &Plan) -> impl Iterator<Item = &Plan> {
+    plan.others().iter().map(|other| &**other).chain([plan])
+}
+
+/// The relations in a plan's range table.
+pub(crate) fn named_tables(plan: &Plan) -> impl Iterator<Item = Oid> {
+    plan.ranges.iter().filter_map(|range| match range.kind {
+        RangeKind::Relation { relid, .. } => Some(relid),
+        _ => None,
+    })
+}
+
+/// The tables whose rows a plan may change.
+pub(crate) fn written_tables(plan: &Plan) -> impl Iterator<Item = Oid> {
+    let changes = plan.nodes.iter().filter_map(|node| match &node.kind {
+        NodeKind::ModifyTable(modify) => Some(modify),
+        _ => None,
+    });
+    changes.flat_map(|modify| {
+        let children = modify.tree.iter().flat_map(|tree| &tree.tables).map(|member| member.node.relid);
+        let leaves = modify.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| leaf.node.relid);
+        children.chain(leaves).chain([modify.relid])
+    })
 }
 
 /// A plan's nodes but for the scans of partitions that are chosen while it runs: most of those are never opened.

@@ -3,7 +3,9 @@
 use crate::client::{Client, Format, OutputColumn};
 use crate::executor::Origin;
 use crate::guarded_calls::guarded_calls;
+use crate::in_use::Owner;
 use crate::inline::{Inlined, plan_inlined};
+use crate::running::ALL_ROWS;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
@@ -11,7 +13,7 @@ use redoubt_analyze::query::{CommandType, Perms, Query};
 use redoubt_analyze::{AnalyzeContext, Params, RowSecurity, analyze_statement};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Execution, Selected};
+use redoubt_exec::Selected;
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::facts::{PlannerContext, PlannerSettings};
 use redoubt_plan::node::{NodeKind, Plan};
@@ -374,13 +376,6 @@ impl<'s> Transaction<'s> {
         RelationLock::new(scope, relid, mode)?.acquire(self.txn())
     }
 
-    /// Whether a statement or command is writing to a table, and has called the function that asks.
-    pub fn is_writing_to(self, table: Oid) -> bool {
-        let depth = self.state.call_depth.get();
-        self.state.maintained.borrow().iter().any(|(oid, outer)| *oid == table && *outer < depth)
-            || self.state.writing.borrow().iter().any(|running| writes(&running.plan, table))
-    }
-
     /// Runs a statement without RETURNING that rules have rewritten. Each SELECT among the actions sends a result of its
     /// own, which only the simple protocol can carry.
     pub fn run_rule_actions(
@@ -390,9 +385,8 @@ impl<'s> Transaction<'s> {
         params: &[Datum],
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        let (mut execution, mut columns) = (Execution::new(plan.clone(), params), Vec::new());
-        self.state.running.borrow_mut().push(plan.clone());
-        let result = scope.with_executor(|context| {
+        let (mut statement, mut columns) = (scope.start(plan, params, Owner::Client), Vec::new());
+        statement.drive(scope, |execution, context| {
             execution.run_rewritten(context, &mut |selected| match selected {
                 Selected::Begins(action) => {
                     columns = output_columns(scope, action)?;
@@ -401,9 +395,8 @@ impl<'s> Transaction<'s> {
                 }
                 Selected::Row(row) => client.data_row(&columns, row, context.env),
             })
-        });
-        self.state.running.borrow_mut().pop();
-        result.map(|()| tag(plan, 0, execution.processed()))
+        })?;
+        Ok(tag(plan, statement.finish(scope)?))
     }
 
     /// Runs a plan to its end, sending its rows, and gives the command tag.
@@ -415,12 +408,10 @@ impl<'s> Transaction<'s> {
         columns: &[OutputColumn],
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        let mut execution = scope.execution_of(&planned.plan, params);
-        self.begin_auto_explain(&mut execution);
-        let rows = fetch(self, scope, &mut execution, Some(columns), u64::MAX, client)?;
-        let tag = tag(&planned.plan, rows.0, execution.processed());
-        scope.keep_execution(execution);
-        Ok(tag)
+        let mut statement = scope.start(&planned.plan, params, Owner::Client);
+        statement.begin_auto_explain(self);
+        statement.send(scope, columns, ALL_ROWS, client)?;
+        Ok(tag(&planned.plan, statement.finish(scope)?))
     }
 }
 
@@ -430,59 +421,14 @@ fn locks_rows_only(plan: &Plan, relid: Oid) -> bool {
     !plan.nodes.iter().any(|node| changes(&node.kind))
 }
 
-/// Runs on for up to `limit` rows, which are sent if it is said as what; says how many, and whether there may be
-/// more.
-pub fn fetch(
-    tx: Transaction<'_>,
-    scope: &StatementScope<'_>,
-    execution: &mut Execution,
-    columns: Option<&[OutputColumn]>,
-    limit: u64,
-    client: &mut dyn Client,
-) -> PgResult<(u64, bool)> {
-    tx.state.running.borrow_mut().push(execution.plan().clone());
-    let result = fetch_rows(tx, scope, execution, columns, limit, client);
-    tx.state.running.borrow_mut().pop();
-    result
-}
-
-fn fetch_rows(
-    tx: Transaction<'_>,
-    scope: &StatementScope<'_>,
-    execution: &mut Execution,
-    columns: Option<&[OutputColumn]>,
-    limit: u64,
-    client: &mut dyn Client,
-) -> PgResult<(u64, bool)> {
-    let env = scope.env();
-    let datafusion = tx.datafusion_for(execution.plan());
-    let mut storage = scope.storage();
-    storage.offload = datafusion.as_ref().map(|datafusion| datafusion as _);
-    let context = ExecContext { env: &env, storage: &storage };
-    // A query may have rows without columns.
-    let is_query = execution.plan().command == CommandType::Select;
-    let columns = columns.filter(|columns| !columns.is_empty() || is_query);
-    if limit == u64::MAX {
-        execution.will_fetch_all();
-    }
-    let rows = match columns {
-        Some(columns) => client.data_rows(columns, execution, &context, limit)?,
-        None => execution.fetch(&context, limit, &mut |_| Ok(()))?,
-    };
-    if rows < limit {
-        scope.end_auto_explain(execution, None);
-    }
-    Ok((rows, rows == limit))
-}
-
-/// The command tag of a planned statement.
-pub fn tag(plan: &Plan, rows: u64, processed: u64) -> String {
-    let (words, count) = match plan.command {
-        CommandType::Select => ("SELECT ", rows),
-        CommandType::Insert => ("INSERT 0 ", processed),
-        CommandType::Update => ("UPDATE ", processed),
-        CommandType::Delete => ("DELETE ", processed),
-        CommandType::Merge => ("MERGE ", processed),
+/// The command tag of a planned statement that has returned or changed `count` rows.
+pub fn tag(plan: &Plan, count: u64) -> String {
+    let words = match plan.command {
+        CommandType::Select => "SELECT ",
+        CommandType::Insert => "INSERT 0 ",
+        CommandType::Update => "UPDATE ",
+        CommandType::Delete => "DELETE ",
+        CommandType::Merge => "MERGE ",
     };
     let mut tag = String::with_capacity(16);
     tag.push_str(words);
@@ -523,23 +469,6 @@ impl<'a> Bound<'a> {
     pub fn params(self) -> Params {
         self.variables.cloned().unwrap_or_else(|| Params::fixed(self.types.to_vec()))
     }
-}
-
-/// Whether a plan has to do with a relation.
-pub fn reads(plan: &Plan, relation: Oid) -> bool {
-    let is_it = |kind: &RangeKind| matches!(kind, RangeKind::Relation { relid, .. } if *relid == relation);
-    plan.ranges.iter().any(|range| is_it(&range.kind))
-        || plan.others().iter().any(|other| reads(other, relation))
-}
-
-/// Whether a plan may change rows of a table.
-fn writes(plan: &Plan, table: Oid) -> bool {
-    plan.nodes.iter().any(|node| {
-        let NodeKind::ModifyTable(modify) = &node.kind else { return false };
-        modify.relid == table
-            || modify.tree.iter().flat_map(|tree| &tree.tables).any(|member| member.node.relid == table)
-            || modify.routing.iter().flat_map(|routing| &routing.leaves).any(|leaf| leaf.node.relid == table)
-    })
 }
 
 /// Refuses to read a materialized view that has no rows yet.

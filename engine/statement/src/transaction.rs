@@ -16,7 +16,6 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_exec::WorkSpace;
 use redoubt_functions::Oid;
 use redoubt_functions::random::Prng;
-use redoubt_plan::Plan;
 use redoubt_txn::{Isolation, Promotion, SerialOptions, Txn};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::Arc;
@@ -76,12 +75,10 @@ pub struct StatementState {
     pub(crate) dropped_notice: Cell<Option<bool>>,
     /// How many functions are running inside each other.
     pub call_depth: Cell<u32>,
-    /// The client's statements that run now: one, unless functions have cursors.
-    pub running: RefCell<Vec<Arc<Plan>>>,
-    /// The queries of routines and commands that have begun and not ended.
-    pub(crate) inner_queries: RefCell<Vec<Arc<Plan>>>,
-    /// The plans that change rows now, whoever has started them.
-    pub writing: RefCell<Vec<redoubt_exec::WritingPlan>>,
+    /// The statements that have been started and have not ended.
+    pub(crate) running: crate::in_use::Register,
+    /// Whether one of them is computing rows right now.
+    pub is_in_executor: Cell<bool>,
     /// The tables that commands are indexing, rewriting or filling, each with the command's call depth.
     pub(crate) maintained: RefCell<Vec<(Oid, u32)>>,
     /// `LOAD 'auto_explain'` has run.
@@ -123,9 +120,8 @@ impl StatementState {
             only_plans_at: Cell::new(None),
             dropped_notice: Cell::new(None),
             call_depth: Cell::new(0),
-            running: RefCell::default(),
-            inner_queries: RefCell::default(),
-            writing: RefCell::default(),
+            running: Arc::default(),
+            is_in_executor: Cell::new(false),
             maintained: RefCell::default(),
             has_loaded_auto_explain: Cell::new(false),
             has_loaded_plpgsql: Cell::new(false),

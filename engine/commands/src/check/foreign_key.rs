@@ -7,9 +7,10 @@ use redoubt_catalog::Relation;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_error::PgResult;
-use redoubt_exec::Execution;
 use redoubt_functions::{Attribute, Datum, Oid, io, types};
 use redoubt_plan::facts::{ConstraintExclusion, PlannerSettings};
+use redoubt_statement::in_use::Owner;
+use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::stored_text::analysis_under;
 
@@ -91,27 +92,22 @@ fn orphans(
     };
     scope.tx.as_owner_of(table.oid, || {
         let plan = scope.tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
-        let (mut execution, mut found) = (Execution::new(plan.into(), &[]), Orphans::default());
-        scope.with_executor(|ctx| {
-            while execution.next(ctx)? {
-                found.count += 1;
-                if found.identities.len() < MAX_REPAIRED_ROWS {
-                    found.identities.push(io::output_string(
-                        &execution.row()[columns.len()],
-                        types::TEXT,
-                        ctx.env,
-                    )?);
-                }
-                if found.examples.len() < EXAMPLES {
-                    let texts = execution.row().iter().zip(columns).map(|(value, column)| match value {
-                        Datum::Null => Ok("null".to_owned()),
-                        value => io::output_string(value, column.type_oid, ctx.env),
-                    });
-                    found.examples.push(format!("({})", texts.collect::<PgResult<Vec<_>>>()?.join(", ")));
-                }
+        let (env, mut found) = (scope.env(), Orphans::default());
+        scope.run(&plan.into(), &[], Owner::Inner, ALL_ROWS, &mut |row| {
+            found.count += 1;
+            if found.identities.len() < MAX_REPAIRED_ROWS {
+                found.identities.push(io::output_string(&row[columns.len()], types::TEXT, &env)?);
             }
-            Ok(found)
-        })
+            if found.examples.len() < EXAMPLES {
+                let texts = row.iter().zip(columns).map(|(value, column)| match value {
+                    Datum::Null => Ok("null".to_owned()),
+                    value => io::output_string(value, column.type_oid, &env),
+                });
+                found.examples.push(format!("({})", texts.collect::<PgResult<Vec<_>>>()?.join(", ")));
+            }
+            Ok(())
+        })?;
+        Ok(found)
     })
 }
 

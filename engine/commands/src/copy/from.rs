@@ -21,6 +21,7 @@ use redoubt_functions::{Attribute, Datum, Env, Oid, io, types};
 use redoubt_plan::node::Plan;
 use redoubt_sql::tree::{self as ast, Copy};
 use redoubt_statement::client::{Client, Format};
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::run::Bound;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -102,18 +103,23 @@ pub(super) fn copy_from(
     rows.defaults = defaults.transpose()?;
     let mut audit = tx.audit_plan(&plan, None, Bound::default())?;
     let freezes = rows.options.freeze && may_freeze(&scope, &target)?;
-    let feed = Feed::new(plan, target.columns.clone())?.freezing(freezes);
+    let feed = Feed::new(plan.clone(), target.columns.clone())?.freezing(freezes);
     if feed.takes_formed_rows() {
         rows.former = Former::new(&target.relation.desc, &rows.columns, &rows.options, &env);
         rows.workers = tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize;
     }
-    feed.run(&context, &mut rows).map_err(|error| rows.explain(error)).inspect(|count| audit.finish(*count))
+    let mut statement = tx.start_new(&plan, &[], Owner::Inner);
+    let count = statement.lend(|execution| feed.run(execution, &context, &mut rows));
+    let count = count.map_err(|error| rows.explain(error))?;
+    statement.finish(&scope)?;
+    audit.finish(count);
+    Ok(count)
 }
 
 /// Whether no query of the session would see frozen rows too early. The heap freezes them only in new storage.
 fn may_freeze(scope: &StatementScope<'_>, target: &Target) -> PgResult<bool> {
     let (tx, table) = (scope.tx, &target.relation);
-    let is_read = tx.host.has_cursors() || tx.has_portal_on(table.oid);
+    let is_read = tx.host.has_cursors() || tx.is_reading(table.oid);
     if !tx.refuses(Leniency::IneffectiveCopyFreeze) {
         return Ok(!is_read);
     }

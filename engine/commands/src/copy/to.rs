@@ -5,11 +5,12 @@ use super::options::{Columns, CopyFormat, CopyOptions, Header};
 use super::{Target, named};
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{Datum, Encoding, Env, io};
 use redoubt_sql::tree::{self as ast, Copy, CopySource, DmlStatement};
 use redoubt_statement::client::{Client, Format, OutputColumn};
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -74,14 +75,6 @@ fn copy_rows(
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
-    let datafusion = tx.datafusion_for(&planned.plan);
-    let storage =
-        Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
-    let context = ExecContext { env: &env, storage: &storage };
-    let _query = tx.begin_inner_query(&planned.plan);
-    let mut execution = Execution::new(planned.plan.clone(), &[]);
-    execution.will_fetch_all();
-    tx.begin_auto_explain(&mut execution);
     let mut audit = tx.audit_plan(&planned.plan, None, Bound::default())?;
     let (mut out, mut scratch) = (Vec::new(), Vec::new());
     let encoding = encoder.encoding;
@@ -92,17 +85,20 @@ fn copy_rows(
         sink.put(&out)?;
         out.clear();
     }
-    let mut rows = 0;
-    while execution.next(&context)? {
-        encoder.row(execution.row(), &env, &mut scratch, &mut out)?;
+    let (mut statement, mut rows) = (scope.start(&planned.plan, &[], Owner::Inner), 0);
+    statement.will_fetch_all();
+    statement.begin_auto_explain(tx);
+    statement.fetch(&scope, ALL_ROWS, &mut |row| {
+        encoder.row(row, &env, &mut scratch, &mut out)?;
         encoding.encode_tail(&mut out, 0)?;
         sink.put(&out)?;
         rows += 1;
         tx.facts.backend.progress.set(Param::COPY_TUPLES_PROCESSED, rows);
         tx.facts.backend.progress.add(Param::COPY_BYTES_PROCESSED, out.len());
         out.clear();
-    }
-    scope.end_auto_explain(&mut execution, None);
+        Ok(())
+    })?;
+    statement.finish(&scope)?;
     audit.finish(rows);
     if encoder.options.format == CopyFormat::Binary {
         out.extend_from_slice(&(-1i16).to_be_bytes());

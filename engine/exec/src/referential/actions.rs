@@ -2,7 +2,6 @@
 
 use super::Firing;
 use crate::context::ExecContext;
-use crate::exec::Execution;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc, quote_identifier};
 use redoubt_plan::Plan;
@@ -172,26 +171,26 @@ impl Firing<'_> {
             Isolation::ReadCommitted => None,
             _ => Some(Arc::new(ctx.storage.txn.statement_snapshot()?)),
         };
-        if let Some(rewritten) = &plan.rewritten {
-            if rewritten.counted.is_none() {
-                let name = ctx.storage.relations.open(table)?.name;
-                let message = format!("referential integrity query on \"{name}\" gave unexpected result");
-                let error = PgError::internal(message);
-                return Err(error.hint("This is most likely due to a rule having rewritten the query."));
-            }
-            return Execution::new(plan.clone(), params).crosschecked(crosscheck).next(ctx).map(|_| false);
+        if plan.rewritten.as_ref().is_some_and(|rewritten| rewritten.counted.is_none()) {
+            let name = ctx.storage.relations.open(table)?.name;
+            let message = format!("referential integrity query on \"{name}\" gave unexpected result");
+            let error = PgError::internal(message);
+            return Err(error.hint("This is most likely due to a rule having rewritten the query."));
         }
-        let mut execution = ctx.storage.relations.internal_execution(plan, params);
-        let found = execution.drive(ctx, |x, root| {
-            x.crosscheck = crosscheck;
-            (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
-            let found = root.next(x)?;
-            self.events = std::mem::take(&mut x.events);
-            self.absorb(std::mem::take(&mut x.touched));
-            PgResult::Ok(found)
-        })?;
-        ctx.storage.relations.end_internal_execution(execution);
-        Ok(found)
+        ctx.storage.relations.run_internal(plan, params, &mut |execution| {
+            execution.crosscheck(crosscheck.clone());
+            if plan.rewritten.is_some() {
+                return execution.next(ctx).map(|_| false);
+            }
+            // The action's events join those of the statement that has caused it.
+            execution.drive_to_end(ctx, |x, root| {
+                (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
+                let found = root.next(x)?;
+                self.events = std::mem::take(&mut x.events);
+                self.absorb(std::mem::take(&mut x.touched));
+                Ok(found)
+            })
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use crate::caller::CursorQuery;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_sql::tree::FetchDirection;
+use redoubt_statement::running::changes_rows;
 use redoubt_version::{Behavior, Leniency};
 
 impl Machine<'_> {
@@ -61,7 +62,12 @@ impl Machine<'_> {
         self.begin_statement()?;
         let planned = match query.utility() {
             Some(utility) => self.utility_for_cursor(utility, query.params(self))?,
-            None => CursorQuery::Planned(query.plan(self).map_err(|error| query.blame(error))?.0),
+            None => match query.plan(self).map_err(|error| query.blame(error))?.0 {
+                planned if changes_rows(&planned.plan) => {
+                    CursorQuery::Change(planned, Box::new(query.dml()?), query.params(self))
+                }
+                planned => CursorQuery::Planned(planned),
+            },
         };
         self.forget_scope();
         let values = query.values(self);

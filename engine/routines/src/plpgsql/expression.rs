@@ -287,7 +287,7 @@ impl Expression {
     }
 
     /// The statement to be planned.
-    fn dml(&self) -> PgResult<DmlStatement> {
+    pub fn dml(&self) -> PgResult<DmlStatement> {
         let dml = self.statement.as_dml();
         dml.ok_or_else(|| PgError::internal("a utility statement was to be planned"))
     }

@@ -8,14 +8,14 @@ use crate::caller::Caller;
 use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_catalog::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Execution};
 use redoubt_functions::{Datum, Oid, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::env::StatementEnv;
-use redoubt_statement::in_use::InnerQuery;
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::nested::NestedMeter;
 use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::running::{ALL_ROWS, RunningStatement};
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
@@ -264,7 +264,7 @@ impl<'s> Machine<'s> {
                 return Err(about(PgError::new(code::CARDINALITY_VIOLATION, message)));
             }
         }
-        rows.finish(self);
+        rows.finish(self)?;
         Ok(Value { datum, ty })
     }
 
@@ -333,52 +333,49 @@ impl<'s> Machine<'s> {
                 if matches!(origin.form, Form::Perform) { &statement_text(&origin) } else { &*origin.text };
             audit = self.caller.tx.audit_plan(&plan, Some(text), Bound::numbered(&param_types, &values))?;
         }
-        let _query = self.caller.tx.begin_inner_query(&plan);
-        let mut execution = scope.execution_of(&plan, &values);
-        self.caller.tx.begin_auto_explain(&mut execution);
-        Ok(Running {
-            scope,
-            execution,
-            columns,
-            origin,
-            meter,
-            audit,
-            fetched: 0,
-            is_looped_over: false,
-            _query,
-        })
+        let mut statement = scope.start(&plan, &values, Owner::Inner);
+        if is_statement(&origin, &plan) {
+            statement.begin_auto_explain(self.caller.tx);
+        }
+        Ok(Running { scope, statement, columns, origin, meter, audit, is_looped_over: false })
     }
 }
 
-/// A query that runs.
+/// A running statement, with what a routine reports of it.
 pub(super) struct Running<'s> {
-    scope: Rc<StatementScope<'s>>,
-    pub execution: Box<Execution>,
+    pub scope: Rc<StatementScope<'s>>,
+    pub statement: RunningStatement,
     pub columns: Columns,
     pub origin: Origin,
     meter: NestedMeter,
     audit: AuditedPlan<'s>,
-    fetched: u64,
     /// A FOR loop reads it as it would a cursor: errors do not name the statement.
-    pub is_looped_over: bool,
-    _query: InnerQuery<'s>,
+    is_looped_over: bool,
 }
 
 impl Running<'_> {
+    /// Prepares it for a FOR loop, whose body runs between the rows. Any changes are made now.
+    pub fn begin_loop(&mut self, machine: &Machine<'_>) -> PgResult<()> {
+        self.is_looped_over = true;
+        machine.publish_statement(None);
+        let completed = self.meter.around(|| self.statement.complete_changes(&self.scope));
+        completed.map_err(|error| self.blame(error))
+    }
+
     /// Fetches the next row; false at the end.
     pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
         machine.before_users_code();
-        let env = self.scope.env();
-        let storage = self.scope.storage();
-        let context = ExecContext { env: &env, storage: &storage };
-        let next = self.meter.around(|| self.execution.next(&context));
-        let has_row =
-            next.map_err(|error| match self.is_looped_over && error.fields().position.is_none() {
-                true => error,
-                false => self.origin.blame(error),
-            })?;
-        self.fetched += u64::from(has_row);
-        Ok(has_row)
+        let has_row = self.meter.around(|| self.statement.next_row(&self.scope));
+        has_row.map_err(|error| self.blame(error))
+    }
+
+    #[cold]
+    fn blame(&self, error: PgError) -> PgError {
+        if self.is_looped_over && error.fields().position.is_none() {
+            error
+        } else {
+            self.origin.blame(error)
+        }
     }
 
     /// Hands all remaining rows to `each`, and says how many they were.
@@ -388,27 +385,32 @@ impl Running<'_> {
         each: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
     ) -> PgResult<u64> {
         machine.before_users_code();
-        let fetch = || self.scope.with_executor(|context| self.execution.fetch(context, u64::MAX, each));
-        let count = self.meter.around(fetch).map_err(|error| self.origin.blame(error))?;
-        self.fetched += count;
-        Ok(count)
+        let count = self.meter.around(|| self.statement.fetch(&self.scope, ALL_ROWS, each));
+        count.map_err(|error| self.blame(error))
     }
 
     pub fn row(&self) -> &[Datum] {
-        self.execution.row()
+        self.statement.row()
     }
 
-    /// What follows sees what it has done.
-    pub fn finish(mut self, machine: &mut Machine<'_>) {
-        let (plan, origin) = (self.execution.plan(), &self.origin);
-        if is_statement(origin, plan) {
-            let rows =
-                if plan.command == CommandType::Select { self.fetched } else { self.execution.processed() };
-            self.scope.end_auto_explain(&mut self.execution, Some(&origin.text));
-            self.audit.finish(rows);
-            self.meter.finish(machine.caller.tx, rows, || statement_text(origin));
+    /// Finishes the statement, and says how many rows it has changed or returned. What follows sees what it has done.
+    pub fn finish(self, machine: &mut Machine<'_>) -> PgResult<u64> {
+        let Running { scope, statement, origin, mut meter, mut audit, .. } = self;
+        let is_counted = is_statement(&origin, statement.plan());
+        let rows = meter.around(|| statement.finish_as(&scope, Some(&origin.text)));
+        let rows = rows.map_err(|error| origin.blame(error))?;
+        if is_counted {
+            audit.finish(rows);
+            meter.finish(machine.caller.tx, rows, || statement_text(&origin));
         }
-        self.scope.keep_execution(self.execution);
+        machine.publish_statement(None);
+        machine.forget_scope();
+        Ok(rows)
+    }
+
+    /// Ends a statement that has failed, when its error is not raised.
+    pub fn abort(self, machine: &mut Machine<'_>) {
+        self.statement.abort();
         machine.publish_statement(None);
         machine.forget_scope();
     }

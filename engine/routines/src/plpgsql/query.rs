@@ -4,9 +4,8 @@ use super::expression::{Columns, Expression, Form, Origin, Value};
 use super::extra_checks::{report, severity_of};
 use super::machine::{Machine, Running, look};
 use super::program::*;
-use super::run::Flow;
 use crate::caller::CursorQuery;
-use crate::routine::{do_block, find_call, has_escapes, may_stop_early, run_call};
+use crate::routine::{do_block, find_call, has_escapes, run_call};
 use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_analyze::{AnalyzeContext, Params, VariableNames, analyze_statement};
 use redoubt_error::Severity;
@@ -16,6 +15,7 @@ use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, Util
 use redoubt_statement::captured::Captured;
 use redoubt_statement::nested::NestedMeter;
 use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::running::changes_rows;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
@@ -73,37 +73,24 @@ impl<'s> RowStream<'s> {
         }
     }
 
-    /// Whether it does nothing but read.
-    fn is_select(&self) -> bool {
+    /// Whether it is a query. It may still have a data-modifying WITH.
+    pub fn is_select(&self) -> bool {
         match self {
-            RowStream::Running(running) => running.execution.plan().command == CommandType::Select,
+            RowStream::Running(running) => running.statement.plan().command == CommandType::Select,
             RowStream::Kept { .. } => true,
         }
     }
 
-    /// Whether fewer rows may be fetched than there are.
-    fn may_stop(&self) -> bool {
+    /// Finishes the statement, and says how many rows it has changed or returned.
+    pub fn finish(self, machine: &mut Machine<'_>) -> PgResult<u64> {
         match self {
-            RowStream::Running(running) => may_stop_early(running.execution.plan()),
-            RowStream::Kept { .. } => true,
-        }
-    }
-
-    /// Notes what it has done; `fetched` rows were. Says how many rows the statement has processed.
-    pub fn finish(self, machine: &mut Machine<'_>, fetched: u64) -> u64 {
-        match self {
-            RowStream::Running(running) => {
-                let is_select = running.execution.plan().command == CommandType::Select;
-                let processed = if is_select { fetched } else { running.execution.processed() };
-                running.finish(machine);
-                processed
-            }
-            RowStream::Kept { processed, .. } => processed,
+            RowStream::Running(running) => running.finish(machine),
+            RowStream::Kept { processed, .. } => Ok(processed),
         }
     }
 
     /// The same with all its rows read.
-    fn keep(mut self, machine: &mut Machine<'_>) -> PgResult<RowStream<'s>> {
+    pub fn keep(mut self, machine: &mut Machine<'_>) -> PgResult<RowStream<'s>> {
         if let RowStream::Kept { .. } = self {
             return Ok(self);
         }
@@ -111,7 +98,7 @@ impl<'s> RowStream<'s> {
         while self.next(machine)? {
             redoubt_functions::memory::keep_row(&mut rows, self.row())?;
         }
-        let processed = self.finish(machine, rows.len() as u64);
+        let processed = self.finish(machine)?;
         Ok(RowStream::Kept { columns, rows: rows.into_iter(), current: Vec::new(), processed })
     }
 }
@@ -185,8 +172,8 @@ impl<'s> Machine<'s> {
         asked: Asked<'_>,
     ) -> PgResult<u64> {
         let Some(into) = into else {
-            let fetched = rows.fetch_all(self, &mut |_| Ok(()))?;
-            self.row_count = rows.finish(self, fetched);
+            rows.fetch_all(self, &mut |_| Ok(()))?;
+            self.row_count = rows.finish(self)?;
             return Ok(self.row_count);
         };
         let columns = rows.columns();
@@ -208,7 +195,7 @@ impl<'s> Machine<'s> {
             if fetched == 1 {
                 first = Some(rows.row().to_vec());
                 // EXECUTE runs its query to the end.
-                if is_static && too_many.is_none() && rows.may_stop() {
+                if is_static && too_many.is_none() {
                     break;
                 }
             } else if let (2, Some(severity)) = (fetched, too_many) {
@@ -218,12 +205,11 @@ impl<'s> Machine<'s> {
                     finding = finding.hint("Make sure the query returns a single row, or use LIMIT 1.");
                 }
                 report(self.caller.tx, self.with_params(finding, asked)?)?;
-                if rows.may_stop() {
-                    break;
-                }
+                break;
             }
         }
-        let processed = rows.finish(self, if is_static { fetched.min(1) } else { fetched });
+        let is_first_only = is_static && matches!(rows, RowStream::Running(_)) && rows.is_select();
+        let processed = rows.finish(self).map(|count| if is_first_only { count.min(1) } else { count })?;
         if first.is_none() && into.strict {
             let error = PgError::new(code::NO_DATA_FOUND, "query returned no rows");
             return Err(self.with_params(error, asked)?);
@@ -331,7 +317,10 @@ impl<'s> Machine<'s> {
         let [statement] = &statements[..] else { return Err(cannot_open("multi-query plan")) };
         let query = match (&statement.kind, statement.kind.as_dml()) {
             (StatementKind::Utility(utility), _) => self.utility_for_cursor(utility, params)?,
-            (_, Some(dml)) => CursorQuery::Planned(self.plan_dml(&dml, &params, &origin)?.0),
+            (_, Some(dml)) => match self.plan_dml(&dml, &params, &origin)?.0 {
+                planned if changes_rows(&planned.plan) => CursorQuery::Change(planned, Box::new(dml), params),
+                planned => CursorQuery::Planned(planned),
+            },
             (_, None) => return Err(PgError::internal("a statement is either planned or a utility")),
         };
         Ok((query, values, origin.text))
@@ -527,41 +516,9 @@ impl<'s> Machine<'s> {
         };
         rows.ok_or_else(|| without_rows(&last.kind.tag(), &dynamic.origin))
     }
-
-    /// FOR over the rows of a query.
-    pub fn for_rows(&mut self, targets: &[Target], rows: &Rows, body: &Loop) -> PgResult<Flow> {
-        let mut rows = self.open_stream(rows, |tag, _| cannot_open(&format!("{tag} query")))?;
-        if let RowStream::Running(running) = &mut rows {
-            running.is_looped_over = true;
-            self.publish_statement(None);
-        }
-        let writes = !rows.is_select();
-        if writes || body.commits {
-            // What changes rows does so before the body runs; a transaction's end would take the query along.
-            rows = rows.keep(self)?;
-        }
-        self.writing_loops += u32::from(writes);
-        let columns = rows.columns();
-        let (mut found, mut flow) = (false, Flow::Next);
-        while rows.next(self)? {
-            found = true;
-            self.assign_row(targets, Some(rows.row()), &columns)?;
-            if let Some(ended) = self.round(body)? {
-                flow = ended;
-                break;
-            }
-        }
-        rows.finish(self, 0);
-        if !found {
-            self.assign_row(targets, None, &columns)?;
-        }
-        self.writing_loops -= u32::from(writes);
-        self.set_found(found);
-        Ok(flow)
-    }
 }
 
-fn cannot_open(what: &str) -> PgError {
+pub(super) fn cannot_open(what: &str) -> PgError {
     PgError::new(code::INVALID_CURSOR_DEFINITION, format!("cannot open {what} as cursor"))
 }
 

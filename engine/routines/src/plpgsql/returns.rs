@@ -160,7 +160,7 @@ impl<'s> Machine<'s> {
         });
         self.results = results;
         let fetched = fetched?;
-        rows.finish(self, fetched);
+        rows.finish(self)?;
         Ok(fetched)
     }
 

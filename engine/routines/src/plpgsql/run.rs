@@ -475,8 +475,7 @@ impl Machine<'_> {
             return Err(PgError::new(code::INVALID_TRANSACTION_TERMINATION, message));
         }
         if self.writing_loops > 0 {
-            let message = "cannot perform transaction commands inside a cursor loop that is not read-only";
-            return Err(PgError::new(code::INVALID_TRANSACTION_TERMINATION, message));
+            return Err(crate::routine::commit_in_changing_loop());
         }
         self.forget_scope();
         let cursors = self.caller.routines.loop_cursors.borrow().clone();

@@ -3,11 +3,12 @@
 use super::{called, deeper};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Execution;
 use redoubt_functions::{CallContext, Datum};
 use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::run::Bound;
+use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 
 /// Runs a query that changes nothing under the caller's snapshot. Says whether the types of its columns fit; if they do
@@ -51,16 +52,8 @@ pub fn read_query(
         if !fits(&planned.columns) {
             return Ok(false);
         }
-        let _query = tx.begin_inner_query(&planned.plan);
-        let mut execution = Execution::new(planned.plan.clone(), &[]);
-        let (mut audit, mut rows) = (tx.audit_plan(&planned.plan, Some(text), Bound::default())?, 0);
-        look()?.with_executor(|context| {
-            while execution.next(context)? {
-                rows += 1;
-                each(execution.row())?;
-            }
-            audit.finish(rows);
-            Ok(true)
-        })
+        let mut audit = tx.audit_plan(&planned.plan, Some(text), Bound::default())?;
+        audit.finish(look()?.run(&planned.plan, &[], Owner::Inner, ALL_ROWS, each)?);
+        Ok(true)
     })
 }

@@ -5,7 +5,6 @@ use redoubt_catalog::CatalogView;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc, types};
-use redoubt_plan::{NodeKind, Plan};
 use std::sync::Arc;
 
 /// The value of a function.
@@ -142,13 +141,6 @@ pub(crate) fn same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
         (&column.name, column.type_oid, column.typmod, column.collation, column.dropped)
     }
     Arc::ptr_eq(&one.attrs, &other.attrs) || one.attrs.iter().map(facts).eq(other.attrs.iter().map(facts))
-}
-
-/// Whether a statement may be left before its last row: it changes nothing, though it may lock the rows that it gives.
-pub fn may_stop_early(plan: &Plan) -> bool {
-    plan.read_only
-        || plan.rewritten.is_none()
-            && !plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::ModifyTable(_)))
 }
 
 /// The error of a body that does not give what the function is declared to return.

@@ -6,7 +6,7 @@ mod inline;
 pub use inline::body_to_inline;
 
 use super::cache::CallShape;
-use super::result::{Shape, may_stop_early, mismatch, same_columns, shape_of_result};
+use super::result::{Shape, mismatch, same_columns, shape_of_result};
 use super::search_path::{body_path, with_session_path};
 use super::{argument_types, called, deeper, has_escapes};
 use crate::caller::Caller;
@@ -18,16 +18,17 @@ use redoubt_analyze::{
 };
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::ExecContext;
 use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::tree::{StatementKind, UtilityStatement};
 use redoubt_statement::captured::Captured;
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::nested::NestedMeter;
 use redoubt_statement::plan_cache::CachedPlan;
 use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
@@ -125,8 +126,8 @@ pub fn call(
     let mut value = None;
     let function = prepare(caller, env, context, args)?;
     run(caller, env, &function, args, &mut |row| {
-        value = Some(row);
-        false
+        value.get_or_insert(row);
+        Ok(())
     })?;
     // A function that returns nothing returns NULL.
     Ok(value.unwrap_or(Datum::Null))
@@ -139,13 +140,9 @@ pub fn call_set(
     context: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Rows> {
-    let (mut rows, mut kept) = (Vec::new(), Ok(()));
+    let mut rows = Vec::new();
     let function = prepare(caller, env, context, args)?;
-    run(caller, env, &function, args, &mut |row| {
-        kept = redoubt_functions::memory::keep_value(&mut rows, row);
-        kept.is_ok()
-    })?;
-    kept?;
+    run(caller, env, &function, args, &mut |row| redoubt_functions::memory::keep_value(&mut rows, row))?;
     Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
@@ -399,13 +396,13 @@ impl SqlFrame {
     }
 }
 
-/// Runs the body. `each` takes the function's values, and says whether it wants more.
+/// Runs the body. `each` takes the function's values.
 fn run(
     caller: Caller<'_>,
     env: &StatementEnv<'_>,
     function: &SqlFunction,
     args: &[Datum],
-    each: &mut dyn FnMut(Datum) -> bool,
+    each: &mut dyn FnMut(Datum) -> PgResult<()>,
 ) -> PgResult<()> {
     deeper(env.tx, &function.row, || {
         let Some(last) = function.statements.len().checked_sub(1) else {
@@ -470,7 +467,7 @@ fn run_statement(
     statement: (&DmlStatement, &BodyStatement),
     is_last: bool,
     args: &[Datum],
-    each: &mut dyn FnMut(Datum) -> bool,
+    each: &mut dyn FnMut(Datum) -> PgResult<()>,
 ) -> PgResult<()> {
     let tx = env.tx;
     let callers = match function.row.is_volatile() {
@@ -494,38 +491,24 @@ fn run_statement(
         let message = format!("{tag} is not allowed in a non-volatile function");
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    let body_env = scope.env();
-    let storage = scope.storage();
-    let context = ExecContext { env: &body_env, storage: &storage };
     // Statistics must not fail a call: what cannot be printed is counted under the function's name.
     let mut printed = None;
     if statement.1.text.is_none() && (tx.host.counts_nested() || tx.is_audited()) {
-        let text = redoubt_error::unless_transient(print_stored(&body_env, function, statement.1))?;
+        let text = redoubt_error::unless_transient(print_stored(&scope.env(), function, statement.1))?;
         printed = text.ok().flatten().or_else(|| Some(function.row.proname.to_string()));
     }
-    let _query = tx.begin_inner_query(plan);
-    let mut execution = scope.execution_of(plan, args);
-    tx.begin_auto_explain(&mut execution);
     let text = printed.as_deref().or(statement.1.text.as_deref());
     let mut audit = tx.audit_plan(plan, text, Bound::named(&function.params, args))?;
     let gives = is_last && !matches!(function.shape, Shape::Void);
-    let mut wants_more = gives;
-    let (mut meter, mut fetched) = (NestedMeter::new(tx, Some(plan)), 0);
-    while meter.around(|| execution.next(&context))? {
-        fetched += 1;
-        if !wants_more {
-            continue;
-        }
-        wants_more = each(shape.value(execution.row(), &columns));
-        // What only reads need not be read to its end.
-        if !wants_more && may_stop_early(plan) {
-            break;
-        }
-    }
-    let rows = if plan.command == CommandType::Select { fetched } else { execution.processed() };
-    scope
-        .end_auto_explain(&mut execution, Some(statement.1.text.as_deref().unwrap_or(&function.row.proname)));
-    scope.keep_execution(execution);
+    let mut running = scope.start(plan, args, Owner::Inner);
+    running.begin_auto_explain(tx);
+    // A function with one value needs only the first row of a query that changes nothing.
+    let limit = if gives && !function.row.proretset && !running.changes_rows() { 1 } else { ALL_ROWS };
+    let mut meter = NestedMeter::new(tx, Some(plan));
+    let mut take = |row: &[Datum]| if gives { each(shape.value(row, &columns)) } else { Ok(()) };
+    meter.around(|| running.fetch(&scope, limit, &mut take))?;
+    let rows =
+        running.finish_as(&scope, Some(statement.1.text.as_deref().unwrap_or(&function.row.proname)))?;
     audit.finish(rows);
     meter.finish(tx, rows, || printed.or_else(|| statement.1.text.clone()).unwrap_or_default());
     Ok(())

@@ -4,11 +4,12 @@ use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
 use redoubt_catalog::rows::PgExtension;
 use redoubt_error::{PgResult, code};
-use redoubt_exec::Execution;
 use redoubt_extensions::CronSchedule;
 use redoubt_functions::timestamp::now_us;
 use redoubt_functions::types::{BOOL, INT8, TEXT, TIMESTAMPTZ};
 use redoubt_functions::{Datum, Oid};
+use redoubt_statement::in_use::Owner;
+use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -46,11 +47,11 @@ pub(super) fn query(tx: Transaction<'_>, sql: &str, values: &[Datum]) -> PgResul
     }));
     let run = || {
         tx.txn().advance_command()?;
-        let (mut execution, mut rows) = (Execution::new(tx.internal_plan(sql, &types)?, values), Vec::new());
-        let scope = StatementScope::current(tx)?;
-        while scope.with_executor(|context| execution.next(context))? {
-            rows.push(execution.row().to_vec());
-        }
+        let (plan, mut rows) = (tx.internal_plan(sql, &types)?, Vec::new());
+        StatementScope::current(tx)?.run(&plan, values, Owner::Inner, ALL_ROWS, &mut |row| {
+            rows.push(row.to_vec());
+            Ok(())
+        })?;
         tx.txn().advance_command().map(|()| rows)
     };
     let settings = [("search_path", "pg_catalog, pg_temp"), ("session_replication_role", "replica")];

@@ -8,6 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{Relations, Updatable};
 use redoubt_functions::{CallContext, Datum, Oid, TidValue};
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::running::RunningStatement;
 
 pub(crate) const BUILTINS: Family = session_functions! {
     "cursor_row": cursor_row;
@@ -35,7 +36,7 @@ impl Cursor {
         relid: Oid,
         table: &str,
     ) -> PgResult<Result<Option<Tid>, String>> {
-        if matches!(self.query, redoubt_routines::caller::CursorQuery::Utility(..)) {
+        if !matches!(self.query, redoubt_routines::caller::CursorQuery::Planned(_)) {
             return Ok(Err("is not a SELECT query".into()));
         }
         let is_on_row = self.at > 0 && self.count.is_none_or(|count| self.at <= count);
@@ -45,7 +46,7 @@ impl Cursor {
         {
             self.pass(session, self.at, self.at, &mut |_, _| Ok(()))?;
         }
-        let Some(execution) = &self.execution else {
+        let Some(execution) = self.statement.as_ref().map(RunningStatement::execution) else {
             return Ok(Err("is held from a previous transaction".into()));
         };
         let refuse = |why| Ok(Err(format!("{why} table \"{table}\"")));

@@ -1,21 +1,23 @@
 //! Cursors that routines open. They may read any statement that returns rows, and that of a FOR loop outlives the
 //! transactions that the loop's body ends.
 
-use super::{Cursor, Scroll, how_to_scroll};
+use super::declaration::how_to_scroll;
+use super::{Cursor, Scroll};
 use crate::session::Session;
-use redoubt_analyze::Params;
 use redoubt_analyze::query::ColumnType;
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Execution;
 use redoubt_functions::{Attribute, Datum, TupleDesc};
 use redoubt_plan::{NodeKind, Plan};
 use redoubt_routines::caller::{Columns, CursorQuery, Sink};
-use redoubt_routines::routine::{columns_of_call, may_stop_early, output_columns};
+use redoubt_routines::routine::{columns_of_call, commit_in_changing_loop, output_columns};
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
 use redoubt_statement::captured::Captured;
 use redoubt_statement::client::OutputColumn;
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::run::Bound;
-use redoubt_statement::scope::StatementScope;
+use redoubt_statement::scope::{StatementScope, analysis};
+use redoubt_version::Leniency;
 use std::sync::Arc;
 
 impl Session {
@@ -31,11 +33,11 @@ impl Session {
         scroll: Option<bool>,
         text: &str,
     ) -> PgResult<()> {
-        if self.cursors.borrow().contains_key(name) {
+        if self.cursors.borrow().contains_key(name) || !name.is_empty() && self.portals.get(name).is_some() {
             return Err(PgError::new(code::DUPLICATE_CURSOR, format!("cursor \"{name}\" already in use")));
         }
         let scroll = match &query {
-            CursorQuery::Planned(planned) if may_stop_early(&planned.plan) => {
+            CursorQuery::Planned(planned) => {
                 let locks = planned.plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::LockRows(_)));
                 how_to_scroll(scroll, &planned.plan, locks)
             }
@@ -48,29 +50,25 @@ impl Session {
         Ok(())
     }
 
-    /// A new cursor's execution and columns. A change runs to its end at the first fetch.
+    /// Audits a new cursor's statement, and returns its columns.
     pub(super) fn begin_cursor(
         &self,
         query: &CursorQuery,
         params: &[Datum],
         text: &str,
-    ) -> PgResult<(Option<Execution>, Arc<[OutputColumn]>)> {
+    ) -> PgResult<Arc<[OutputColumn]>> {
         match query {
-            CursorQuery::Planned(planned) => {
+            CursorQuery::Planned(planned) | CursorQuery::Change(planned, ..) => {
                 let bound = Bound::numbered(&planned.param_types, params);
                 self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), bound)?.finish(0);
-                let execution = match may_stop_early(&planned.plan) {
-                    true => Execution::new(planned.plan.clone(), params),
-                    false => Execution::at_once(planned.plan.clone(), params, &self.tx().work()),
-                };
-                Ok((Some(execution), planned.columns.clone()))
+                Ok(planned.columns.clone())
             }
             CursorQuery::Utility(_, _, columns) => {
                 let attributes = columns
                     .iter()
                     .map(|(name, ty)| Attribute::new(name.clone(), ty.type_oid).with_typmod(ty.typmod));
                 let desc = TupleDesc::new(Vec::from_iter(attributes));
-                Ok((None, output_columns(&StatementScope::current(self.tx())?, &desc)?))
+                output_columns(&StatementScope::current(self.tx())?, &desc)
             }
         }
     }
@@ -125,12 +123,16 @@ impl Session {
     pub(crate) fn hold_cursor(&self, name: &str) -> PgResult<()> {
         // It is taken out while it runs: its query may use other cursors.
         let Some(mut cursor) = self.cursors.borrow_mut().remove(name) else { return Ok(()) };
-        if cursor.snapshot.is_some() {
-            cursor.keep_all(self)?;
-        }
-        cursor.hold = true;
-        self.cursors.borrow_mut().insert(name.to_string(), cursor);
-        Ok(())
+        let kept = match cursor.query {
+            CursorQuery::Change(..) if self.tx().refuses(Leniency::CommitInChangingLoop) => {
+                Err(commit_in_changing_loop())
+            }
+            _ if cursor.snapshot.is_some() => cursor.keep_all(self),
+            _ => Ok(()),
+        };
+        cursor.hold |= kept.is_ok();
+        self.put_back(name.to_string(), cursor);
+        kept
     }
 }
 
@@ -139,9 +141,43 @@ impl Cursor {
         let of_plan =
             |plan: &Plan| plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
         match &self.query {
-            CursorQuery::Planned(planned) => of_plan(&planned.plan),
+            CursorQuery::Planned(planned) | CursorQuery::Change(planned, ..) => of_plan(&planned.plan),
             CursorQuery::Utility(_, _, columns) => columns.clone(),
         }
+    }
+
+    /// Runs its change to the end, if it has one that has not run. The change sees the rows and the tables as they are now.
+    pub(super) fn run_change(&mut self, session: &Session) -> PgResult<()> {
+        let (CursorQuery::Change(old, dml, params), Some(definitions)) =
+            (&self.query, self.definitions.take())
+        else {
+            return Ok(());
+        };
+        let tx = session.tx();
+        tx.txn().advance_command()?;
+        let new = definitions.replace_if_outdated(tx, &old.plan, || {
+            tx.plan_locked(
+                || StatementScope::current(tx),
+                |scope| {
+                    let env = scope.env();
+                    let context = AnalyzeContext { params: params.clone(), ..analysis(scope, &env) };
+                    let (query, params) =
+                        analyze_statement(dml, context).map_err(redoubt_analyze::without_position)?;
+                    tx.plan_by_rows(scope, query, &params)
+                },
+            )
+        })?;
+        let plan = &new.as_ref().unwrap_or(old).plan;
+        let types = |plan: &Plan| {
+            Vec::from_iter(plan.columns.iter().map(|column| (column.ty.type_oid, column.ty.typmod)))
+        };
+        if types(plan) != types(&old.plan) {
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "cached plan must not change result type"));
+        }
+        tx.check_read_only(plan)?;
+        let scope = StatementScope::current(tx)?;
+        self.statement.insert(tx.start_new(plan, &self.params, Owner::Client)).complete_changes(&scope)?;
+        tx.txn().advance_command()
     }
 
     /// Runs its utility statement, if it has one that has not run, and keeps the rows.

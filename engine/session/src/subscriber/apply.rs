@@ -11,10 +11,11 @@ use redoubt_catalog::rows::PgNamespace;
 use redoubt_commands::ddl::subscription::local_table;
 use redoubt_commands::remote::{Fields, quoted, text, violation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Execution;
 use redoubt_functions::{Attribute, Datum, Oid, io};
 use redoubt_sql::StatementKind;
 use redoubt_statement::captured::Captured;
+use redoubt_statement::in_use::Owner;
+use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
@@ -349,16 +350,12 @@ impl Parameters {
         if !tx.facts.superuser() {
             tx.check_permissions(&StatementScope::current(tx)?, &plan)?;
         }
-        let mut execution = Execution::new(plan, &self.values);
-        redoubt_statement::run::fetch(
-            tx,
-            &StatementScope::current(tx)?,
-            &mut execution,
-            None,
-            u64::MAX,
-            &mut Captured::default(),
-        )?;
-        tx.txn().advance_command().map(|()| execution.processed())
+        let scope = StatementScope::current(tx)?;
+        let mut statement = scope.start(&plan, &self.values, Owner::Client);
+        statement.fetch(&scope, ALL_ROWS, &mut |_| Ok(()))?;
+        let changed = statement.execution().processed();
+        statement.finish(&scope)?;
+        tx.txn().advance_command().map(|()| changed)
     }
 }
 

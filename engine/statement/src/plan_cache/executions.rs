@@ -93,7 +93,7 @@ impl KeptExecutions {
 
 impl StatementScope<'_> {
     /// An execution of a plan whose tables are locked: that of its last run, if nothing has changed since.
-    pub fn execution_of(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<Execution> {
+    pub(crate) fn execution_of(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<Execution> {
         let mut generation = 0;
         if let Some(slot) = self.tx.state.executions.borrow().slot_of(plan)
             && let now @ Some(_) = self.stamp()
@@ -116,7 +116,7 @@ impl StatementScope<'_> {
     }
 
     /// Ends an execution, and keeps it if its plan is cached and nothing has changed since it was made.
-    pub fn keep_execution(&self, mut execution: Box<Execution>) {
+    pub(crate) fn keep_execution(&self, mut execution: Box<Execution>) {
         let Some(slot) = self.tx.state.executions.borrow().slot_of(execution.plan()) else { return };
         let mut slot = slot.lock();
         let is_current = slot.made_under.is_some() && slot.made_under == self.stamp();

@@ -43,8 +43,8 @@ impl Relations for StatementScope<'_> {
         self.first_catalog().state().is_none()
     }
 
-    fn writing_plans(&self) -> &RefCell<Vec<redoubt_exec::WritingPlan>> {
-        &self.tx.state.writing
+    fn is_narrowed(&self, partition: Oid) -> bool {
+        self.tx.is_narrowed(partition)
     }
 
     fn with_snapshot(
@@ -150,12 +150,15 @@ impl Relations for StatementScope<'_> {
         StatementScope::latest(self.tx)?.pending_copies_of(key)
     }
 
-    fn internal_execution(&self, plan: &Arc<redoubt_plan::Plan>, params: &[Datum]) -> Box<Execution> {
-        self.execution_of(plan, params)
-    }
-
-    fn end_internal_execution(&self, execution: Box<Execution>) {
-        self.keep_execution(execution);
+    fn run_internal(
+        &self,
+        plan: &Arc<redoubt_plan::Plan>,
+        params: &[Datum],
+        run: &mut dyn FnMut(&mut Execution) -> PgResult<bool>,
+    ) -> PgResult<bool> {
+        let mut statement = self.start(plan, params, crate::in_use::Owner::Inner);
+        let found = statement.lend(run)?;
+        statement.finish(self).map(|_| found)
     }
 
     fn plan_internal(&self, text: &str, param_types: &[Oid]) -> PgResult<Arc<redoubt_plan::Plan>> {

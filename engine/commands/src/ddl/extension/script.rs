@@ -5,11 +5,10 @@ use redoubt_catalog::ddl::{Ddl, ExtensionScript, PG_CATALOG};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::{PgExtension, PgNamespace};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Execution;
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
-use redoubt_statement::captured::Captured;
-use redoubt_statement::run::fetch;
+use redoubt_statement::in_use::Owner;
+use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
@@ -97,15 +96,8 @@ impl Script {
                 other => run_utility(other, &self.text),
             }?;
         } else if let Some(dml) = statement.kind.as_dml() {
-            let mut execution = Execution::new(tx.plan(&dml, &Params::fixed(Vec::new()))?.plan, &[]);
-            fetch(
-                tx,
-                &StatementScope::current(tx)?,
-                &mut execution,
-                None,
-                u64::MAX,
-                &mut Captured::default(),
-            )?;
+            let plan = tx.plan(&dml, &Params::fixed(Vec::new()))?.plan;
+            StatementScope::current(tx)?.run(&plan, &[], Owner::Client, ALL_ROWS, &mut |_| Ok(()))?;
         }
         tx.txn().advance_command()?;
         let scope = StatementScope::current(tx)?;

@@ -180,9 +180,7 @@ pub(crate) fn check_default(tx: Transaction<'_>, default: &Relation, names_leaf:
     // Who has put rows there that belong elsewhere from now on is waited for, and who is about to waits.
     tx.lock_relation(&scope, default.oid, LockMode::AccessExclusive)?;
     let tree = crate::ddl::tables::inheritance::lock_descendants(tx, default.oid, LockMode::AccessExclusive)?;
-    for running in tx.state.writing.borrow_mut().iter_mut() {
-        running.narrowed.extend(tree.iter().map(|(oid, _)| *oid));
-    }
+    tx.note_narrowed(&Vec::from_iter(tree.iter().map(|(oid, _)| *oid)));
     drop(scope);
     refuse_foreign_rows(tx, default, |leaf| {
         let name = if names_leaf { leaf } else { &default.name };

@@ -12,12 +12,16 @@ use redoubt_analyze::query::ColumnType;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Execution, Relations, Storage};
+use redoubt_exec::Relations;
 use redoubt_functions::{Datum, Oid, types};
+use redoubt_plan::Plan;
+use redoubt_plan::explain::Measurements;
 use redoubt_sql::tree::{
     CreateTableAs, CreateTableAsSource, DmlStatement, Execute, Ident, IntoClause, OnCommit,
 };
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
@@ -27,8 +31,8 @@ use std::sync::Arc;
 pub struct Explained {
     /// Whether nodes are timed.
     pub timing: bool,
-    /// The query, once it has run.
-    pub execution: Option<Execution>,
+    /// The query's plan and what was measured of it, once it has run.
+    pub measured: Option<(Arc<Plan>, Measurements)>,
 }
 
 /// Makes the table and gives the command tag: `SELECT n` if rows were asked for. `bind` gives the plan and the
@@ -122,7 +126,7 @@ fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &Planned) -> 
     Ok(table)
 }
 
-/// Hands the rows of a plan to `store`, and counts them as inserted into a table.
+/// Hands the rows of a plan to `store`, and counts them as inserted into a table, which is in use meanwhile.
 pub(crate) fn fill_from(
     tx: Transaction<'_>,
     table: Oid,
@@ -134,34 +138,29 @@ pub(crate) fn fill_from(
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
-    let datafusion = tx.datafusion_for(&planned.plan);
-    let storage = Storage {
-        offload: datafusion.as_ref().map(|datafusion| datafusion as _),
-        snapshot: snapshot.unwrap_or_else(|| scope.snapshot.clone()),
-        ..scope.storage()
-    };
-    let context = ExecContext { env: &env, storage: &storage };
-    let _query = tx.begin_inner_query(&planned.plan);
-    let execution = match explained {
-        Some(Explained { timing, execution }) => {
-            execution.insert(Execution::measured(planned.plan.clone(), params, *timing))
-        }
-        None => &mut Execution::new(planned.plan.clone(), params),
-    };
-    let mut row = Vec::new();
-    if !execution.is_measured() {
-        tx.begin_auto_explain(execution);
-    }
     let mut audit = tx.audit_plan(&planned.plan, None, Bound::numbered(&planned.param_types, params))?;
-    let mut rows = 0;
+    let mut statement = match &explained {
+        Some(explained) => tx.start_measured(&planned.plan, params, Owner::Inner, explained.timing),
+        None => tx.start_new(&planned.plan, params, Owner::Inner),
+    };
+    statement.fills(table);
+    if let Some(snapshot) = snapshot {
+        statement.read_as_of(snapshot);
+    }
+    if explained.is_none() {
+        statement.begin_auto_explain(tx);
+    }
+    let mut row = Vec::new();
     redoubt_buffer::blocking(|| {
-        while execution.next(&context)? {
-            execution.row().clone_into(&mut row);
+        statement.fetch(&scope, ALL_ROWS, &mut |values| {
+            values.clone_into(&mut row);
             row.iter_mut().try_for_each(|value| value.conform(&env))?;
-            store(&row)?;
-            rows += 1;
+            store(&row)
+        })?;
+        if let Some(explained) = explained {
+            explained.measured = Some((planned.plan.clone(), statement.measurements()));
         }
-        scope.end_auto_explain(execution, None);
+        let rows = statement.finish(&scope)?;
         audit.finish(rows);
         tx.count_changes(table, redoubt_exec::Changes::inserted(rows));
         Ok(rows)

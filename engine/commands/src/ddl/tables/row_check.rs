@@ -6,10 +6,10 @@ use redoubt_catalog::Relation;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Execution};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{DmlStatement, Expr, QueryBody};
 use redoubt_statement::executor::Origin;
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
@@ -69,17 +69,14 @@ fn run_latest(
         }
     };
     scope.check_may_call(&planned.guarded_functions)?;
-    let env = scope.env();
-    let storage = scope.storage();
-    let context = ExecContext { env: &env, storage: &storage };
-    let mut execution = Execution::new(planned.plan.clone(), &[]);
     let mut rows = Vec::new();
     redoubt_buffer::blocking(|| {
-        while rows.len() < limit && execution.next(&context)? {
-            rows.push(execution.row().to_vec());
-        }
-        Ok(rows)
-    })
+        scope.run(&planned.plan, &[], Owner::Inner, limit as u64, &mut |row| {
+            rows.push(row.to_vec());
+            Ok(())
+        })
+    })?;
+    Ok(rows)
 }
 
 /// Whether a column has no NULLs.

@@ -237,9 +237,7 @@ pub(crate) fn empty(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 /// No portal of the session may be reading a table that is about to change under it, and no statement that has
 /// called the function which is about to change it.
 pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement: &str) -> PgResult<()> {
-    let is_running =
-        tx.state.running.borrow().iter().any(|plan| redoubt_statement::run::reads(plan, table.oid));
-    if is_running || tx.has_portal_on(table.oid) || tx.is_writing_to(table.oid) {
+    if tx.is_in_use(table.oid) {
         return Err(in_use(statement, &table.name));
     }
     if tx.refuses(Leniency::DdlUnderInnerQuery) {

@@ -95,27 +95,33 @@ impl Feed {
             })
     }
 
-    /// Inserts all rows of the source and says how many.
+    /// Inserts all rows of the source, by a new execution of its plan, and says how many.
     ///
     /// # Errors
     /// Those of the source, and of inserting rows.
-    pub fn run(self, ctx: &ExecContext<'_>, source: &mut dyn RowSource) -> PgResult<u64> {
-        let plan = self.plan;
-        let _writing = ctx.writing(&plan);
-        let runtime = Execution::new(plan.clone(), &[]).into_runtime();
-        let mut x = Exec::resume(&plan, ctx, runtime);
-        let node = modify_table(&x, plan.root);
-        let mut child = PlanState::new(&plan, node.child);
+    pub fn run(
+        &self,
+        execution: &mut Execution,
+        ctx: &ExecContext<'_>,
+        source: &mut dyn RowSource,
+    ) -> PgResult<u64> {
+        execution.drive_to_end(ctx, |x, _| self.insert_all(x, source))
+    }
+
+    fn insert_all(&self, x: &mut Exec<'_>, source: &mut dyn RowSource) -> PgResult<u64> {
+        let (plan, ctx) = (x.plan, x.ctx);
+        let node = modify_table(x, plan.root);
+        let mut child = PlanState::new(plan, node.child);
         x.before_statement(node)?;
         if node.routing.is_some() || matches!(node.rules.relation.kind, 'v' | 'f') {
-            return run_singly(&mut x, node, &mut child, source);
+            return run_singly(x, node, &mut child, source);
         }
-        let mut target = Target::open(&x, node)?;
+        let mut target = Target::open(x, node)?;
         target.gin_batch = GinBatch::of(node, &target);
         // A trigger's queries tell rows apart by their commands, and a foreign key's check by their transaction.
         let freezes = self.freezes && !has_insert_trigger(node);
         let mut batch =
-            Batch { freezes, appends: is_new_storage(&x, &target.table.table.heap), ..Batch::default() };
+            Batch { freezes, appends: is_new_storage(x, &target.table.table.heap), ..Batch::default() };
         let mut params = Vec::new();
         let formed = FormedRows::new(node, &self.columns);
         loop {
@@ -124,9 +130,9 @@ impl Feed {
             let Some(line) = source.next_row(&mut params)? else { break };
             let desc = &target.table.desc;
             if let Some(tuple) = source.formed_row() {
-                formed.complete(&mut x, &mut child, &target, tuple, batch.next_tuple())?;
+                formed.complete(x, &mut child, &target, tuple, batch.next_tuple())?;
             } else {
-                if !compute_row(&mut x, node, &mut child, &mut params)?
+                if !compute_row(x, node, &mut child, &mut params)?
                     || !x.before_row(node, TriggerEvent::Insert, Tid::INVALID)?
                 {
                     continue;
@@ -135,7 +141,7 @@ impl Feed {
                 x.check_row(node, &target.table.table)?;
                 form_tuple(desc, &x.whole_row(node, node.new_row)?, batch.next_tuple())?;
             }
-            batch.push(&mut x, node, &mut target, line)?;
+            batch.push(x, node, &mut target, line)?;
             ctx.storage.txn.backend().progress.add(Param::COPY_TUPLES_PROCESSED, 1);
             // What a trigger or a default reads has to be there.
             if batch.is_full()
@@ -143,10 +149,10 @@ impl Feed {
                 || source.reads_earlier_rows()
                 || x.has_before_row(node, TriggerEvent::Insert)
             {
-                batch.flush(&mut x, node, &mut target, source)?;
+                batch.flush(x, node, &mut target, source)?;
             }
         }
-        batch.flush(&mut x, node, &mut target, source)?;
+        batch.flush(x, node, &mut target, source)?;
         source.all_stored();
         x.run_events()?;
         Ok(x.processed)

@@ -5,8 +5,8 @@ use crate::routine::deeper;
 use redoubt_analyze::equal::same_datum;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Execution;
 use redoubt_functions::{Datum, Oid, RecordValue};
+use redoubt_statement::in_use::Owner;
 use redoubt_statement::run::Bound;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -137,12 +137,9 @@ impl Key {
             let (query, params) = analyze_statement(&dml, context)?;
             tx.plan_by_rows(scope, query, &params)
         })?;
-        let _query = tx.begin_inner_query(&planned.plan);
         let mut audit =
             tx.audit_plan(&planned.plan, Some(text), Bound::numbered(&planned.param_types, &self.values))?;
-        let mut execution = Execution::new(planned.plan.clone(), &self.values);
-        let has_row = look()?.with_executor(|context| execution.next(context))?;
-        let count = if has_row { 1 } else { execution.processed() };
+        let count = look()?.run(&planned.plan, &self.values, Owner::Inner, 1, &mut |_| Ok(()))?;
         audit.finish(count);
         Ok(count)
     }

@@ -1,0 +1,153 @@
+//! Portals beside other statements: DDL, savepoints and simple queries. Unless a test says otherwise, PostgreSQL 15 and 18 give
+//! the same answers.
+
+use super::{ask, gist, start};
+use redoubt_conformance::raw_client::{RawClient, message};
+
+const SET_UP: &str = "BEGIN; SET LOCAL enable_seqscan = off; CREATE TABLE t (id int PRIMARY KEY, n int);
+                      INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)";
+
+fn bind(portal: &str, sql: &str) -> Vec<u8> {
+    let parse = message(b'P', format!("\0{sql}\0\0\0").as_bytes());
+    [parse, message(b'B', format!("{portal}\0\0\0\0\0\0\0\0").as_bytes())].concat()
+}
+
+fn execute(portal: &str, limit: u8) -> Vec<u8> {
+    message(b'E', &[portal.as_bytes(), &[0, 0, 0, 0, limit]].concat())
+}
+
+/// Runs one step, in which `_` is the unnamed portal:
+///
+/// - `bind PORTAL SQL`
+/// - `execute PORTAL LIMIT`
+/// - `aside SQL` runs a statement through a named portal, which leaves the unnamed one alone.
+/// - Anything else is a simple query.
+fn step(client: &mut RawClient, step: &str) -> String {
+    let (verb, rest) = step.split_once(' ').unwrap_or((step, ""));
+    let (portal, argument) = rest.split_once(' ').unwrap_or_default();
+    let portal = portal.trim_matches('_');
+    let messages = match verb {
+        "bind" => bind(portal, argument),
+        "execute" => execute(portal, argument.parse().expect("a limit")),
+        "aside" => [bind("aside", rest), execute("aside", 0), message(b'C', b"Paside\0")].concat(),
+        _ => return ask(client, step),
+    };
+    client.send_bytes(&[messages, message(b'S', b"")].concat());
+    gist(&client.until_ready())
+}
+
+/// Each case is steps between bars, and all their answers. It runs in a transaction of its own, on both versions.
+fn check(name: &str, strict: bool, cases: &[(&str, &str)]) {
+    for version in ["15", "18"] {
+        let arguments = ["--postgres-version", version, "-c", &format!("redoubt.strict={strict}")];
+        let server = start(&format!("{name}-{version}"), &arguments);
+        let client = &mut RawClient::session(server.port);
+        for (steps, expected) in cases {
+            assert_eq!(ask(client, SET_UP), "");
+            let mut answers = Vec::from_iter(steps.split(" | ").map(|one| step(client, one.trim())));
+            answers.retain(|answer| !answer.is_empty());
+            assert_eq!(answers.join(" "), *expected, "on {version}: {steps}");
+            // The commit fails if a portal's statement was dropped and not ended.
+            assert_eq!(ask(client, "COMMIT"), "", "on {version}: {steps}");
+            assert_eq!(ask(client, "DROP TABLE IF EXISTS t, u"), "");
+        }
+    }
+}
+
+const ENDINGS: &[(&str, &str)] = &[
+    // A simple query or the next Bind closes the unnamed portal. An empty query does not.
+    ("bind _ SELECT count(*) FROM t | execute _ 1 | ALTER TABLE t ADD note text", "3 s"),
+    ("bind _ TABLE t | execute _ 1 | bind _ TRUNCATE t | execute _ 0", "1 s"),
+    ("bind _ TABLE t | execute _ 1 | SELECT 7 | execute _ 1", "1 s 7 34000"),
+    ("bind _ TABLE t | execute _ 1 | -- ping | execute _ 1", "1 s 2 s"),
+    ("bind _ TABLE t | execute _ 1 | aside TRUNCATE t", "1 s 55006"),
+    // A portal belongs to the savepoint of its Bind.
+    ("SAVEPOINT s | bind _ TABLE t | execute _ 1 | aside ROLLBACK TO s | execute _ 1", "1 s 34000"),
+    ("SAVEPOINT s | bind _ TABLE t | execute _ 1 | aside ROLLBACK TO s | aside TRUNCATE t", "1 s"),
+    ("SAVEPOINT s | bind p DELETE FROM t | ROLLBACK TO s | execute p 0", "34000"),
+    ("SAVEPOINT s | bind p SHOW work_mem | ROLLBACK TO s | execute p 0", "34000"),
+    ("SAVEPOINT s | bind p ROLLBACK TO s | execute p 0 | bind p SELECT 7 | execute p 0", "7"),
+    ("bind _ TABLE t | aside SAVEPOINT s | execute _ 1 | aside ROLLBACK TO s | execute _ 1", "1 s 2 s"),
+    (
+        "SAVEPOINT s | bind p DELETE FROM t RETURNING id | RELEASE s; SAVEPOINT r; ROLLBACK TO r | execute p 0",
+        "1 2 3",
+    ),
+    (
+        "bind p DELETE FROM t RETURNING id | SAVEPOINT s; SELECT 1/0 | execute p 0 | ROLLBACK TO s | execute p 1",
+        "22012 25P02 1 s",
+    ),
+    ("bind p UPDATE t SET id = 1 | SAVEPOINT s | execute p 0 | ROLLBACK TO s | execute p 0", "23505 55000"),
+    // CLOSE reaches every named portal.
+    ("bind p DELETE FROM t | CLOSE p | SELECT count(*) FROM t | execute p 0", "3 34000"),
+    ("bind p DELETE FROM t | CLOSE ALL | execute p 0", "34000"),
+    // The first Execute makes all changes and frees the table.
+    (
+        "bind p DELETE FROM t RETURNING id | execute p 1 | SELECT count(*) FROM t; DROP TABLE t | execute p 0",
+        "1 s 0 2 3",
+    ),
+    ("bind _ WITH d AS (DELETE FROM t) VALUES (7), (8) | execute _ 1 | SELECT count(*) FROM t", "7 s 0"),
+];
+
+#[test]
+fn portals_end_with_their_savepoints_and_free_their_tables() {
+    check("portal-endings", false, ENDINGS);
+}
+
+const AFTER_BIND: &[(&str, &str)] = &[
+    (
+        "bind p INSERT INTO t VALUES (4, 4) | CREATE INDEX ON t (n) | execute p 0 | SELECT id FROM t WHERE n = 4",
+        "4",
+    ),
+    (
+        "bind _ INSERT INTO t VALUES (4, 4) | aside REINDEX TABLE t | execute _ 0 | SELECT n FROM t WHERE id = 4",
+        "4",
+    ),
+    ("bind p INSERT INTO t VALUES (4, 4) | TRUNCATE t | execute p 0 | SELECT n FROM t WHERE id > 0", "4"),
+    (
+        "bind p INSERT INTO t VALUES (4, 3) | DO 'BEGIN CREATE UNIQUE INDEX ON t (n); END' | execute p 0",
+        "23505",
+    ),
+    ("bind p UPDATE t SET n = NULL | ALTER TABLE t ALTER n SET NOT NULL | execute p 0", "23502"),
+    (
+        "bind p UPDATE t SET n = 9 WHERE id = 1 | CLUSTER t USING t_pkey | execute p 0 | SELECT sum(n) FROM t",
+        "14",
+    ),
+    (
+        "bind p DELETE FROM t | CREATE TABLE u (id int REFERENCES t); INSERT INTO u VALUES (1) | execute p 0",
+        "23503",
+    ),
+    (
+        "bind p DELETE FROM t | ALTER TABLE t RENAME TO u; CREATE TABLE t () | execute p 0 | SELECT count(*) FROM u",
+        "0",
+    ),
+    // A query sees the rows of its Bind, and a change those of its Execute.
+    ("bind _ SELECT count(*) FROM t | aside DELETE FROM t | execute _ 0", "3"),
+    ("bind p DELETE FROM t WHERE id > 2 RETURNING id | INSERT INTO t VALUES (4, 4) | execute p 0", "3 4"),
+];
+
+#[test]
+fn a_bound_change_obeys_the_ddl_before_its_execute() {
+    check("ddl-after-bind", false, AFTER_BIND);
+}
+
+const REFUSED: &[(&str, &str)] = &[
+    ("bind _ TABLE t | aside ALTER TABLE t ALTER n TYPE text", "55006"),
+    ("bind _ TABLE t | execute _ 0 | aside TRUNCATE t", "1 2 3 55006"),
+];
+
+#[test]
+fn strict_mode_refuses_ddl_under_an_idle_portal() {
+    check("idle-portal-strict", true, &[REFUSED, ENDINGS, AFTER_BIND].concat());
+}
+
+/// PostgreSQL refuses the DDL.
+#[test]
+fn a_bound_query_is_planned_again_after_ddl() {
+    let cases = [
+        ("bind _ SELECT n::int FROM t | aside ALTER TABLE t ALTER n TYPE text | execute _ 0", "1 2 3"),
+        ("bind _ SELECT n FROM t | aside ALTER TABLE t ALTER n TYPE text | execute _ 0", "0A000"),
+        ("bind _ TABLE t | aside DROP TABLE t | aside CREATE TABLE t (id int, n int) | execute _ 0", "55000"),
+        ("bind _ TABLE t | execute _ 0 | aside TRUNCATE t", "1 2 3"),
+    ];
+    check("idle-portal", false, &cases);
+}

@@ -1,0 +1,151 @@
+//! FOR over the rows of a query.
+//!
+//! Where no transaction can end, PostgreSQL fetches a loop's rows in batches before the body runs for them. A query that locks
+//! rows or calls functions with effects can tell, so it is fetched in the same batches here.
+
+use super::machine::Machine;
+use super::program::{Loop, Rows, Target};
+use super::query::{RowStream, cannot_open};
+use super::run::Flow;
+use redoubt_analyze::properties::Effect;
+use redoubt_error::{PgError, PgResult};
+use redoubt_exec::Relations;
+use redoubt_functions::Datum;
+use redoubt_plan::Plan;
+use redoubt_statement::scope::StatementScope;
+use redoubt_txn::CommandId;
+use redoubt_version::Leniency;
+use std::collections::VecDeque;
+
+const FIRST_BATCH_ROWS: usize = 10;
+const LATER_BATCH_ROWS: usize = 50;
+
+/// The rows that have been fetched before their turn.
+struct Batches {
+    rows: VecDeque<Vec<Datum>>,
+    next_size: usize,
+    has_effects: bool,
+    is_at_end: bool,
+    /// The error of the row after these. It is raised if the loop gets that far.
+    error: Option<PgError>,
+}
+
+impl Batches {
+    /// Returns nothing if the rows may as well be fetched one by one.
+    fn for_loop(machine: &Machine<'_>, rows: &RowStream<'_>) -> PgResult<Option<Batches>> {
+        let RowStream::Running(running) = rows else { return Ok(None) };
+        if !machine.atomic || running.statement.changes_rows() {
+            return Ok(None);
+        }
+        let plan = running.statement.plan();
+        let has_effects = has_effects(&running.scope, plan)?;
+        let is_needed =
+            has_effects || !plan.read_only || machine.caller.tx.refuses(Leniency::UnreachedLoopErrors);
+        Ok(is_needed.then(|| Batches {
+            rows: VecDeque::new(),
+            next_size: FIRST_BATCH_ROWS,
+            has_effects,
+            is_at_end: false,
+            error: None,
+        }))
+    }
+
+    fn next(&mut self, machine: &Machine<'_>, source: &mut RowStream<'_>) -> PgResult<Option<Vec<Datum>>> {
+        if self.rows.is_empty() && !self.is_at_end {
+            self.fetch(machine, source)?;
+        }
+        match self.rows.pop_front() {
+            Some(row) => Ok(Some(row)),
+            None => self.error.take().map_or(Ok(None), Err),
+        }
+    }
+
+    fn fetch(&mut self, machine: &Machine<'_>, source: &mut RowStream<'_>) -> PgResult<()> {
+        let size = std::mem::replace(&mut self.next_size, LATER_BATCH_ROWS);
+        while self.rows.len() < size && !self.is_at_end {
+            let before = self.unused_command(machine)?;
+            match source.next(machine) {
+                Ok(true) => self.rows.push_back(source.row().to_vec()),
+                Ok(false) => self.is_at_end = true,
+                Err(error) => {
+                    // What a failed call has written is undone only if its error is raised.
+                    if error.is_transient()
+                        || machine.caller.tx.refuses(Leniency::UnreachedLoopErrors)
+                        || self.unused_command(machine)? != before
+                    {
+                        return Err(error);
+                    }
+                    (self.is_at_end, self.error) = (true, Some(error));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A value that changes whenever the query's functions write something.
+    fn unused_command(&self, machine: &Machine<'_>) -> PgResult<Option<CommandId>> {
+        if !self.has_effects {
+            return Ok(None);
+        }
+        let txn = machine.caller.tx.txn();
+        txn.advance_command().map(|()| Some(txn.command()))
+    }
+}
+
+/// Whether computing a row of the plan may change something, or see what the loop's body has changed.
+fn has_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
+    for site in plan.call_sites.iter().filter(|site| site.proc_oid != 0) {
+        let function = scope.function_properties(site.proc_oid)?;
+        if function.is_none_or(|function| function.is_volatile() || function.effect == Effect::RunsQueries) {
+            return Ok(true);
+        }
+    }
+    Ok(plan.checks_domains)
+}
+
+impl Machine<'_> {
+    /// FOR over the rows of a query.
+    pub fn for_rows(&mut self, targets: &[Target], rows: &Rows, body: &Loop) -> PgResult<Flow> {
+        let mut rows = self.open_stream(rows, |tag, _| cannot_open(&format!("{tag} query")))?;
+        let mut forbids_commit = !rows.is_select();
+        if let RowStream::Running(running) = &mut rows {
+            forbids_commit |=
+                running.statement.changes_rows() && self.caller.tx.refuses(Leniency::CommitInChangingLoop);
+            running.begin_loop(self)?;
+        }
+        if body.commits {
+            // The end of a transaction would take the query along.
+            rows = rows.keep(self)?;
+        }
+        let (columns, mut batches) = (rows.columns(), Batches::for_loop(self, &rows)?);
+        let (mut found, mut flow) = (false, Flow::Next);
+        self.writing_loops += u32::from(forbids_commit);
+        loop {
+            if let Some(batches) = &mut batches {
+                let Some(row) = batches.next(self, &mut rows)? else { break };
+                self.assign_row(targets, Some(&row), &columns)?;
+            } else if rows.next(self)? {
+                self.assign_row(targets, Some(rows.row()), &columns)?;
+            } else {
+                break;
+            }
+            found = true;
+            if let Some(ended) = self.round(body)? {
+                flow = ended;
+                break;
+            }
+        }
+        self.writing_loops -= u32::from(forbids_commit);
+        match rows {
+            RowStream::Running(running) if batches.is_some_and(|batches| batches.error.is_some()) => {
+                running.abort(self);
+            }
+            rows => _ = rows.finish(self)?,
+        }
+        if !found {
+            self.assign_row(targets, None, &columns)?;
+        }
+        self.set_found(found);
+        Ok(flow)
+    }
+}

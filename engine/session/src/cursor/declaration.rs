@@ -1,0 +1,75 @@
+//! The options of DECLARE, and how a cursor over a plan goes back.
+
+use super::Scroll;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_plan::{NodeId, NodeKind, Plan};
+use redoubt_sql::tree::DeclareCursor;
+use redoubt_statement::running::changes_rows;
+
+/// Refuses what does not go together, and decides how the cursor goes back.
+pub(super) fn check_declaration(declare: &DeclareCursor, plan: &Plan) -> PgResult<Scroll> {
+    let has = |test: fn(&NodeKind) -> bool| plan.nodes.iter().any(|node| test(&node.kind));
+    if changes_rows(plan) {
+        let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    let locks = has(|kind| matches!(kind, NodeKind::LockRows(_)));
+    if locks {
+        let strength = locking_words(declare);
+        let refuse = |code, what: &str, rest: &str, kind: &str| {
+            let message = format!("DECLARE {what} ... {strength} is {rest}");
+            Err(PgError::new(code, message).detail(format!("{kind} cursors must be READ ONLY.")))
+        };
+        if declare.hold {
+            return refuse(code::FEATURE_NOT_SUPPORTED, "CURSOR WITH HOLD", "not supported", "Holdable");
+        }
+        if declare.scroll == Some(true) {
+            return refuse(code::FEATURE_NOT_SUPPORTED, "SCROLL CURSOR", "not supported", "Scrollable");
+        }
+        if declare.insensitive == Some(true) {
+            let code = code::INVALID_CURSOR_DEFINITION;
+            return refuse(code, "INSENSITIVE CURSOR", "not valid", "Insensitive");
+        }
+    }
+    Ok(how_to_scroll(declare.scroll, plan, locks))
+}
+
+pub(super) fn how_to_scroll(scroll: Option<bool>, plan: &Plan, locks: bool) -> Scroll {
+    match scroll {
+        Some(true) if matches!(plan.nodes[plan.root.index()].kind, NodeKind::Material(_)) => Scroll::Again,
+        Some(true) => Scroll::Kept,
+        Some(false) => Scroll::Never,
+        None if !locks && runs_backward(plan, plan.root) => Scroll::Again,
+        None => Scroll::Never,
+    }
+}
+
+fn locking_words(declare: &DeclareCursor) -> &'static str {
+    use redoubt_sql::tree::LockStrength as S;
+    match declare.query.locking.first().map(|locking| locking.strength) {
+        Some(S::KeyShare) => "FOR KEY SHARE",
+        Some(S::Share) => "FOR SHARE",
+        Some(S::NoKeyUpdate) => "FOR NO KEY UPDATE",
+        _ => "FOR UPDATE",
+    }
+}
+
+/// Whether PostgreSQL would run such a plan backward (its ExecSupportsBackwardScan).
+pub(super) fn runs_backward(plan: &Plan, id: NodeId) -> bool {
+    match &plan.nodes[id.index()].kind {
+        NodeKind::SeqScan(_)
+        | NodeKind::IndexScan(_)
+        | NodeKind::TidScan(_)
+        | NodeKind::FunctionScan(_)
+        | NodeKind::TuplestoreScan(_)
+        | NodeKind::ValuesScan(_)
+        | NodeKind::CteScan(_)
+        | NodeKind::Material(_)
+        | NodeKind::Sort { .. } => true,
+        NodeKind::Result { child, .. } => child.is_some_and(|child| runs_backward(plan, child)),
+        NodeKind::SubqueryScan { child, .. } => runs_backward(plan, *child),
+        NodeKind::Limit(node) => runs_backward(plan, node.child),
+        NodeKind::Append { children, .. } => children.iter().all(|child| runs_backward(plan, *child)),
+        _ => false,
+    }
+}

@@ -1,0 +1,270 @@
+//! The extended protocol's Execute message.
+
+use crate::cursor::cannot_be_run;
+use crate::held_rows::HeldRows;
+use crate::portals::{Portal, PortalState};
+use crate::session::Session;
+use redoubt_error::{PgError, PgResult};
+use redoubt_sql::tree::{StatementKind, TransactionStatement, UtilityStatement};
+use redoubt_statement::audit::AuditedPlan;
+use redoubt_statement::captured::Captured;
+use redoubt_statement::client::Client;
+use redoubt_statement::definitions::TableDefinitions;
+use redoubt_statement::in_use::Owner;
+use redoubt_statement::run::tag;
+use redoubt_statement::running::{ALL_ROWS, changes_rows};
+use redoubt_statement::scope::StatementScope;
+use redoubt_version::Leniency;
+
+impl Session {
+    /// Execute: up to `limit` rows of a portal, all if it is 0.
+    ///
+    /// # Errors
+    /// As [`Session::parse`].
+    pub fn execute(&mut self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<()> {
+        self.begin_message();
+        self.execute_portal(name, limit, false, client)
+    }
+
+    /// Execute of the unnamed portal, which has arrived together with its Bind and so begins no new statement.
+    ///
+    /// # Errors
+    /// As [`Session::parse`].
+    pub fn execute_just_bound(&mut self, limit: u64, client: &mut dyn Client) -> PgResult<()> {
+        self.observe_asynchronous_commits();
+        self.execute_portal("", limit, true, client)
+    }
+
+    fn execute_portal(
+        &mut self,
+        name: &str,
+        limit: u64,
+        is_reported: bool,
+        client: &mut dyn Client,
+    ) -> PgResult<()> {
+        let mut portal = self.portals.take(name);
+        let (text, for_log) = match &mut portal {
+            Some(portal) => (portal.prepared.text.clone(), portal.for_log.take()),
+            None => match self.of_cursor(name, |cursor| cursor.text.clone()) {
+                Ok(text) => (text, Some((format!("fetch from {name}"), None))),
+                Err(error) => return self.settle_extended(Err(error), "", client),
+            },
+        };
+        if !is_reported {
+            self.report_running(&text);
+        }
+        let (limit, had_failed) = (if limit == 0 { ALL_ROWS } else { limit }, self.is_failed());
+        let result = self.logged(&text, for_log.as_ref(), |session| {
+            session.start_statement_timer()?;
+            session.before_other_statement()?;
+            match portal.as_deref_mut() {
+                Some(Portal { held: Some(held), .. }) => held.send(session, limit, client),
+                Some(portal) if !may_run(portal) => {
+                    session.block.check_not_failed().and_then(|()| Err(cannot_be_run(name)))
+                }
+                Some(portal) => session.run_portal(portal, limit, client),
+                None => session.run_cursor(name, &text, limit, client),
+            }
+        });
+        self.stop_statement_timer();
+        if let Some(mut portal) = portal {
+            // A failed transaction block refuses a portal without running it.
+            if result.is_err() && !had_failed {
+                portal.fail();
+            }
+            if self.txn.get().is_some() && (result.is_err() || !self.has_ended_itself(&portal)) {
+                portal.level = portal.level.min(self.block.depth());
+                self.portals.insert(name, portal);
+            } else {
+                portal.close();
+            }
+        }
+        self.settle_extended(result, &text, client)
+    }
+
+    /// Whether a portal's own statement has ended the transaction or subtransaction that the portal belongs to.
+    #[inline]
+    fn has_ended_itself(&self, portal: &Portal) -> bool {
+        let Some(StatementKind::Utility(utility)) = portal.prepared.statement.as_ref().map(|own| &own.kind)
+        else {
+            return false;
+        };
+        match &**utility {
+            UtilityStatement::Transaction(TransactionStatement::RollbackTo(_)) => {
+                portal.level >= self.block.depth()
+            }
+            UtilityStatement::Transaction(
+                TransactionStatement::Commit { .. } | TransactionStatement::Rollback { .. },
+            ) => true,
+            _ => false,
+        }
+    }
+
+    fn run_portal(&mut self, portal: &mut Portal, limit: u64, client: &mut dyn Client) -> PgResult<()> {
+        let Some(statement) = &portal.prepared.statement else {
+            client.empty_query();
+            return Ok(());
+        };
+        let StatementKind::Utility(utility) = &statement.kind else {
+            return self.run_portal_plan(portal, limit, client);
+        };
+        let began = self.begin_counting();
+        let text = &*portal.prepared.text;
+        let is_limited = limit != ALL_ROWS && self.columns_of(&portal.prepared)?.is_some();
+        let mut captured = Captured::default();
+        self.portal_formats = Some(portal.formats.clone());
+        let receiver: &mut dyn Client = if is_limited { &mut captured } else { &mut *client };
+        self.block.take_needs_commit();
+        let frame = self.tx().begin_utility_audit(utility, self.audited_text(text), portal.bound());
+        let tag = self.run_client_utility(utility, text, portal.bound(), receiver);
+        self.tx().end_utility_audit(frame, &tag);
+        self.portal_formats = None;
+        let tag = tag?;
+        self.count_parsed(began, statement, text, &tag);
+        if self.block.take_needs_commit() {
+            self.finish_implicit()?;
+        } else if !matches!(**utility, UtilityStatement::Transaction(_))
+            && self.tx().refuses(Leniency::UtilitiesInPipeline)
+        {
+            self.block.begin_pipeline();
+        }
+        portal.state = PortalState::Finished;
+        if is_limited {
+            return portal.held.insert(Box::new(HeldRows::new(captured, tag))).send(self, limit, client);
+        }
+        self.complete(&tag, client);
+        Ok(())
+    }
+
+    fn run_portal_plan(&mut self, portal: &mut Portal, limit: u64, client: &mut dyn Client) -> PgResult<()> {
+        let began = self.begin_counting();
+        self.block.check_not_failed()?;
+        self.block.begin_pipeline();
+        self.tx().ensure_transaction()?;
+        let is_first = portal.state == PortalState::Bound;
+        let limit = if portal.prepared.returns_rows() { limit } else { ALL_ROWS };
+        let scope = match (portal.state, portal.snapshot.take()) {
+            (PortalState::Bound, Some(bound_under)) if portal.definitions.is_none() => {
+                StatementScope::renewed(self.tx(), bound_under)?
+            }
+            (PortalState::Bound, bound_under) => self.scope_after_other_statements(portal, bound_under)?,
+            (PortalState::Suspended, Some(snapshot)) => StatementScope::new(self.tx(), snapshot)?,
+            _ => {
+                let planned = portal.planned.as_ref().ok_or_else(not_planned)?;
+                self.complete(&tag(&planned.plan, 0), client);
+                return Ok(());
+            }
+        };
+        let plan = &portal.planned.as_ref().ok_or_else(not_planned)?.plan;
+        self.report_plan(plan);
+        self.count_plan(plan);
+        let mut audit = AuditedPlan::default();
+        if is_first {
+            // The transaction may have become read-only since Bind.
+            self.tx().check_read_only(plan)?;
+            let text = self.audited_text(&portal.prepared.text);
+            audit = self.tx().audit_plan(plan, Some(text), portal.bound())?;
+        }
+        let statement =
+            portal.statement.get_or_insert_with(|| scope.start(plan, &portal.params, Owner::Client));
+        if is_first {
+            statement.begin_auto_explain(self.tx());
+        }
+        if is_first && limit != ALL_ROWS {
+            statement.move_to_subtransaction(portal.level);
+            statement.complete_changes(&scope)?;
+        }
+        let rows = statement.send(&scope, &portal.columns, limit, client)?;
+        audit.finish(rows.max(statement.execution().processed()));
+        let Some(statement) = portal.statement.take_if(|_| rows < limit) else {
+            self.tx().txn().advance_command()?;
+            (portal.state, portal.snapshot) = (PortalState::Suspended, Some(scope.snapshot));
+            self.count_fetch(began, &portal.prepared.text, rows, false);
+            client.portal_suspended();
+            return Ok(());
+        };
+        let count = statement.finish(&scope)?;
+        self.tx().txn().advance_command()?;
+        portal.state = PortalState::Finished;
+        // After a suspension, the tag counts only the rows of the last Execute.
+        let tag = tag(plan, if is_first { count } else { rows });
+        self.count_statement(began, &portal.prepared.text, &tag);
+        self.complete(&tag, client);
+        Ok(())
+    }
+
+    /// The scope of a portal's first Execute, if other statements have come since its Bind. A query keeps its snapshot,
+    /// unless they have changed its tables.
+    #[cold]
+    fn scope_after_other_statements(
+        &self,
+        portal: &mut Portal,
+        bound_under: Option<redoubt_txn::Snapshot>,
+    ) -> PgResult<StatementScope<'_>> {
+        let tx = self.tx();
+        let (old, definitions) =
+            portal.planned.as_ref().zip(portal.definitions.take()).ok_or_else(not_planned)?;
+        let new = definitions.replace_if_outdated(tx, &old.plan, || {
+            self.plan_to_bind(&mut StatementScope::current(tx)?, &portal.prepared, &portal.params)
+        })?;
+        match (new, bound_under) {
+            (None, Some(snapshot)) if !changes_rows(&old.plan) => StatementScope::new(tx, snapshot),
+            (None, _) => {
+                // The role or its privileges may have changed too.
+                let scope = StatementScope::current(tx)?;
+                tx.check_privileges(&scope, old).map(|()| scope)
+            }
+            (new, _) => {
+                portal.close();
+                portal.planned = new;
+                if portal.planned.as_ref().is_some_and(|planned| !changes_rows(&planned.plan)) {
+                    // A rollback of the DDL would take the new plan's indexes from under the suspended query.
+                    portal.level = self.block.depth();
+                }
+                StatementScope::current(tx)
+            }
+        }
+    }
+
+    /// Prepares the portals for another statement, which may change the rows and the definitions of their tables.
+    #[inline]
+    pub(crate) fn before_other_statement(&self) -> PgResult<()> {
+        if self.portals.is_empty() || self.is_failed() {
+            return Ok(());
+        }
+        self.portals.visit(|portal| self.set_aside(portal))
+    }
+
+    fn set_aside(&self, portal: &mut Portal) -> PgResult<()> {
+        let (tx, Some(planned)) = (self.tx(), &portal.planned) else { return Ok(()) };
+        if portal.state == PortalState::Bound && portal.definitions.is_none() {
+            portal.definitions = Some(TableDefinitions::of(tx, &planned.plan)?);
+            // Bind may have waited for locks after it took its snapshot.
+            portal.snapshot = match changes_rows(&planned.plan) {
+                true => None,
+                false => Some(tx.before_snapshot().statement_snapshot()?),
+            };
+        }
+        let is_idle =
+            matches!(portal.state, PortalState::Bound | PortalState::Finished) && portal.statement.is_none();
+        if is_idle && !changes_rows(&planned.plan) && tx.refuses(Leniency::DdlUnderIdlePortal) {
+            let statement =
+                portal.statement.insert(tx.start_new(&planned.plan, &portal.params, Owner::Client));
+            statement.move_to_subtransaction(portal.level);
+        }
+        Ok(())
+    }
+}
+
+/// A statement that returns no rows runs only once. One that does returns none after its end.
+fn may_run(portal: &Portal) -> bool {
+    match portal.state {
+        PortalState::Bound | PortalState::Suspended => true,
+        PortalState::Finished => portal.prepared.returns_rows(),
+        PortalState::Failed => false,
+    }
+}
+
+fn not_planned() -> PgError {
+    PgError::internal("a portal has no plan for its statement")
+}
