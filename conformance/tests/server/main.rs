@@ -3,6 +3,7 @@
 mod aurora;
 mod authentication;
 mod caches;
+mod cancel;
 mod certificates;
 mod clocks;
 mod commands;

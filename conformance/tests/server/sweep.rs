@@ -4,7 +4,7 @@
 //! `conformance/sweep` has the arguments and makes the statements. `SWEEP_ONLY` is a regular expression over functions' names.
 
 mod reference;
-mod subject;
+pub mod subject;
 
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use reference::Reference;

@@ -41,7 +41,14 @@ impl Analyzer<'_> {
     /// The children of AND and OR come flat, and deep trees are refused by the statement layer, so
     /// that recursion stays within a session's stack.
     fn transform(&mut self, expr: &ast::Expr) -> PgResult<Expr> {
-        redoubt_functions::interrupts::check_if_large()?;
+        let transformed = self.transform_node(expr)?;
+        // Some constructs copy their operands, so a tree can double at each level on the way up.
+        redoubt_functions::interrupts::check_periodically()?;
+        Ok(transformed)
+    }
+
+    #[inline]
+    fn transform_node(&mut self, expr: &ast::Expr) -> PgResult<Expr> {
         match expr {
             ast::Expr::Column(column) => self.resolve_column(column),
             ast::Expr::Param { number, pos } => {

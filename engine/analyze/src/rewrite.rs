@@ -118,6 +118,7 @@ impl Analyzer<'_> {
         if query.command == CommandType::Select {
             return Ok(vec![(query, origin)]);
         }
+        redoubt_functions::interrupts::check_periodically()?;
         let (relation, command) = (self.target_of(&query)?, query.command);
         if command == CommandType::Merge {
             check_merge(&relation)?;

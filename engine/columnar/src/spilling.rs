@@ -11,6 +11,7 @@ mod sort;
 pub(crate) use buckets::{Batches, Buckets};
 pub(crate) use sort::sorted;
 
+use crate::error::to_datafusion;
 use crate::memory::limit_of;
 use arrow::datatypes::SchemaRef;
 use datafusion_common::tree_node::TreeNodeRecursion;
@@ -30,7 +31,7 @@ use datafusion_physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use datafusion_physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
 };
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::StreamExt;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
@@ -210,7 +211,11 @@ impl ExecutionPlan for SpillingExec {
             return internal_err!("{} does not spill", self.node.name());
         };
         let metrics = BaselineMetrics::new(&self.metrics, partition);
-        let batches = batches.inspect_ok(move |batch| metrics.record_output(batch.num_rows()));
+        let batches = batches.map(move |batch| {
+            // These nodes can return many batches without reading one.
+            redoubt_functions::interrupts::check().map_err(to_datafusion)?;
+            batch.inspect(|batch| metrics.record_output(batch.num_rows()))
+        });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }
 

@@ -262,7 +262,12 @@ impl<'a> Translator<'a> {
     /// A node's filter and projection over what the node itself delivers, down to what is wanted above it.
     fn finish(&mut self, node: &PlanNode, built: Built) -> Translated<Built> {
         let (work, wanted) = (self.work_of(node, Vec::new())?, self.live(node));
-        if work.is_empty() && built.columns.iter().copied().eq(wanted.iter().copied().map(Some)) {
+        // A nested loop can return many batches without reading one. The program above it checks for interrupts.
+        let needs_check = matches!(node.kind, NodeKind::NestedLoop(_));
+        if work.is_empty()
+            && !needs_check
+            && built.columns.iter().copied().eq(wanted.iter().copied().map(Some))
+        {
             return Ok(built);
         }
         let outputs = wanted.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();

@@ -256,6 +256,7 @@ impl<'a> Exec<'a> {
         let mut held = self.ctx.storage.work.reserve();
         let mut previous: Option<Box<[Datum]>> = None;
         while let Some(row) = rows.next(&mut |a, b| self.compare_waiting(call, a, b))? {
+            self.ctx.check_for_interrupts()?;
             if let Some(equalities) = &call.distinct {
                 if let Some(previous) = &previous
                     && self.same_arguments(equalities, previous, &row.values)?
@@ -267,7 +268,6 @@ impl<'a> Exec<'a> {
             row.load(self, &call.inputs);
             self.transition(call, state)?;
             held.set(state.state.grown_bytes())?;
-            self.ctx.check_for_interrupts()?;
         }
         Ok(())
     }

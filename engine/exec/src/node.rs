@@ -1,9 +1,12 @@
 //! Nodes at run time.
 
+mod interrupt_watch;
+
 use crate::exec::Exec;
 use crate::nodes;
 use crate::recheck::CandidateScan;
 use crate::table::TableRow;
+use interrupt_watch::InterruptWatch;
 use redoubt_error::PgResult;
 use redoubt_plan::modify::Recheck;
 use redoubt_plan::node::MergeAppend;
@@ -12,7 +15,8 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 /// The state of one node. Rows are not passed: a node that answers true has written its row's
 /// columns into their slots.
 pub(crate) trait Node: Send {
-    /// Delivers the next row, before filter and projection; false at the end.
+    /// Delivers the next row, before filter and projection; false at the end. Call it through [`PlanState::next`], which checks
+    /// for interrupts.
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool>;
 
     /// The row has passed the filter: a scan whose columns are split writes the rest of them.
@@ -50,6 +54,9 @@ pub(crate) struct PlanState {
     projected: bool,
     /// See [`Node::finish_row`].
     is_split: bool,
+    /// None of the three above: the node's rows go up as they are.
+    is_bare: bool,
+    watch: InterruptWatch,
     node: Box<dyn Node>,
 }
 
@@ -71,18 +78,16 @@ impl PlanState {
 
     fn around(plan: &Plan, id: NodeId, state: Box<dyn Node>) -> PlanState {
         let node = &plan.nodes[id.index()];
-        PlanState {
-            id,
-            filtered: node.filter.is_some(),
-            projected: !node.project.steps.is_empty() || !node.completes.is_empty(),
-            is_split: match &node.kind {
-                NodeKind::SeqScan(node) => node.scan.split.is_some(),
-                NodeKind::IndexScan(node) => node.scan.split.is_some(),
-                NodeKind::BitmapHeapScan(node) => node.scan.split.is_some(),
-                _ => false,
-            },
-            node: state,
-        }
+        let filtered = node.filter.is_some();
+        let projected = !node.project.steps.is_empty() || !node.completes.is_empty();
+        let is_split = match &node.kind {
+            NodeKind::SeqScan(node) => node.scan.split.is_some(),
+            NodeKind::IndexScan(node) => node.scan.split.is_some(),
+            NodeKind::BitmapHeapScan(node) => node.scan.split.is_some(),
+            _ => false,
+        };
+        let is_bare = !(filtered || projected || is_split);
+        PlanState { id, filtered, projected, is_split, is_bare, watch: InterruptWatch::NEW, node: state }
     }
 
     /// See [`Node::scanned_row`].
@@ -96,18 +101,28 @@ impl PlanState {
     }
 
     /// Delivers the next row that passes the filter, with its projection computed.
+    ///
+    /// All rows of all nodes come through here, so this is where the executor checks for interrupts. A node makes a
+    /// check of its own only in a loop that neither returns a row nor fetches one from a child.
     #[inline(always)]
     pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if x.meter.is_some() {
-            self.next_measured(x)
-        } else if self.filtered | self.projected | self.is_split {
-            self.next_row(x)
-        } else {
+        if self.watch.is_due() || x.meter.is_some() {
+            self.next_checked(x)
+        } else if self.is_bare {
             self.node.next(x)
+        } else {
+            self.next_row(x)
         }
     }
 
+    /// The slow path. EXPLAIN ANALYZE takes it for every row.
     #[cold]
+    fn next_checked(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        self.watch.check(x.ctx)?;
+        if x.meter.is_some() { self.next_measured(x) } else { self.next_row(x) }
+    }
+
+    #[inline(never)]
     fn next_measured(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let started = x.meter.as_ref().map(|meter| meter.start());
         let found = self.next_row(x)?;
@@ -126,7 +141,9 @@ impl PlanState {
             if self.filtered {
                 let filter = x.plan.nodes[self.id.index()].filter.as_ref().expect("filtered nodes have one");
                 if !x.run(&filter.program)? {
-                    x.ctx.check_for_interrupts()?;
+                    if self.watch.is_due() {
+                        self.watch.check(x.ctx)?;
+                    }
                     x.note(self.id, |stats| stats.filtered += 1);
                     continue;
                 }

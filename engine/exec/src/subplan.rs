@@ -243,6 +243,7 @@ impl<'a> Exec<'a> {
         let mut unknown = false;
         let whole = if all { hashed.rows.len() } else { 0 };
         for at in 0..whole + hashed.with_nulls.len() {
+            self.ctx.check_for_interrupts()?;
             let (store, row) = if at < whole { (&hashed.rows, at) } else { (&hashed.with_nulls, at - whole) };
             store.load(self, slots, row);
             match self.value(test)? {
@@ -266,7 +267,6 @@ impl<'a> Exec<'a> {
             held: self.ctx.storage.work.reserve(),
         };
         while state.root.next(self)? {
-            self.ctx.check_for_interrupts()?;
             if slots.iter().any(|slot| self.get(*slot).is_null()) {
                 hashed.with_nulls.push(self, &slots);
                 hashed.held.add(row_bytes(hashed.with_nulls.row(hashed.with_nulls.len() - 1)))?;

@@ -6,7 +6,7 @@
 pub mod memory;
 
 use redoubt_error::PgResult;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -24,7 +24,11 @@ pub trait Interruptible: Send + Sync {
     fn check(&self) -> PgResult<()>;
 }
 
+/// [`check_periodically`] makes a full check after so many calls.
+const STEPS_PER_CHECK: u32 = 64;
+
 thread_local! {
+    static STEPS: Cell<u32> = const { Cell::new(0) };
     static CURRENT: RefCell<Option<Arc<dyn Interruptible>>> = const { RefCell::new(None) };
 }
 
@@ -58,7 +62,23 @@ pub fn check() -> PgResult<()> {
     CURRENT.with_borrow(|source| source.as_ref().map_or(Ok(()), |source| source.check()))
 }
 
-/// For each round of a loop that allocates little at a time, such as over the nodes of a tree. It costs a comparison, and
+/// For each step of a long series of short ones, such as the nodes of a query tree. It costs a few instructions, and makes the
+/// full check after some dozen calls, or sooner if the thread has allocated much.
+///
+/// # Errors
+/// As [`check`].
+#[inline]
+pub fn check_periodically() -> PgResult<()> {
+    #[cold]
+    fn check_now() -> PgResult<()> {
+        check().and_then(|()| memory::check())
+    }
+    let steps = STEPS.get().wrapping_add(1);
+    STEPS.set(steps);
+    if steps.is_multiple_of(STEPS_PER_CHECK) || memory::is_sample_due() { check_now() } else { Ok(()) }
+}
+
+/// For each round of a loop that allocates little at a time, and only takes long if it allocates much. It costs a comparison, and
 /// does nothing in a statement that holds less than [`memory::STEP_BYTES`].
 ///
 /// # Errors

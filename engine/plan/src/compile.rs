@@ -90,7 +90,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
     /// Emits what computes the expression and returns where its value is. With a target, the
     /// value is there; without, a column, constant or parameter stays where it is.
     pub(crate) fn value(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {
-        redoubt_functions::interrupts::check_if_large()?;
+        redoubt_functions::interrupts::check_periodically()?;
         match expr {
             Expr::Const { value, ty } => {
                 let slot = self.builder.constant(crate::relabel::relabel(value.clone(), ty.type_oid));

@@ -252,7 +252,7 @@ fn explain_one(
     report: &Report<'_>,
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
-    let layout = &layout::Layout::new(plan, report.removed);
+    let layout = &layout::Layout::new(plan, report.removed)?;
     let names = &names::Names::new(layout);
     let explainer =
         properties::Explainer { plan, options, measured: report.measured, context, layout, names, at: 0 };

@@ -60,6 +60,7 @@ impl Builder<'_> {
     }
 
     fn flatten(&mut self, query: &mut Query, outer: &mut Vec<Level>) -> PgResult<()> {
+        redoubt_functions::interrupts::check_periodically()?;
         let base = self.ranges.len();
         for (index, entry) in query.rtable.iter().enumerate() {
             self.add_range(entry, index);
@@ -132,6 +133,7 @@ impl Builder<'_> {
 
     /// Renumbers one node; says whether the walker should go on to its children.
     fn flatten_node(&mut self, expr: &mut Expr, outer: &mut Vec<Level>) -> PgResult<bool> {
+        redoubt_functions::interrupts::check_periodically()?;
         match expr {
             Expr::Var(var) => {
                 let level = outer

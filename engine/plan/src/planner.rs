@@ -43,14 +43,14 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     if ctx.settings.rewrites.contains(Rewrite::RowListJoins) {
         prep::row_lists::make_subqueries(&mut query);
     }
-    if !prep::constant_relations::has_lone_values(&mut query) {
+    if !prep::constant_relations::has_lone_values(&mut query) && !prep::fold::rows::has_constant_row(&query) {
         return plan_statement(query, ctx);
     }
-    // With the values in their places, folding may fail at an expression that no row reaches. Released statements rely on that
+    // With the values or fields in their places, folding may fail at an expression that no row reaches. Released statements rely on that
     // not being computed.
     redoubt_error::unless_transient(plan_statement(query.clone(), ctx))?.or_else(|_| {
         let mut settings = ctx.settings.clone();
-        settings.rewrites = settings.rewrites.without(Rewrite::ValuesPullup);
+        settings.rewrites = settings.rewrites.without(Rewrite::ValuesPullup).without(Rewrite::RowFolding);
         plan_statement(query, &PlannerContext { settings: &settings, ..*ctx })
     })
 }

@@ -39,6 +39,9 @@ pub enum Interrupt {
 
 const OUT_OF_THREADS: &str = "canceling statement because the server cannot start another thread";
 
+/// See [`Interrupts::raised_so_far`].
+static RAISED: AtomicU32 = AtomicU32::new(0);
+
 impl Interrupt {
     /// Whether an error is an order to end the statement. Who handles errors of all kinds must pass it on.
     pub fn has_canceled(error: &PgError) -> bool {
@@ -58,8 +61,13 @@ pub struct Interrupts {
 impl Interrupts {
     /// Raises an interrupt and wakes the connection if it waits.
     pub fn raise(&self, interrupt: Interrupt) {
-        self.pending.fetch_or(interrupt as u32, Ordering::SeqCst);
+        self.set(interrupt);
         self.wake();
+    }
+
+    fn set(&self, interrupt: Interrupt) {
+        self.pending.fetch_or(interrupt as u32, Ordering::SeqCst);
+        RAISED.fetch_add(1, Ordering::Release);
     }
 
     /// Raises an interrupt only if the connection sleeps in [`Interrupts::wait`], and says whether it does.
@@ -67,7 +75,7 @@ impl Interrupts {
         let _guard = self.lock.lock();
         let is_waiting = self.changed.notify_all() > 0;
         if is_waiting {
-            self.pending.fetch_or(interrupt as u32, Ordering::SeqCst);
+            self.set(interrupt);
         }
         is_waiting
     }
@@ -84,6 +92,13 @@ impl Interrupts {
     #[inline]
     pub fn is_pending(&self) -> bool {
         self.pending.load(Ordering::Relaxed) != 0
+    }
+
+    /// How many interrupts have been raised in the whole process, wrapping round. While the number stays the same, no
+    /// connection has got a new one. Reading it takes no pointer, so a loop can afford that for every row.
+    #[inline]
+    pub fn raised_so_far() -> u32 {
+        RAISED.load(Ordering::Acquire)
     }
 
     /// Whether this one is pending.

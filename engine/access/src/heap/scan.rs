@@ -60,6 +60,8 @@ pub struct HeapScan {
     /// All rows have been handed out in this direction.
     done: Option<Direction>,
     cache: ViewCache,
+    /// Counts towards the next check for interrupts.
+    pages_read: u32,
 }
 
 impl Heap {
@@ -116,6 +118,7 @@ impl HeapScan {
             stand_ins: StandIns::default(),
             done: None,
             cache: ViewCache::default(),
+            pages_read: 0,
         }
     }
 
@@ -199,11 +202,10 @@ impl HeapScan {
     }
 
     fn first_of_next_page(&mut self, direction: Direction) -> PgResult<Option<Tid>> {
-        let mut pages = 0;
         while self.current_slot().is_none() {
-            // The caller looks for interrupts between rows, of which there may be none for long.
-            pages += 1;
-            if pages % PAGES_PER_INTERRUPT_CHECK == 0 {
+            // The caller may drop every row, or there may be none that the snapshot sees.
+            self.pages_read = self.pages_read.wrapping_add(1);
+            if self.pages_read.is_multiple_of(PAGES_PER_INTERRUPT_CHECK) {
                 redoubt_functions::interrupts::check()?;
             }
             if !self.next_page(direction)? {

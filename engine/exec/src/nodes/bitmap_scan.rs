@@ -377,7 +377,6 @@ impl Node for BitmapScanState {
             self.start(x, node)?;
         }
         loop {
-            x.ctx.check_for_interrupts()?;
             if self.rows.left() == 0 && self.whole.is_none() && !self.fetch(x)? {
                 return Ok(false);
             }
@@ -387,6 +386,7 @@ impl Node for BitmapScanState {
             };
             let (Some((tid, tuple)), Some(table)) = (row, &self.table) else {
                 self.whole = None;
+                x.ctx.check_for_interrupts()?;
                 continue;
             };
             table.deliver_columns(&node.scan, recheck.columns(&node.scan, &node.exact), tid, tuple, x)?;
@@ -394,6 +394,7 @@ impl Node for BitmapScanState {
             if recheck.passes(x, self.id, &node.recheck, (&node.scan, &node.exact))? {
                 return Ok(true);
             }
+            x.ctx.check_for_interrupts()?;
         }
     }
 

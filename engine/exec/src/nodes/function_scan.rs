@@ -38,7 +38,6 @@ impl FunctionScanState {
 impl Node for FunctionScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::FunctionScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        x.ctx.check_for_interrupts()?;
         let mut any = false;
         for (call, function) in self.calls.iter_mut().zip(&node.functions) {
             any |= call.fetch(x, function, self.row)?;

@@ -66,7 +66,6 @@ impl HashJoinState {
         let (mut row, mut last_keys) = (Vec::with_capacity(node.keys.len() + slots.len()), Vec::new());
         let mut rows = 0_u64;
         while self.inner.next(x)? {
-            x.ctx.check_for_interrupts()?;
             row.clear();
             for key in &node.keys {
                 row.push(x.value(&key.inner)?.clone());
@@ -238,6 +237,7 @@ impl HashJoinState {
             self.candidate = table.older(row);
             for (key, (left, right)) in node.keys.iter().zip(self.keys.iter().zip(table.keys.row(row))) {
                 if !equal_values(x, &key.equality, left, right)? {
+                    x.ctx.check_for_interrupts()?;
                     continue 'candidates;
                 }
             }

@@ -267,9 +267,9 @@ impl Node for IndexScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::IndexScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         loop {
-            if self.rows.left() > 0 {
-                x.ctx.check_for_interrupts()?;
-            } else if let Some(found) = self.next_entries(x, node)? {
+            if self.rows.left() == 0
+                && let Some(found) = self.next_entries(x, node)?
+            {
                 return Ok(found);
             }
             let table = self.table.as_ref().expect("opened at the start");
@@ -287,6 +287,7 @@ impl Node for IndexScanState {
             if self.passes(x, node)? {
                 return Ok(true);
             }
+            x.ctx.check_for_interrupts()?;
         }
     }
 

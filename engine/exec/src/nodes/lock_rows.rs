@@ -103,7 +103,6 @@ impl Node for LockRowsState {
         // As one that writes, the command counts.
         x.ctx.storage.txn.command_for_write();
         loop {
-            x.ctx.check_for_interrupts()?;
             if let Some(values) = self.original.take() {
                 x.write_live(self.child.id(), values);
             }

@@ -133,6 +133,7 @@ impl MergeJoinState {
             if let Some(condition) = &node.condition
                 && !x.run(&condition.program)?
             {
+                x.ctx.check_for_interrupts()?;
                 continue;
             }
             self.group_matched[at] = true;
@@ -180,7 +181,6 @@ impl MergeJoinState {
     fn bring_up(&mut self, x: &mut Exec<'_>) -> PgResult<Option<bool>> {
         let node = merge_join(x, self.id);
         loop {
-            x.ctx.check_for_interrupts()?;
             self.fill_ahead(x)?;
             let Some(ahead) = &self.ahead else { return Ok(None) };
             let inner_null = ahead.keys.iter().any(Datum::is_null);

@@ -150,7 +150,8 @@ impl ModifyTableState {
     fn next_source_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = modify_table(x, self.id);
         loop {
-            x.ctx.check_for_interrupts()?;
+            // The memory limit is checked for every row, since triggers may keep a copy of each.
+            redoubt_functions::memory::check()?;
             if let Some(values) = self.original.take() {
                 x.write_live(node.child, values);
             }

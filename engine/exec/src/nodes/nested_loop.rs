@@ -82,7 +82,6 @@ impl Node for NestedLoopState {
             if let Some(condition) = &node.condition
                 && !x.run(&condition.program)?
             {
-                x.ctx.check_for_interrupts()?;
                 x.note(self.id, |stats| stats.join_filtered += 1);
                 continue;
             }

@@ -26,7 +26,6 @@ impl Node for ProjectSetState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::ProjectSet(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         loop {
-            x.ctx.check_for_interrupts()?;
             if !self.active {
                 if !self.child.next(x)? {
                     return Ok(false);

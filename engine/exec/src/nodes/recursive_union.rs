@@ -81,7 +81,6 @@ impl Node for RecursiveUnionState {
             self.next_table = TupleStore::new(&x.ctx.storage.work, node.columns.len());
         }
         loop {
-            x.ctx.check_for_interrupts()?;
             let source = if self.recursing { &mut self.step } else { &mut self.start };
             if source.next(x)? {
                 node.columns.iter().try_for_each(|slot| x.get(*slot).check_nesting())?;

@@ -69,7 +69,6 @@ impl SetOperationState {
         let mut group = Group { keys, counts: [0, 0] };
         group.counts[side] = 1;
         while self.child.next(x)? {
-            x.ctx.check_for_interrupts()?;
             for (key, value) in node.keys.iter().zip(&group.keys) {
                 if !same_key(x, &key.equality, x.get(key.slot), value)? {
                     self.pending = Some(self.row(x, node));
@@ -105,7 +104,6 @@ impl SetOperationState {
         let mut groups: Vec<Group> = Vec::new();
         let mut held = x.ctx.storage.work.reserve();
         while self.child.next(x)? {
-            x.ctx.check_for_interrupts()?;
             let side = usize::from(matches!(x.get(node.flag), Datum::Int4(1)));
             let hash = hash_collated(x, node.keys.iter().map(|key| (key.equality.order(), x.get(key.slot))))?;
             let mut failure = None;

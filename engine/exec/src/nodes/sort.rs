@@ -49,7 +49,6 @@ impl SortState {
         let (mut taken, mut last_group) = (0, None);
         // The input goes on from the row that it left in the slots.
         while self.pending.take().map(|row| row.load(x, slots)).is_some() || self.child.next(x)? {
-            x.ctx.check_for_interrupts()?;
             let prefix = sort_prefix(x, keys);
             if let (Some(top), []) = (&top, presorted)
                 && prefix.compare(&top.last().prefix).is_some_and(Ordering::is_ge)

@@ -21,7 +21,6 @@ impl TuplestoreScanState {
 impl Node for TuplestoreScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::TuplestoreScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        x.ctx.check_for_interrupts()?;
         let Datum::Array(rows) = x.value(&node.rows)? else { return Ok(false) };
         let Some(mut row) = rows.elems.get(self.next).cloned() else { return Ok(false) };
         self.next += 1;

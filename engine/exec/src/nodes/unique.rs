@@ -39,7 +39,6 @@ impl Node for UniqueState {
                     return Ok(true);
                 }
             }
-            x.ctx.check_for_interrupts()?;
         }
         Ok(false)
     }

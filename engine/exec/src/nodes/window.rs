@@ -129,7 +129,6 @@ impl WindowState {
         self.slots.iter().zip(&last).for_each(|(slot, value)| x.set(*slot, value.clone()));
         let Partition { rows, group_of, group_starts, held, .. } = partition;
         for _ in 0..rows.len().max(FIRST_ROWS) {
-            x.ctx.check_for_interrupts()?;
             if !self.child.next(x)? {
                 self.input_done = true;
                 return Ok(true);

@@ -8,6 +8,7 @@ use super::heap;
 use super::work::{Reservation, Work};
 use crate::quicksort;
 use redoubt_error::PgResult;
+use redoubt_functions::interrupts;
 use std::cmp::Ordering;
 
 /// The fewest and the most runs merged at a time.
@@ -185,6 +186,7 @@ impl<T: Sortable> ExternalSort<T> {
         };
         let mut run = Stream::default();
         for item in self.items.drain(..) {
+            interrupts::check_periodically()?;
             self.scratch.clear();
             item.write(&mut self.format, &mut self.scratch)?;
             run.put(file, &self.scratch)?;
@@ -208,6 +210,7 @@ impl<T: Sortable> ExternalSort<T> {
             let mut out = Stream::default();
             let mut merge = Merge::start(&self.format, file, &rest, true, compare)?;
             while let Some(head) = merge.heads.first() {
+                interrupts::check_periodically()?;
                 self.scratch.clear();
                 head.item.write(&mut self.format, &mut self.scratch)?;
                 out.put(file, &self.scratch)?;

@@ -10,12 +10,14 @@ use super::names::Names;
 use crate::node::{NodeKind, Plan};
 use crate::range::RangeKind;
 use crate::subplan::{SubPlanId, SubPlanKind};
-use redoubt_analyze::query::{AttributeKind, CallForm, Expr, Var};
+use redoubt_analyze::query::{AttributeKind, CallForm, ColumnType, Expr, Var};
 use redoubt_analyze::visit;
 use redoubt_analyze::{DeparseContext, TableShape, converted_row, deparse_expr};
-use redoubt_error::PgResult;
-use redoubt_functions::{Attribute, TupleDesc, quote_identifier, types};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Attribute, Oid, TupleDesc, interrupts, memory, quote_identifier, types};
 use redoubt_version::Behavior;
+use std::collections::hash_map::{Entry, HashMap};
+use std::rc::Rc;
 
 /// Whether columns are printed with their relation's name.
 #[derive(Clone, Copy)]
@@ -44,6 +46,58 @@ pub(super) struct Printer<'a> {
 const MARK: &str = "zqxcolumn";
 /// The range of the subquery's column in a comparison with it.
 const TESTED: usize = usize::MAX;
+
+/// The columns of the made-up table.
+#[derive(Default)]
+struct MadeUpColumns {
+    attributes: Vec<Attribute>,
+    texts: Vec<Rc<String>>,
+    /// The number of each column, by its text, type, type modifier and collation.
+    numbers: HashMap<(Rc<String>, Oid, i32, Oid), i16>,
+}
+
+impl MadeUpColumns {
+    /// A reference to the column that is printed as this text.
+    fn add(&mut self, text: String, ty: ColumnType) -> PgResult<Expr> {
+        let text = Rc::new(text);
+        let number = match self.numbers.entry((text.clone(), ty.type_oid, ty.typmod, ty.collation)) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(new) => {
+                let number = i16::try_from(self.texts.len() + 1).map_err(|_| {
+                    PgError::new(
+                        code::STATEMENT_TOO_COMPLEX,
+                        "expression has too many columns to be explained",
+                    )
+                })?;
+                let name = format!("{MARK}{}z", self.texts.len());
+                let mut attribute = Attribute::new(name, ty.type_oid).with_typmod(ty.typmod);
+                attribute.collation = ty.collation;
+                self.attributes.push(attribute);
+                self.texts.push(text);
+                *new.insert(number)
+            }
+        };
+        Ok(crate::builder::column_var(0, number, ty))
+    }
+
+    /// Replaces the columns' names by their texts.
+    fn fill_in(&self, printed: &str) -> PgResult<String> {
+        let mut pieces = printed.split(MARK);
+        let mut filled = pieces.next().unwrap_or_default().to_owned();
+        for piece in pieces {
+            let (text, rest) = piece
+                .split_once('z')
+                .and_then(|(number, rest)| {
+                    Some((self.texts.get(number.parse::<usize>().ok()?)?.as_str(), rest))
+                })
+                .unwrap_or((MARK, piece));
+            memory::claim(text.len())?;
+            filled.extend([text, rest]);
+            interrupts::check_periodically()?;
+        }
+        Ok(filled)
+    }
+}
 
 impl Printer<'_> {
     /// An entry of the line's row.
@@ -174,9 +228,12 @@ impl Printer<'_> {
     /// `tested` is the column of a subquery that the expression compares with.
     fn with_tested(&self, expr: &Expr, prefix: Prefix, tested: &str) -> PgResult<String> {
         let (mut expr, mut windows) = (expr.clone(), Vec::new());
-        let mut columns: Vec<(Attribute, String)> = Vec::new();
+        let mut columns = MadeUpColumns::default();
         let mut failure = None;
         visit::rewrite(&mut expr, 0, &mut |node, _| {
+            if failure.is_some() {
+                return false;
+            }
             self.simplify(node);
             windows.extend(self.window_name(node));
             let replaced = match node {
@@ -199,15 +256,13 @@ impl Printer<'_> {
                 },
                 _ => Ok(None),
             };
-            match replaced {
+            match replaced.and_then(|text| interrupts::check_periodically().map(|()| text)) {
                 Ok(None) => true,
                 Ok(Some(text)) => {
-                    let ty = node.ty();
-                    let name = format!("{MARK}{}z", columns.len());
-                    let mut attribute = Attribute::new(name, ty.type_oid).with_typmod(ty.typmod);
-                    attribute.collation = ty.collation;
-                    columns.push((attribute, text));
-                    *node = crate::builder::column_var(0, columns.len() as i16, ty);
+                    match columns.add(text, node.ty()) {
+                        Ok(column) => *node = column,
+                        Err(error) => failure = Some(error),
+                    }
                     false
                 }
                 Err(error) => {
@@ -219,12 +274,8 @@ impl Printer<'_> {
         if let Some(error) = failure {
             return Err(error);
         }
-        let shape = TableShape {
-            name: "".into(),
-            relid: 0,
-            desc: TupleDesc::new(columns.iter().map(|(attribute, _)| attribute.clone()).collect::<Vec<_>>()),
-            row_type: 0,
-        };
+        let desc = TupleDesc::new(std::mem::take(&mut columns.attributes));
+        let shape = TableShape { name: "".into(), relid: 0, desc, row_type: 0 };
         let context = DeparseContext {
             catalog: self.context.catalog,
             env: self.context.env,
@@ -235,10 +286,7 @@ impl Printer<'_> {
         for name in windows {
             text = text.replacen(") OVER (?)", &format!(") OVER {}", quote_identifier(name)), 1);
         }
-        for (index, (_, replacement)) in columns.iter().enumerate() {
-            text = text.replace(&format!("{MARK}{index}z"), replacement);
-        }
-        Ok(text)
+        columns.fill_in(&text)
     }
 
     /// A list of conjuncts as one condition.
@@ -392,15 +440,16 @@ fn without_idle_collate(expr: &Expr) -> &Expr {
 
 /// Joins the lines that CASE is laid out in.
 fn on_one_line(text: &str) -> String {
-    let mut joined = String::new();
+    let (mut joined, mut is_in_literal) = (String::new(), false);
     for line in text.split('\n') {
-        if joined.matches('\'').count() % 2 == 1 {
+        if is_in_literal {
             joined.extend(["\n", line]);
         } else {
             let line = line.trim_start();
             let is_tight = joined.is_empty() || joined.ends_with('(') || line.starts_with(')');
             joined.extend([if is_tight { "" } else { " " }, line]);
         }
+        is_in_literal ^= line.matches('\'').count() % 2 == 1;
     }
     joined
 }

@@ -14,6 +14,8 @@ use crate::node::{NodeId, Plan};
 use crate::range::RangeKind;
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::{Expr, Identity, Var};
+use redoubt_error::PgResult;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 
 /// The lines of the statement, then those of each subplan and WITH query. A line comes before its inputs.
@@ -30,6 +32,8 @@ pub(super) struct Layout<'a> {
     sources: HashMap<usize, BTreeMap<usize, Source>>,
     /// The column of a computed range that a slot holds.
     computed: HashMap<crate::Slot, (usize, i16)>,
+    /// What `essence` has found for the columns of computed ranges, by range and place.
+    essences: RefCell<HashMap<(usize, usize), Option<Expr>>>,
 }
 
 /// A node, or a part of its projection.
@@ -85,7 +89,7 @@ pub(super) enum Source {
 }
 
 impl<'a> Layout<'a> {
-    pub(super) fn new(plan: &'a Plan, removed: &'a [bool]) -> Self {
+    pub(super) fn new(plan: &'a Plan, removed: &'a [bool]) -> PgResult<Self> {
         let mut computed = HashMap::new();
         for (&column, &slot) in &plan.column_slots {
             if matches!(plan.ranges[column.0].kind, RangeKind::Computed(_)) {
@@ -101,10 +105,11 @@ impl<'a> Layout<'a> {
             numbered: Vec::new(),
             sources: HashMap::new(),
             computed,
+            essences: RefCell::default(),
         };
-        layout.add_root(plan.root, false);
-        layout.add_attached();
-        layout
+        layout.add_root(plan.root, false)?;
+        layout.add_attached()?;
+        Ok(layout)
     }
 
     /// Where the columns of a range arise for a line: among its inputs, or else among those of the lines around it.

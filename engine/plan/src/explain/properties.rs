@@ -90,6 +90,7 @@ pub(super) struct Explainer<'a> {
 
 impl Explainer<'_> {
     pub(super) fn view(&self, relationship: Option<&'static str>) -> PgResult<View> {
+        redoubt_functions::interrupts::check()?;
         let line = &self.layout.lines[self.at];
         let node = &self.plan.nodes[line.node.index()];
         let (node_type, title, words) = match line.role {

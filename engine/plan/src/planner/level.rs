@@ -189,6 +189,8 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub nullable: RelSet,
     /// Columns, by range and number, that are read in too many places to become placeholders.
     pub much_copied: Vec<(usize, i16)>,
+    /// Subqueries that are not pulled up, because the copies of their columns would be too large.
+    pub too_large_to_copy: RelSet,
     /// As [`Level::witnesses`].
     pub witnesses: RelSet,
     pub special: Vec<SpecialJoin>,

@@ -3,6 +3,7 @@
 pub(crate) mod anti_joins;
 pub(crate) mod common_conjuncts;
 pub(crate) mod constant_relations;
+pub(crate) mod copies;
 pub(crate) mod expand;
 pub(crate) mod fold;
 pub(crate) mod grouped_subquery;

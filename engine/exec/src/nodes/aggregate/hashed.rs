@@ -64,7 +64,6 @@ impl HashedState {
             for set in 0..sets {
                 self.groups.take_in(x, node, set, 0)?;
             }
-            x.ctx.check_for_interrupts()?;
         }
         self.groups.finish(x)
     }

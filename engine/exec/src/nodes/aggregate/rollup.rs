@@ -110,9 +110,9 @@ impl Run {
         node: &'a Aggregation,
         child: &mut PlanState,
     ) -> PgResult<bool> {
-        x.ctx.check_for_interrupts()?;
         let sets = sets_of(node);
         if let Some(Rows { slots, sort }) = &mut self.source {
+            x.ctx.check_for_interrupts()?;
             let keys = &sets.sorted[self.round].sort;
             let Some(row) = sort.next(&mut |a, b| compare_rows(x, keys, a, b))? else { return Ok(false) };
             row.load(x, slots);

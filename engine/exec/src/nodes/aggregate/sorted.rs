@@ -55,7 +55,6 @@ impl Node for SortedState {
             for (call, state) in node.calls.iter().zip(states.iter_mut()) {
                 x.accumulate(call, state, &mut held)?;
             }
-            x.ctx.check_for_interrupts()?;
             if !self.child.next(x)? {
                 (found, self.done) = (false, true);
             } else if !same_group(x, node, &values)? {

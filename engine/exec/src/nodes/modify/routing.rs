@@ -20,7 +20,8 @@ impl ModifyTableState {
         routing: &'a Routing,
     ) -> PgResult<bool> {
         loop {
-            x.ctx.check_for_interrupts()?;
+            // The memory limit is checked for every row, since triggers may keep a copy of each.
+            redoubt_functions::memory::check()?;
             if !self.child.next(x)? {
                 self.done = true;
                 return Ok(false);

@@ -12,7 +12,6 @@ use redoubt_plan::modify::ModifyTable;
 impl ModifyTableState {
     pub(super) fn next_in_view<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         while self.child.next(x)? {
-            x.ctx.check_for_interrupts()?;
             if instead_of_row(x, node, node.operation)? && finish_row(x, node)? {
                 return Ok(true);
             }

@@ -80,6 +80,7 @@ impl<'a> Window<'a, '_> {
         let current = partition.rows.row(row)?[column].clone();
         let mut at = if start { partition.frame.0 } else { partition.frame.1 };
         while at < partition.len() {
+            x.ctx.check_for_interrupts()?;
             let value = &partition.rows.row(at)?[column];
             let (value_null, current_null) = (value.is_null(), current.is_null());
             let moves_on = if value_null || current_null {

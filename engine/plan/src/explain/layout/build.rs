@@ -8,9 +8,12 @@ use super::inputs::keys_of;
 use super::{Layout, Line, Role, Source, is_append};
 use crate::explain::range_of;
 use crate::node::{NodeId, NodeKind, children};
+use crate::planner::prep::copies::{self, ColumnUses};
 use crate::projection::{Projection, ProjectionKind};
 use crate::range::RangeKind;
 use redoubt_analyze::query::Expr;
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
 
 /// What is asked of a line.
 #[derive(Clone)]
@@ -48,7 +51,7 @@ struct Stage<'a> {
 
 impl<'a> Layout<'a> {
     /// Adds the lines of a statement, a subplan or a WITH query.
-    pub(super) fn add_root(&mut self, node: NodeId, is_assignment: bool) -> usize {
+    pub(super) fn add_root(&mut self, node: NodeId, is_assignment: bool) -> PgResult<usize> {
         let mut row = self.last_projection(node).map(Projection::targets).unwrap_or_default();
         if is_assignment && let [Expr::Row { fields, .. }] = &row[..] {
             row = fields.clone();
@@ -71,11 +74,11 @@ impl<'a> Layout<'a> {
         Stage { node, projections: &self.plan.nodes[node.index()].output }
     }
 
-    fn add_level(&mut self, stage: Stage<'a>, mut row: Vec<Expr>) -> usize {
+    fn add_level(&mut self, stage: Stage<'a>, mut row: Vec<Expr>) -> PgResult<usize> {
         self.extend_row(&mut row, self.kept_by(stage));
-        let top = self.add_stage(stage, Request::new(row, Fit::Exact));
+        let top = self.add_stage(stage, Request::new(row, Fit::Exact))?;
         self.lines[top].starts_level = true;
-        top
+        Ok(top)
     }
 
     /// The node's bookkeeping, unless that stays within a subquery.
@@ -87,7 +90,8 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn add_stage(&mut self, stage: Stage<'a>, request: Request) -> usize {
+    fn add_stage(&mut self, stage: Stage<'a>, request: Request) -> PgResult<usize> {
+        redoubt_functions::interrupts::check()?;
         let Some((last, projections)) = stage.projections.split_last() else {
             return self.add_projecting(stage.node, request);
         };
@@ -95,13 +99,16 @@ impl<'a> Layout<'a> {
         match last.kind {
             ProjectionKind::Row => self.add_stage(below, request),
             ProjectionKind::Computed(range) => self.add_inlined(below, request, range, targets),
-            ProjectionKind::Subquery { range, is_plain: true } if request.fit != Fit::Scanned(range) => {
+            ProjectionKind::Subquery { range, is_plain: true }
+                if request.fit != Fit::Scanned(range)
+                    && !would_grow_too_large(&request.row, range, &targets) =>
+            {
                 self.add_inlined(below, request, range, targets)
             }
             ProjectionKind::Subquery { range, .. } if self.takes_as_is(&request, range, &targets, below) => {
-                let top = self.add_level(below, targets.clone());
+                let top = self.add_level(below, targets.clone())?;
                 self.define(range, self.origin(top), Source::Values(targets));
-                top
+                Ok(top)
             }
             ProjectionKind::Subquery { range, .. } => {
                 self.add_subquery_scan(below, request.row, range, targets)
@@ -109,13 +116,13 @@ impl<'a> Layout<'a> {
             ProjectionKind::Branch { range, result } => {
                 let has_flag = request.row.iter().any(|expr| matches!(expr, Expr::Const { .. }));
                 if !has_flag && last.hidden.is_empty() {
-                    let top = self.add_inlined(below, request, result, targets);
+                    let top = self.add_inlined(below, request, result, targets)?;
                     self.lines[top].starts_level = true;
-                    return top;
+                    return Ok(top);
                 }
-                let top = self.add_subquery_scan(below, request.row, range, targets);
+                let top = self.add_subquery_scan(below, request.row, range, targets)?;
                 self.define(result, top, Source::Values(all_columns(self.plan, range)));
-                top
+                Ok(top)
             }
         }
     }
@@ -137,11 +144,11 @@ impl<'a> Layout<'a> {
         mut request: Request,
         range: usize,
         values: Vec<Expr>,
-    ) -> usize {
+    ) -> PgResult<usize> {
         request.row.iter_mut().for_each(|expr| substitute(expr, range, &values));
-        let top = self.add_stage(stage, Request { leading: None, ..request });
+        let top = self.add_stage(stage, Request { leading: None, ..request })?;
         self.define(range, self.origin(top), Source::Values(values));
-        top
+        Ok(top)
     }
 
     fn add_subquery_scan(
@@ -150,15 +157,15 @@ impl<'a> Layout<'a> {
         row: Vec<Expr>,
         range: usize,
         targets: Vec<Expr>,
-    ) -> usize {
+    ) -> PgResult<usize> {
         let at = self.open_line(stage.node, Role::SubqueryScan(range), row);
         self.define(range, at, Source::Scan(range));
-        let input = self.add_level(stage, targets);
-        self.close_line(at, vec![input])
+        let input = self.add_level(stage, targets)?;
+        Ok(self.close_line(at, vec![input]))
     }
 
     /// Adds a node, below a Result if it computes values that PostgreSQL's node of its kind could not.
-    fn add_projecting(&mut self, node: NodeId, request: Request) -> usize {
+    fn add_projecting(&mut self, node: NodeId, request: Request) -> PgResult<usize> {
         let plan = self.plan;
         let (kind, own) = (&plan.nodes[node.index()].kind, self.computed_range(node));
         let is_own = |expr: &Expr| matches!(expr, Expr::Var(var) if Some(var.rt) == own);
@@ -181,8 +188,8 @@ impl<'a> Layout<'a> {
         let mut columns = self.supplied_with(node, &[], self.columns_of(&request.row));
         columns.sort_by_key(|column| !is_own(column));
         let at = self.open_line(node, Role::Result, request.row);
-        let input = self.add_node(node, Request::new(columns, Fit::Exact));
-        self.close_line(at, vec![input])
+        let input = self.add_node(node, Request::new(columns, Fit::Exact))?;
+        Ok(self.close_line(at, vec![input]))
     }
 
     /// What is computed on the rows of partitions is shown with each.
@@ -208,7 +215,7 @@ impl<'a> Layout<'a> {
         items
     }
 
-    fn add_node(&mut self, node: NodeId, mut request: Request) -> usize {
+    fn add_node(&mut self, node: NodeId, mut request: Request) -> PgResult<usize> {
         let plan = self.plan;
         let kind = &plan.nodes[node.index()].kind;
         let passes_on = self.passes_on(kind, &request.row);
@@ -225,8 +232,10 @@ impl<'a> Layout<'a> {
             .into_iter()
             .zip(requests)
             .filter(|(child, _)| removed.get(child.index()) != Some(&true));
-        let inputs = inputs.map(|(child, request)| self.add_stage(self.whole(child), request)).collect();
-        self.close_line(at, inputs)
+        let inputs = inputs
+            .map(|(child, request)| self.add_stage(self.whole(child), request))
+            .collect::<PgResult<_>>()?;
+        Ok(self.close_line(at, inputs))
     }
 
     /// Notes the columns that arise at a node.
@@ -297,6 +306,13 @@ impl<'a> Layout<'a> {
         self.lines[at].inputs = inputs;
         at
     }
+}
+
+/// Whether a subquery needs a line of its own, because the copies of its values in the row would be too large.
+fn would_grow_too_large(row: &[Expr], range: usize, values: &[Expr]) -> bool {
+    let mut uses = ColumnUses::new(range);
+    row.iter().for_each(|expr| visit::visit(expr, 0, &mut |node, _| uses.count(node)));
+    uses.exceed(values, copies::MAX_ADDED_NODES)
 }
 
 /// Whether any row will do that has the ordinary columns of a range.

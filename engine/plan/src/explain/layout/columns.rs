@@ -5,12 +5,16 @@ use crate::builder::column_var;
 use crate::explain::range_of;
 use crate::node::{NodeId, NodeKind, Plan, children};
 use crate::planner::inspect::replace_vars;
+use crate::planner::prep::copies;
 use crate::projection::Projection;
 use crate::range::RangeKind;
 use redoubt_analyze::query::{AttributeKind, ColumnType, Expr, Var};
 use redoubt_analyze::visit;
 use redoubt_functions::types;
 use std::collections::HashSet;
+
+/// The nodes that the levels below may add to a computed column before it is compared as a column, and not by its expression.
+const MAX_ADDED_NODES: usize = 1000;
 
 impl Layout<'_> {
     /// The columns that some expressions read, each once, in the order of their first use.
@@ -131,16 +135,27 @@ impl Layout<'_> {
     fn essence(&self, expr: &Expr) -> Expr {
         let mut expr = expr.clone();
         replace_vars(&mut expr, &mut |var| match (&self.plan.ranges.get(var.rt)?.kind, var.kind()) {
-            (RangeKind::Computed(values), AttributeKind::Column(at)) => values
-                .get(at)
-                .filter(|value| !matches!(value, Expr::Const { .. }))
-                .map(|value| self.essence(value)),
+            (RangeKind::Computed(values), AttributeKind::Column(at)) => {
+                self.essence_of_column((var.rt, at), values.get(at)?)
+            }
             _ => Some(Expr::Var(self.of_item(var))),
         });
         while let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = expr {
             expr = *arg;
         }
         expr
+    }
+
+    /// The same for a computed column. It stays a column if it is a constant, or if the levels below have multiplied its size.
+    fn essence_of_column(&self, column: (usize, usize), value: &Expr) -> Option<Expr> {
+        if let Some(known) = self.essences.borrow().get(&column) {
+            return known.clone();
+        }
+        let essence = (!matches!(value, Expr::Const { .. }))
+            .then(|| self.essence(value))
+            .filter(|essence| copies::size(essence) <= copies::size(value) + MAX_ADDED_NODES);
+        self.essences.borrow_mut().insert(column, essence.clone());
+        essence
     }
 }
 

@@ -8,6 +8,7 @@ use crate::node::NodeKind;
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::visit;
+use redoubt_error::PgResult;
 use std::collections::{HashMap, HashSet};
 
 #[derive(Default)]
@@ -19,24 +20,24 @@ struct Progress {
 
 impl Layout<'_> {
     /// Adds all subplans and WITH queries to the statement's own lines.
-    pub(super) fn add_attached(&mut self) {
+    pub(super) fn add_attached(&mut self) -> PgResult<()> {
         let (plan, mut progress) = (self.plan, Progress::default());
         for (at, cte) in plan.ctes.iter().enumerate() {
             let Some(cte) = cte else { continue };
             let kind = &plan.nodes[cte.root.index()].kind;
-            let top = self.add_root(cte.root, false);
+            let top = self.add_root(cte.root, false)?;
             self.attach(0, Attached::Cte(at), top);
             // Its working table, its recheck of rows and its store count as values.
             progress.params += usize::from(matches!(kind, NodeKind::RecursiveUnion(_)));
-            self.add_subplans(top, &[], &mut progress);
+            self.add_subplans(top, &[], &mut progress)?;
             progress.params += 1 + usize::from(matches!(kind, NodeKind::ModifyTable(_)));
             self.numbered.push(top);
         }
-        self.add_subplans(0, &[], &mut progress);
+        self.add_subplans(0, &[], &mut progress)
     }
 
     /// Adds the subplans of a tree of lines, which is itself given the columns that are `passed`.
-    fn add_subplans(&mut self, root: usize, passed: &[Expr], progress: &mut Progress) {
+    fn add_subplans(&mut self, root: usize, passed: &[Expr], progress: &mut Progress) -> PgResult<()> {
         let (plan, mut calls) = (self.plan, self.calls(root));
         let mut levels: HashMap<SubPlanId, usize> = HashMap::new();
         for &(id, at) in &calls {
@@ -49,19 +50,20 @@ impl Layout<'_> {
             let subplan = &plan.subplans[id.index()];
             let from_caller = subplan.outer_columns.iter().filter(|column| !passed.contains(column)).count();
             let is_init = subplan.init || subplan.is_kept && from_caller == 0;
-            let top = self.add_root(subplan.root, subplan.assigned_columns > 0);
+            let top = self.add_root(subplan.root, subplan.assigned_columns > 0)?;
             match is_init {
                 true => self.attach(levels[&id], Attached::InitPlan(id), top),
                 false => self.attach(at, Attached::SubPlan(id), top),
             }
             progress.params += from_caller;
-            self.add_subplans(top, &subplan.outer_columns, progress);
+            self.add_subplans(top, &subplan.outer_columns, progress)?;
             self.numbered.push(top);
             let first = progress.params;
             progress.params += (subplan.assigned_columns + subplan.tests.len()).max(usize::from(is_init));
             self.labels[id.index()] =
                 Label { number: self.numbered.len(), is_init, params: first..progress.params };
         }
+        Ok(())
     }
 
     /// The subplans of a tree of lines with their callers. Those in rows come first: a row may show a value at another

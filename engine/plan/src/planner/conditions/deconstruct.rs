@@ -323,6 +323,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Puts one condition where it belongs.
     fn distribute(&mut self, qual: Expr, place: &Place<'_>) -> PgResult<()> {
+        redoubt_functions::interrupts::check_periodically()?;
         let mentioned = self.local_relids(&qual);
         if !mentioned.is_subset_of(place.scope) {
             self.lateral.push(mentioned.clone());

@@ -138,6 +138,7 @@ impl LevelPlanner<'_, '_> {
 
     /// The selectivity of a condition.
     pub(crate) fn selectivity(&self, expr: &Expr) -> PgResult<f64> {
+        redoubt_functions::interrupts::check_periodically()?;
         if let Some(share) = self.extension_selectivity(expr)? {
             return Ok(share);
         }

@@ -32,6 +32,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Finds what a base relation is and how large. Its conditions go into a subquery and choose partitions.
     pub(crate) fn open_base(&mut self, range: usize) -> PgResult<()> {
+        redoubt_functions::interrupts::check_periodically()?;
         let local = self.builder.local_index[range];
         let mut base = self.bases.remove(&range).expect("registered");
         base.kind = self.base_kind(&mut base, local)?;

@@ -9,6 +9,7 @@ use crate::planner::conditions::equivalence::{Member, strip_relabel};
 use crate::planner::inspect;
 use crate::planner::level::{BaseRel, Level, LevelPlanner};
 use crate::planner::path::{PathKey, SortItem};
+use crate::planner::prep::copies;
 use crate::planner::prep::pushdown::is_plain_union_all;
 use crate::planner::relset::RelSet;
 use redoubt_analyze::query::{Expr, Query, SortGroup, TargetEntry};
@@ -110,8 +111,12 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// A key over `range` as one over what its query computes; nothing if it reads the whole row, or a column of another type.
+/// A key over `range` as one over what its query computes; nothing if it reads the whole row, or a column of another type,
+/// or if it would grow too large.
 fn computed_from(key: &Expr, range: usize, targets: &[TargetEntry]) -> Option<Expr> {
+    if copies::would_grow_too_large(key, range, targets) {
+        return None;
+    }
     let (mut own, mut fits) = (key.clone(), true);
     inspect::replace_vars(&mut own, &mut |var| {
         if var.rt != range {

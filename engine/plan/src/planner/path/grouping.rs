@@ -5,6 +5,7 @@ use crate::planner::estimate::cost::{self, AggregateCosts, Cost, clamp_rows};
 use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, AggregateSpec, Path, PathKey, PathKind, SortItem};
+use crate::planner::prep::copies;
 use crate::planner::prep::grouping_keys::referenced_key;
 use crate::planner::relset::RelSet;
 use redoubt_analyze::properties;
@@ -445,7 +446,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 _ => None,
             });
-            if !changed {
+            if !changed || copies::size(&result) > copies::MAX_ADDED_NODES {
                 break;
             }
         }

@@ -28,6 +28,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             from: RelSet::new(),
             nullable: RelSet::new(),
             much_copied: Vec::new(),
+            too_large_to_copy: RelSet::new(),
             witnesses: RelSet::new(),
             special: Vec::new(),
             classes: Vec::new(),

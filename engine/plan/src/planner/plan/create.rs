@@ -29,6 +29,7 @@ use std::rc::Rc;
 impl Builder<'_> {
     /// Makes a path of a level a subtree of the plan.
     pub(crate) fn create(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
+        redoubt_functions::interrupts::check_periodically()?;
         let rows_above = std::mem::replace(&mut self.expression_rows, path.rows);
         let id = self.create_node(level, path)?;
         self.mark_presence(level, path, id);

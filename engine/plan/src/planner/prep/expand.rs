@@ -16,6 +16,9 @@ use redoubt_analyze::visit::{self, put_argument};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
+/// Expanding a call can copy its arguments. Calls that are nested deeper than this would multiply the copies, so the outer ones stay.
+const MAX_NESTED_CALLS: usize = 6;
+
 /// Expands every call in a statement, before anything else is done to it.
 pub(crate) fn expand_sql_calls(query: &mut Query, ctx: &PlannerContext<'_>) -> PgResult<()> {
     let mut failure = None;
@@ -38,10 +41,11 @@ pub(crate) fn expand_sql_calls(query: &mut Query, ctx: &PlannerContext<'_>) -> P
 }
 
 fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
+    redoubt_functions::interrupts::check_periodically()?;
     let types: Vec<_> = call.args.iter().map(|arg| arg.ty().type_oid).collect();
-    let Some(mut body) = ctx.catalog.sql_body(call.proc_oid, &types)? else { return Ok(None) };
+    let Some(body) = ctx.catalog.sql_body(call.proc_oid, &types)? else { return Ok(None) };
     let simple = body.query.is_expression();
-    if !arguments_may_move(call, &mut body, simple) {
+    if !arguments_may_move(call, &body, simple) {
         return Ok(None);
     }
     let needs_guard =
@@ -50,8 +54,14 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
     if (needs_guard || !simple) && call.args.iter().any(inspect::returns_set) {
         return Ok(None);
     }
+    if call.args.iter().any(|arg| has_nested_calls(arg, MAX_NESTED_CALLS))
+        && (needs_guard || parameter_uses(call, &body).into_iter().any(|uses| uses > 1))
+    {
+        return Ok(None);
+    }
     let value = if simple {
-        let mut value = body.query.target_list.swap_remove(0).expr;
+        let mut targets = body.query.target_list;
+        let mut value = targets.swap_remove(0).expr;
         visit::rewrite(&mut value, 0, &mut |node, depth| put_argument(node, depth, &call.args));
         value
     } else {
@@ -79,9 +89,21 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
     Ok(Some(if needs_guard { guarded(value, call) } else { value }))
 }
 
-/// An argument that is volatile must be evaluated once; one with a subquery, or inside of one, is left
-/// where it is unless that is certain to mean the same.
-fn arguments_may_move(call: &Call, body: &mut SqlBody, simple: bool) -> bool {
+/// Whether so many calls that may be expanded stand inside one another.
+fn has_nested_calls(expr: &Expr, depth: usize) -> bool {
+    let mut found = depth == 0;
+    visit::visit(expr, 0, &mut |node, _| match node {
+        Expr::Call(call) if call.function.is_none() => {
+            found = found || call.args.iter().any(|arg| has_nested_calls(arg, depth - 1));
+            false
+        }
+        _ => !found,
+    });
+    found
+}
+
+/// How often the body reads each argument.
+fn parameter_uses(call: &Call, body: &SqlBody) -> Vec<usize> {
     let mut uses = vec![0_usize; call.args.len()];
     visit::visit_query(&body.query, 0, &mut |node, _| {
         if let Expr::Param { number, .. } = node
@@ -91,7 +113,13 @@ fn arguments_may_move(call: &Call, body: &mut SqlBody, simple: bool) -> bool {
         }
         true
     });
-    call.args.iter().zip(uses).all(|(arg, uses)| {
+    uses
+}
+
+/// An argument that is volatile must be evaluated once; one with a subquery, or inside of one, is left
+/// where it is unless that is certain to mean the same.
+fn arguments_may_move(call: &Call, body: &SqlBody, simple: bool) -> bool {
+    call.args.iter().zip(parameter_uses(call, body)).all(|(arg, uses)| {
         let volatile = properties::is_volatile(arg);
         let nested = visit::any(arg, &mut |node, _| {
             matches!(

@@ -7,7 +7,7 @@
 //! branch that remains is raised now.
 
 pub(crate) mod booleans;
-mod rows;
+pub(crate) mod rows;
 
 use crate::builder::Builder;
 use crate::facts::IndexFacts;
@@ -79,7 +79,7 @@ impl Builder<'_> {
     /// # Errors
     /// Those of the calls that are made.
     pub(crate) fn fold(&self, expr: &mut Expr) -> PgResult<()> {
-        redoubt_functions::interrupts::check_if_large()?;
+        redoubt_functions::interrupts::check_periodically()?;
         let collation = expr.ty().collation;
         self.fold_sql_value(expr)?;
         self.fold_node(expr)?;

@@ -8,6 +8,7 @@
 //! Their columns must not be volatile. As in PostgreSQL, columns and conditions may be able to fail.
 
 use super::common_conjuncts::canonical_conjuncts;
+use super::copies::{self, ColumnUses};
 use super::placeholder;
 use super::prepare::join_tree;
 use crate::facts::Rewrite;
@@ -83,13 +84,33 @@ impl LevelPlanner<'_, '_> {
                 return Ok(());
             }
             while let Some(range) = self.find_simple(tree, false, false, None) {
-                self.dissolve(tree, range)?;
+                if self.would_copy_too_much(range, Some(&mut *tree)) {
+                    self.too_large_to_copy.insert(range);
+                } else {
+                    self.dissolve(tree, range)?;
+                }
             }
             self.unwrap_placeholders(tree);
             // Columns may have become constants.
             self.fold_tree(tree)?;
             self.builder.fold_pulled_up_targets(&mut self.query)?;
         }
+    }
+
+    /// Whether pulling a subquery up would make the query, and the conditions of its tree, too large.
+    fn would_copy_too_much(&self, range: usize, tree: Option<&mut JoinTree>) -> bool {
+        let entry = &self.query.rtable[self.builder.local_index[range]];
+        let RteKind::Subquery(query) = &entry.kind else { return false };
+        let mut uses = ColumnUses::new(range);
+        visit::visit_query(&self.query, 0, &mut |node, _| uses.count(node));
+        if let Some(tree) = tree {
+            each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut |node, _| uses.count(node)));
+        }
+        let limit = match self.builder.ranges[range].kind {
+            RangeKind::Values => copies::MAX_ADDED_NODES_OF_VALUES,
+            _ => copies::MAX_ADDED_NODES,
+        };
+        uses.exceed(copies::columns_of(&query.target_list), limit)
     }
 
     /// Finds `LEFT JOIN LATERAL (SELECT ... WHERE condition)` that is simple once the conditions on the left side are the
@@ -134,7 +155,7 @@ impl LevelPlanner<'_, '_> {
         query.target_list = targets;
         entry.lateral = false;
         let written = std::mem::replace(&mut self.query.rtable[local], entry);
-        if !self.is_simple(range, true) {
+        if !self.is_simple(range, true) || self.would_copy_too_much(range, None) {
             self.query.rtable[local] = written;
             return None;
         }
@@ -239,6 +260,7 @@ impl LevelPlanner<'_, '_> {
         let RteKind::Subquery(query) = &entry.kind else { return false };
         let is_locked_here = !nullable && self.query.row_marks.iter().any(|mark| mark.rt == range);
         if entry.security_barrier
+            || self.too_large_to_copy.contains(range)
             || !is_plain_but_for_locks(query)
             || !(query.row_marks.is_empty() || is_locked_here)
             || !query.sort.is_empty()
@@ -301,6 +323,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Replaces a subquery by its FROM and WHERE, and its columns by their expressions.
     fn dissolve(&mut self, tree: &mut JoinTree, range: usize) -> PgResult<()> {
+        self.builder.ctx.env.check_interrupts()?;
         let local = self.builder.local_index[range];
         let RteKind::Subquery(query) = &mut self.query.rtable[local].kind else {
             unreachable!("only subqueries are dissolved")

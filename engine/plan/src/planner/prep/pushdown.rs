@@ -59,7 +59,9 @@ fn push_into(
     condition: &Expr,
     source: Source,
 ) -> PgResult<Pushed> {
-    if accepts(query, columns)
+    redoubt_functions::interrupts::check_periodically()?;
+    if !would_grow_too_large(query, range, condition)
+        && accepts(query, columns)
         && !(merges_rows(query) && may_split_groups(builder, condition)?)
         && (source == Source::Restriction || builder.may_test_inside(query, range, condition)?)
     {
@@ -79,6 +81,16 @@ fn push_into(
         }
     }
     Ok(pushed)
+}
+
+/// Whether the condition would become too large in the query, or in a leaf of its set operation.
+fn would_grow_too_large(query: &Query, range: usize, condition: &Expr) -> bool {
+    if query.set_operation.is_none() {
+        return super::copies::would_grow_too_large(condition, range, &query.target_list);
+    }
+    query.rtable.iter().any(
+        |entry| matches!(&entry.kind, RteKind::Subquery(leaf) if would_grow_too_large(leaf, range, condition)),
+    )
 }
 
 /// Whether the query's rows are all those of its branches.

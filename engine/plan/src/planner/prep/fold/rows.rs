@@ -93,6 +93,13 @@ impl Builder<'_> {
     }
 }
 
+/// Whether the statement has a row constructor that reads no column, and so may become a constant.
+pub(crate) fn has_constant_row(query: &Query) -> bool {
+    visit::any_in_query(query, &mut |node, _| {
+        matches!(node, Expr::Row { .. }) && !visit::any(node, &mut |part, _| matches!(part, Expr::Var(_)))
+    })
+}
+
 /// A field of a constant row.
 pub(super) fn fold_field(row: &Expr, at: usize, ty: ColumnType) -> Option<Expr> {
     let Expr::Const { value: Datum::Record(record), .. } = row else { return None };

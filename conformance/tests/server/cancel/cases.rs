@@ -1,0 +1,54 @@
+//! Reads the cases in `conformance/cancel`. The head of `endless.txt` describes their form.
+
+use redoubt_conformance::project_path;
+
+pub struct Case {
+    pub name: String,
+    /// The variant of `NodeKind` that the case is for.
+    pub node: Option<String>,
+    /// What EXPLAIN has to show.
+    pub shown: Option<String>,
+    /// SET statements.
+    pub settings: String,
+    pub with: String,
+    pub work: Work,
+    pub answer: Option<String>,
+}
+
+pub enum Work {
+    /// A query for every consumer.
+    Query(String),
+    /// A statement that runs as it is.
+    Statement(String),
+    /// A query that returns the text of such a statement.
+    MadeBy(String),
+}
+
+pub fn read(file: &str) -> Vec<Case> {
+    let text =
+        std::fs::read_to_string(project_path("conformance/cancel").join(file)).expect("the cases are there");
+    let lines = Vec::from_iter(text.lines().filter(|line| !line.starts_with('#')));
+    let text = lines.join("\n").replace("\n    ", " ");
+    text.split("\n\n").map(str::trim).filter(|block| !block.is_empty()).map(parse).collect()
+}
+
+fn parse(block: &str) -> Case {
+    let field = |key: &str| {
+        block.lines().find_map(|line| Some(line.strip_prefix(key)?.strip_prefix(": ")?.to_owned()))
+    };
+    let settings = field("set").unwrap_or_default();
+    let settings = settings.split(", ").filter(|one| !one.is_empty()).map(|one| format!("SET {one}"));
+    let work = field("query")
+        .map(Work::Query)
+        .or(field("statement").map(Work::Statement))
+        .or(field("made by").map(Work::MadeBy));
+    Case {
+        name: field("name").or(field("node")).unwrap_or_else(|| panic!("a case has no name: {block}")),
+        node: field("node"),
+        shown: field("shown"),
+        settings: Vec::from_iter(settings).join("; "),
+        with: field("with").unwrap_or_default(),
+        work: work.unwrap_or_else(|| panic!("a case has nothing to run: {block}")),
+        answer: field("answer"),
+    }
+}

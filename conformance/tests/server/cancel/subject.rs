@@ -1,0 +1,189 @@
+//! The server of the cancel sweep. Statements are judged by its processor time, so a crowded machine changes no result.
+
+use crate::sweep::subject::{SETTINGS, first_error, processor_time};
+use redoubt_conformance::raw_client::{Message, RawClient, message, startup};
+use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
+use std::io::{BufReader, Read};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+/// A statement that goes on for so much processor time has not noticed that it was told to stop.
+const STOP_WITHIN: Duration = Duration::from_secs(1);
+/// A statement that takes so much processor time is not going to answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// A statement that takes so long by the clock is stuck in a wait.
+const WAIT_LIMIT: Duration = Duration::from_secs(100);
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+
+/// A way to end a statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    Cancel,
+    Timeout,
+    Terminate,
+}
+
+impl Stop {
+    pub const ALL: [Stop; 3] = [Stop::Cancel, Stop::Timeout, Stop::Terminate];
+
+    fn error(self) -> &'static str {
+        match self {
+            Stop::Cancel => "57014 canceling statement due to user request",
+            Stop::Timeout => "57014 canceling statement due to statement timeout",
+            Stop::Terminate => "57P01 terminating connection due to administrator command",
+        }
+    }
+}
+
+pub struct Subject {
+    server: Server,
+    /// A session that stops the others.
+    control: RawClient,
+    name: String,
+    starts: u32,
+}
+
+/// A statement under way. A thread reads its answer, so that the server never waits for the client.
+struct Running {
+    client: RawClient,
+    pid: String,
+    /// The last row and the error of the answer, once it is complete.
+    end: Receiver<Vec<Message>>,
+}
+
+impl Subject {
+    pub fn start(name: &str) -> Subject {
+        Subject::start_in(scratch_dir(name).join("data"), name.to_owned(), 0)
+    }
+
+    fn start_in(dir: PathBuf, name: String, starts: u32) -> Subject {
+        let own = ["-cautovacuum=off", "-credoubt.memory_limit=1GB", "-credoubt.executor=row"];
+        let server = Server::start_with(&dir, unused_port(), &[&SETTINGS[..], &own].concat());
+        let mut control = RawClient::session(server.port);
+        let tables = std::fs::read_to_string(project_path("conformance/cancel/tables.sql"));
+        assert_eq!(first_error(&control.query(&tables.expect("the tables are there"))), None);
+        Subject { server, control, name, starts }
+    }
+
+    /// Replaces the server, whose statement may still be running.
+    fn start_again(&mut self) {
+        let (name, starts) = (self.name.clone(), self.starts + 1);
+        *self = Subject::start_in(scratch_dir(&format!("{name}-{starts}")).join("data"), name, starts);
+    }
+
+    /// The first column of a query, a line for each row.
+    pub fn value_of(&self, query: &str) -> String {
+        let answer = RawClient::session(self.server.port).query(query);
+        assert_eq!(first_error(&answer), None, "{query}");
+        first_column(&answer)
+    }
+
+    /// The first value of a statement's last row.
+    pub fn answer(&mut self, before: &str, statement: &str) -> Result<String, String> {
+        let running = self.send(before, statement)?;
+        let Some(answer) = self.wait(&running, ANSWER_WITHIN, WAIT_LIMIT) else {
+            self.start_again();
+            return Err("does not end".into());
+        };
+        first_error(&answer).map_or_else(|| Ok(first_column(&answer)), Err)
+    }
+
+    /// Runs a statement for `delay` and stops it. Returns the processor time that the server takes from then on.
+    pub fn stop(
+        &mut self,
+        before: &str,
+        statement: &str,
+        stop: Stop,
+        delay: Duration,
+    ) -> Result<Duration, String> {
+        let timeout_ms = if stop == Stop::Timeout { delay.as_millis() } else { 0 };
+        let mut running =
+            self.send(&format!("{before}; SET LOCAL statement_timeout = {timeout_ms}"), statement)?;
+        let mut answer = self.wait(&running, delay, if stop == Stop::Timeout { delay } else { WAIT_LIMIT });
+        if answer.is_none() && stop != Stop::Timeout {
+            let function = if stop == Stop::Cancel { "pg_cancel_backend" } else { "pg_terminate_backend" };
+            assert_eq!(
+                first_column(&self.control.query(&format!("SELECT {function}({})", running.pid))),
+                "t"
+            );
+        }
+        let stopped_at = self.time();
+        answer = answer.or_else(|| self.wait(&running, STOP_WITHIN, WAIT_LIMIT));
+        let time = self.time().saturating_sub(stopped_at);
+        let Some(answer) = answer else {
+            self.start_again();
+            return Err("does not stop".into());
+        };
+        match first_error(&answer) {
+            Some(error) if error != stop.error() => Err(format!("fails with {error}")),
+            None => Err("ends without an error".into()),
+            Some(_) if stop == Stop::Terminate => Ok(time),
+            Some(_) => {
+                match first_column(&running.client.query("ROLLBACK; SELECT count(*) FROM sink")).as_str() {
+                    "0" => Ok(time),
+                    rows => Err(format!("leaves \"{rows}\" rows behind")),
+                }
+            }
+        }
+    }
+
+    /// Starts a statement in a transaction of a new session.
+    fn send(&self, before: &str, statement: &str) -> Result<Running, String> {
+        let socket = TcpStream::connect(("127.0.0.1", self.server.port)).expect("the server listens");
+        let mut client = RawClient::over(socket.try_clone().expect("a second handle"));
+        client.send_bytes(&startup(b"user\0postgres\0database\0postgres\0\0"));
+        assert_eq!(first_error(&client.until_ready()), None);
+        let pid = first_column(&client.query("SELECT pg_backend_pid()"));
+        if let Some(error) = first_error(&client.query(&format!("BEGIN; {before}"))) {
+            return Err(format!("cannot start: {error}"));
+        }
+        client.send_bytes(&message(b'Q', format!("{statement}\0").as_bytes()));
+        let (sender, end) = mpsc::channel();
+        std::thread::spawn(move || sender.send(read_to_end(socket)).is_ok());
+        Ok(Running { client, pid, end })
+    }
+
+    /// Waits for the end of a statement, for at most so much processor time and so long by the clock.
+    fn wait(&self, running: &Running, time: Duration, by_clock: Duration) -> Option<Vec<Message>> {
+        let (started, time_before) = (Instant::now(), self.time());
+        loop {
+            match running.end.recv_timeout(LOOK_EVERY) {
+                Err(RecvTimeoutError::Timeout)
+                    if self.time() < time_before + time && started.elapsed() < by_clock => {}
+                outcome => return outcome.ok(),
+            }
+        }
+    }
+
+    fn time(&self) -> Duration {
+        processor_time(self.server.pid())
+    }
+}
+
+/// Reads up to ReadyForQuery or the end of the connection. Keeps the last row and the last error.
+fn read_to_end(socket: TcpStream) -> Vec<Message> {
+    let mut reader = BufReader::with_capacity(1 << 16, socket);
+    let (mut row, mut error, mut head, mut body) = (None, None, [0; 5], Vec::new());
+    while reader.read_exact(&mut head).is_ok() {
+        let [kind, length @ ..] = head;
+        body.resize(u32::from_be_bytes(length) as usize - 4, 0);
+        if reader.read_exact(&mut body).is_err() {
+            break;
+        }
+        match kind {
+            b'D' => row.get_or_insert_with(|| Message { kind, body: Vec::new() }).body.clone_from(&body),
+            b'E' => error = Some(Message { kind, body: body.clone() }),
+            b'Z' => break,
+            _ => {}
+        }
+    }
+    row.into_iter().chain(error).collect()
+}
+
+fn first_column(answer: &[Message]) -> String {
+    let rows = answer.iter().filter(|message| message.kind == b'D');
+    let values = rows.filter_map(|row| Some(String::from_utf8_lossy((*row.values().first()?)?).into_owned()));
+    Vec::from_iter(values).join("\n")
+}

@@ -1,0 +1,72 @@
+//! A limit on rewrites that put a subquery's expressions in the places of its columns.
+//!
+//! A column that is used twice doubles its expression, and a chain of such subqueries doubles it at every step. A rewrite asks here
+//! first, and leaves the subquery alone if the copies would be too large. The subquery then computes each column once per row.
+
+use redoubt_analyze::query::{AttributeKind, Expr, TargetEntry};
+use redoubt_analyze::visit;
+
+/// The nodes that the copies of one column may add. Few queries reach this without doubling, so plans stay as in PostgreSQL.
+pub(crate) const MAX_ADDED_NODES: usize = 25_000;
+/// The same for VALUES of one row, which is the usual way to name the steps of a calculation.
+pub(crate) const MAX_ADDED_NODES_OF_VALUES: usize = 500;
+
+/// The number of nodes of an expression, with those of its subqueries.
+pub(crate) fn size(expr: &Expr) -> usize {
+    let mut nodes = 0;
+    visit::visit(expr, 0, &mut |_, _| {
+        nodes += 1;
+        true
+    });
+    nodes
+}
+
+/// Counts the references to the columns of one subquery.
+pub(crate) struct ColumnUses {
+    range: usize,
+    columns: Vec<usize>,
+    whole_rows: usize,
+}
+
+impl ColumnUses {
+    pub(crate) fn new(range: usize) -> Self {
+        ColumnUses { range, columns: Vec::new(), whole_rows: 0 }
+    }
+
+    /// A visitor.
+    pub(crate) fn count(&mut self, node: &Expr) -> bool {
+        match node {
+            Expr::Var(var) if var.rt == self.range => match var.kind() {
+                AttributeKind::Column(at) => {
+                    self.columns.resize(self.columns.len().max(at + 1), 0);
+                    self.columns[at] += 1;
+                }
+                AttributeKind::WholeRow => self.whole_rows += 1,
+                AttributeKind::System | AttributeKind::Presence => {}
+            },
+            _ => {}
+        }
+        true
+    }
+
+    /// Whether the second and later copies of some column, or of the whole row, would add more than `limit` nodes.
+    pub(crate) fn exceed<'a>(&self, values: impl IntoIterator<Item = &'a Expr>, limit: usize) -> bool {
+        let exceeds = |uses: usize, nodes: usize| uses.saturating_sub(1).saturating_mul(nodes) > limit;
+        values.into_iter().enumerate().any(|(at, value)| {
+            let uses = self.columns.get(at).unwrap_or(&0) + self.whole_rows;
+            uses > 1 && exceeds(uses, size(value) - 1) || exceeds(self.whole_rows, at + 1)
+        })
+    }
+}
+
+/// The expressions of a subquery's columns.
+pub(crate) fn columns_of(targets: &[TargetEntry]) -> impl Iterator<Item = &Expr> {
+    targets.iter().filter(|entry| !entry.junk).map(|entry| &entry.expr)
+}
+
+/// Whether an expression over `range` would grow too large with these targets in the places of its columns.
+pub(crate) fn would_grow_too_large(expr: &Expr, range: usize, targets: &[TargetEntry]) -> bool {
+    let mut uses = ColumnUses::new(range);
+    visit::visit(expr, 0, &mut |node, _| uses.count(node));
+    uses.exceed(columns_of(targets), MAX_ADDED_NODES)
+}
