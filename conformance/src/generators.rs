@@ -2,6 +2,7 @@
 
 mod ageing;
 mod changes;
+mod definitions;
 mod interleavings;
 mod migrations;
 mod old_tables;
@@ -15,9 +16,10 @@ mod switches;
 mod types;
 
 use crate::random_queries::{HIDING_TABLES, NESTED_TABLES};
-use crate::side_by_side::{Answers, Rows, SideBySide, rows, sorted_rows};
+use crate::side_by_side::{Answers, Rows, SideBySide, compare, rows, sorted_rows};
 use crate::{RandomQueries, Suite, TABLES, Tally};
 use ageing::Ageing;
+use definitions::Definitions;
 use replicas::Replicas;
 use std::process::Command;
 use switches::Switches;
@@ -183,6 +185,7 @@ impl Questions<'_> {
         let (mut both, mut switches) = (SideBySide::new(servers, self.set_up)?, Switches::new(servers, seed));
         let (mut ageing, mut settings) = (Ageing::new(servers, seed, &[])?, String::new());
         let mut replicas = Replicas::new(servers, seed)?;
+        let mut definitions = Definitions::new(servers);
         ageing.age_each(self.tables, tally)?;
         for (number, query) in queries.enumerate() {
             if number % QUERIES_PER_DRAW == 0 {
@@ -195,7 +198,12 @@ impl Questions<'_> {
                 ageing.age_one_of(self.tables, tally)?;
             }
             let case = format!("{settings}{query}");
-            tally.record(&case, both.ask(&query, self.rows)?);
+            let [theirs, ours] = both.answers(&query)?;
+            let answers = match compare(&theirs, &ours, self.rows) {
+                Answers::Same => definitions.check(&case, &theirs, self.rows)?,
+                answers => answers,
+            };
+            tally.record(&case, answers);
             replicas.note(&case, self.rows);
         }
         replicas.round(self.tables, tally)?;

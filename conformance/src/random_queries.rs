@@ -6,6 +6,7 @@ mod conditions;
 mod documents;
 mod expressions;
 mod hiding;
+mod merged;
 mod nesting;
 mod ordered;
 mod queries;
@@ -18,8 +19,11 @@ use crate::dice::Dice;
 pub use hiding::HIDING_TABLES;
 
 /// Makes the tables that the queries read, in an empty database.
-pub const TABLES: &str =
-    concat!(include_str!("random_queries/tables.sql"), include_str!("random_queries/documents.sql"));
+pub const TABLES: &str = concat!(
+    include_str!("random_queries/tables.sql"),
+    include_str!("random_queries/documents.sql"),
+    include_str!("random_queries/merged.sql")
+);
 
 /// The tables under nested queries.
 pub const NESTED_TABLES: &[&str] = &["s1", "s2", "s3", "parts", "elder"];
@@ -129,6 +133,9 @@ impl Iterator for RandomQueries {
         }
         if let Some(statement) = self.pending.pop() {
             return Some(statement);
+        }
+        if self.dice.in_hundred(15) {
+            return Some(self.over_merged_columns());
         }
         if self.dice.in_hundred(30) {
             return Some(self.on_documents());

@@ -2,11 +2,11 @@
 
 use super::ageing::steps::WIDER_INTEGERS;
 use super::switches::Switches;
-use super::{Ageing, Generator, Replicas, Servers};
+use super::{Ageing, Definitions, Generator, Replicas, Servers};
 use crate::Tally;
 use crate::dice::Dice;
 use crate::raw_client::RawClient;
-use crate::side_by_side::{SideBySide, compare, rows};
+use crate::side_by_side::{Answers, SideBySide, compare, rows};
 
 pub(super) const GENERATOR: Generator = Generator { name: "partitions", cases: 600, run };
 
@@ -33,6 +33,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     let (mut schema, mut key) = (String::new(), "");
     let mut replicas = Replicas::new(servers, seed)?;
     let mut switches = Switches::new(servers, seed);
+    let mut definitions = Definitions::new(servers);
     for number in 0..cases {
         if number % QUERIES_PER_AGEING == 0 {
             replicas.round(&TABLES, tally)?;
@@ -54,7 +55,11 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
         let settings = String::from_iter(drawn.map(|(setting, _)| format!("SET LOCAL {setting}; ")))
             + &switches.draw().replace("SET ", "SET LOCAL ");
         let query = format!("SET LOCAL ROLE {}; {}", ageing.role(), statement(dice, key));
-        let answers = compare(&theirs.query(&query), &ours.query(&format!("{settings}{query}")), rows);
+        let expected = theirs.query(&query);
+        let mut answers = compare(&expected, &ours.query(&format!("{settings}{query}")), rows);
+        if answers == Answers::Same {
+            answers = definitions.check(&query, &expected, rows)?;
+        }
         tally.record(&format!("{schema}\n{settings}{query}"), answers);
         replicas.note(&(settings + &query), rows);
     }

@@ -1,7 +1,7 @@
 //! The same query another way. PostgreSQL answers it plainly, for three sets of values; Redoubt has to give those rows
 //! however it is asked.
 
-use super::{Ageing, Generator, Replicas, Servers, Switches};
+use super::{Ageing, Definitions, Generator, Replicas, Servers, Switches};
 use crate::dice::Dice;
 use crate::random_queries::{NESTED_TABLES, NULL_TEST, RandomQueries, TABLES};
 use crate::raw_client::{Message, RawClient};
@@ -59,6 +59,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     let mut switches = Switches::new(servers, seed);
     let mut ageing = Ageing::new(servers, seed, &[])?;
     let mut replicas = Replicas::new(servers, seed)?;
+    let mut definitions = Definitions::new(servers);
     ageing.age_each(NESTED_TABLES, tally)?;
     for number in 0..cases {
         if number % CASES_PER_AGEING == 0 {
@@ -86,6 +87,10 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
                 );
                 break;
             }
+        }
+        if answers == Answers::Same {
+            case = format!("{role}; {}", with_values(&query, &values[0]));
+            answers = definitions.check(&case, &expected[0], sorted_rows)?;
         }
         ask(&mut both.ours, "DEALLOCATE ALL")?;
         tally.record(&case, answers);

@@ -9,7 +9,7 @@ mod round;
 mod templates;
 
 use super::ageing::{PROGRAM_LIMIT_EXCEEDED, are_both_violations};
-use super::{Ageing, Generator, Replicas, Servers, Switches};
+use super::{Ageing, Definitions, Generator, Replicas, Servers, Switches};
 use crate::Tally;
 use crate::dice::Dice;
 use crate::raw_client::Message;
@@ -36,6 +36,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     let (mut dice, mut ageing) = (Dice::new(seed), Ageing::new(servers, seed, &[])?);
     let mut switches = Switches::new(servers, seed);
     let mut replicas = Replicas::new(servers, seed)?;
+    let mut definitions = Definitions::new(servers);
     for (first, family) in (0..cases).step_by(ROUND_CASES).zip(FAMILIES.iter().cycle()) {
         let mut round = Round::new(family, &mut dice);
         let tables = round.tables();
@@ -47,7 +48,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
             }
             let role = format!("SET ROLE {}; ", ageing.role());
             let (statement, settings) = (round.statement(), settings(round.dice) + &switches.draw());
-            let (asked, answers) = ask(&mut both, &role, &statement, &settings)?;
+            let (asked, answers) = ask(&mut both, &mut definitions, &role, &statement, &settings)?;
             tally.record(&format!("{asked}\n  after: {tables}"), answers);
             replicas.note(&format!("{role}{settings}{statement}"), sorted_rows);
         }
@@ -65,9 +66,10 @@ fn settings(dice: &mut Dice) -> String {
     off.map(|method| format!("SET enable_{method} = off; ")).collect()
 }
 
-/// Asks the row executor, and then DataFusion, which may refuse. Returns the text that decided.
+/// Asks the row executor, and then DataFusion, which may refuse, and then the query as a view prints it. Returns the text that decided.
 fn ask(
     both: &mut SideBySide,
+    definitions: &mut Definitions,
     role: &str,
     statement: &str,
     settings: &str,
@@ -81,13 +83,16 @@ fn ask(
     if (is_too_long(&theirs) || is_too_long(&ours)) && are_both_violations(&theirs, &ours) {
         return Ok((by_rows, Answers::Refused));
     }
-    let answers = compare(&theirs, &ours, sorted_rows);
+    let mut answers = compare(&theirs, &ours, sorted_rows);
     if answers == Answers::Same && statement.starts_with("SELECT") {
         let by_columns = format!("{role}SET redoubt.executor = datafusion; {statement}");
         let answers = compare(&theirs, &rolled_back(&mut both.ours, &by_columns)?, sorted_rows);
         if matches!(answers, Answers::Different(_)) {
             return Ok((by_columns, answers));
         }
+    }
+    if answers == Answers::Same {
+        answers = definitions.check(&by_rows, &theirs, sorted_rows)?;
     }
     // The row executor has to run whatever PostgreSQL does.
     Ok((by_rows, if let Answers::Unsupported(what) = answers { Answers::Different(what) } else { answers }))

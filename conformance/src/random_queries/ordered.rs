@@ -12,6 +12,9 @@ const EXECUTORS: &[&str] = &["executor = row", "executor = datafusion", "datafus
 impl RandomQueries {
     /// One whose rows have to come in the same order on every server.
     pub(crate) fn ordered(&mut self) -> String {
+        if self.dice.in_hundred(10) {
+            return self.ordered_by_merged_columns();
+        }
         let (from, mut columns) = self.linked();
         let (value, mut keys) = (self.dice.pick(&columns).clone(), Vec::new());
         while !columns.is_empty() && (keys.is_empty() || self.dice.in_hundred(40)) {

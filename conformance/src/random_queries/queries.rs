@@ -124,7 +124,7 @@ impl RandomQueries {
     /// A FROM clause and the columns it brings.
     pub(super) fn from(&mut self, outer: &Scope, depth: usize) -> (String, Scope) {
         let (mut text, mut columns) = self.item(depth);
-        for _ in 0..self.dice.roll(if depth < 2 { 3 } else { 2 }) {
+        for joins in 0..self.dice.roll(if depth < 2 { 3 } else { 2 }) {
             if depth < 2 && self.dice.in_hundred(12) {
                 let (item, brought) = self.lateral(&outer.inside(columns.clone()), depth);
                 text = format!("{text} {item}");
@@ -132,6 +132,14 @@ impl RandomQueries {
                 continue;
             }
             let (item, brought) = self.item(depth);
+            if joins == 0
+                && self.dice.in_hundred(25)
+                && let Some((join, merged)) = self.join_using(&columns, &item, &brought)
+            {
+                text = format!("({text} {join})");
+                columns.extend(brought.into_iter().chain([merged]));
+                continue;
+            }
             let pairs: Vec<String> = columns
                 .iter()
                 .flat_map(|a| brought.iter().map(move |b| (a, b)))
@@ -158,6 +166,27 @@ impl RandomQueries {
             };
         }
         (text, outer.inside(columns))
+    }
+
+    /// Joins a second item by a column of the same name and kind, if the two have one. Returns the merged column too.
+    fn join_using(
+        &mut self,
+        left: &[(String, Kind)],
+        item: &str,
+        right: &[(String, Kind)],
+    ) -> Option<(String, (String, Kind))> {
+        let bare = |(name, kind): &(String, Kind)| Some((name.split_once('.')?.1.to_owned(), *kind));
+        let right = Vec::from_iter(right.iter().filter_map(bare));
+        let common = Vec::from_iter(left.iter().filter_map(bare).filter(|column| right.contains(column)));
+        if common.is_empty() {
+            return None;
+        }
+        let ((column, kind), alias) = (self.dice.pick(&common), self.name());
+        let join = self.dice.pick(&["INNER", "LEFT", "RIGHT", "FULL"]);
+        Some((
+            format!("{join} JOIN {item} USING ({column}) AS {alias}"),
+            (format!("{alias}.{column}"), *kind),
+        ))
     }
 
     fn lateral(&mut self, scope: &Scope, depth: usize) -> (String, Vec<(String, Kind)>) {

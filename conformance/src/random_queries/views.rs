@@ -11,6 +11,9 @@ pub(super) const LOOK_UPS: &str = "SET cpu_tuple_cost = 50; SET enable_hashjoin 
 impl RandomQueries {
     /// A statement, with settings that end with it.
     pub fn over_views(&mut self) -> String {
+        if self.dice.in_hundred(20) {
+            return self.over_merged_columns();
+        }
         let settings = if self.dice.in_hundred(40) { LOOK_UPS } else { *self.dice.pick(SETTINGS) };
         let (from, own) = self.views_joined(0);
         let (a, b, condition) = (self.computed(&own), self.computed(&own), self.view_filter(&own));

@@ -1,0 +1,97 @@
+//! Makes a view of a generated query and runs the view's definition, as the restore of a dump would.
+
+use super::Servers;
+use crate::raw_client::{Message, RawClient};
+use crate::side_by_side::{Answers, Rows, SETTINGS, compare_named, error_of};
+
+/// A view cannot have a column of a pseudo-type, such as `record`.
+const INVALID_TABLE_DEFINITION: &str = "42P16";
+
+/// A session with Redoubt for these views. It is a separate one, so that the generator's session keeps its cached plans.
+pub(super) struct Definitions {
+    client: RawClient,
+    /// The pretty and the plain form of definitions take turns.
+    is_pretty: bool,
+}
+
+impl Definitions {
+    pub(super) fn new(servers: &Servers) -> Definitions {
+        let mut client = RawClient::session(servers.our_port);
+        client.query(SETTINGS);
+        Definitions { client, is_pretty: false }
+    }
+
+    /// Checks that the definition returns PostgreSQL's rows, `expected`, with the column types of the view.
+    ///
+    /// `text` is a query, perhaps after SET commands. Any other text counts as `Same`.
+    pub(super) fn check(&mut self, text: &str, expected: &[Message], rows: Rows) -> Result<Answers, String> {
+        let Some((settings, query)) = settings_and_query(text) else { return Ok(Answers::Same) };
+        self.is_pretty = !self.is_pretty;
+        let answers = self.run_definition(settings, query, expected, rows);
+        self.ask("ROLLBACK")?;
+        answers
+    }
+
+    fn run_definition(
+        &mut self,
+        settings: &str,
+        query: &str,
+        expected: &[Message],
+        rows: Rows,
+    ) -> Result<Answers, String> {
+        let names = Vec::from_iter((1..=column_types(expected).len()).map(|number| format!("c{number}")));
+        let names = if names.is_empty() { String::new() } else { format!("({})", names.join(", ")) };
+        let shown = self.ask(&format!(
+            "BEGIN; {settings} CREATE TEMP VIEW generated_view {names} AS {query}; SELECT pg_get_viewdef('generated_view', {})",
+            self.is_pretty
+        ))?;
+        match error_of(&shown) {
+            Some(error) if error.starts_with(INVALID_TABLE_DEFINITION) => return Ok(Answers::Same),
+            Some(error) => return Ok(Answers::Different(format!("as a view: {error}"))),
+            None => {}
+        }
+        let definition = crate::side_by_side::rows(&shown).concat();
+        let view = self.ask("SELECT * FROM generated_view LIMIT 0")?;
+        let found = self.ask(&definition)?;
+        let what = match compare_named(["PostgreSQL", "the view's definition"], expected, &found, rows) {
+            Answers::Same if column_types(&view) != column_types(&found) => {
+                "the view's definition has other column types than the view".into()
+            }
+            Answers::Different(what) | Answers::Unsupported(what) => what,
+            answers => return Ok(answers),
+        };
+        Ok(Answers::Different(format!("{what}\n  definition: {definition}")))
+    }
+
+    fn ask(&mut self, text: &str) -> Result<Vec<Message>, String> {
+        let answer = self.client.query(text);
+        match answer.last() {
+            Some(last) if last.kind == b'Z' => Ok(answer),
+            _ => Err(format!("Redoubt closed the connection on: {text}")),
+        }
+    }
+}
+
+/// Splits a text into its leading SET commands and the one query behind them, if that is all it has.
+fn settings_and_query(text: &str) -> Option<(&str, &str)> {
+    let mut query = text.trim_start();
+    while query.starts_with("SET ") {
+        query = query.split_once(';')?.1.trim_start();
+    }
+    let is_query = ["SELECT", "WITH", "VALUES", "TABLE", "("].iter().any(|start| query.starts_with(start))
+        && ![";", "INSERT ", "UPDATE ", "DELETE "].iter().any(|word| query.contains(word));
+    is_query.then(|| (&text[..text.len() - query.len()], query))
+}
+
+/// The type, length and type modifier of each column of an answer, as the bytes of its RowDescription.
+fn column_types(answer: &[Message]) -> Vec<&[u8]> {
+    const FIELD_BYTES: usize = 18;
+    let Some(description) = answer.iter().find(|message| message.kind == b'T') else { return Vec::new() };
+    let (mut rest, mut types) = (&description.body[2..], Vec::new());
+    while let Some(name_end) = rest.iter().position(|byte| *byte == 0) {
+        let (field, after) = rest[name_end + 1..].split_at(FIELD_BYTES);
+        types.push(&field[6..16]);
+        rest = after;
+    }
+    types
+}

@@ -1,0 +1,157 @@
+//! Joins with USING and NATURAL over columns of unequal types, nested and with aliases. The queries name a merged column
+//! in one clause and a column that it was merged from in another.
+
+use super::RandomQueries;
+
+const MAX_DEPTH: usize = 2;
+/// Every table has a number, a string and a time under these names.
+const SHARED: [&str; 3] = ["n", "s", "d"];
+
+/// Queries over `@from`. `@a` and `@b` are columns of the same name, and `@c` is any column.
+///
+/// Which of several equal values stands for a group is up to the plan, so `@x` shows the output column `x` in a form
+/// that is the same for all of them. `@cast` is a type with a modifier that suits `@a`.
+#[rustfmt::skip]
+const QUERIES: &[&str] = &[
+    "SELECT * FROM @from",
+    "SELECT @a || '', @b || '', pg_typeof(@a)::text, @c FROM @from {|WHERE @a = @b|WHERE @b IS NOT NULL}",
+    "SELECT @a::@cast || '', coalesce(@a, @b) || '', CASE @a WHEN @b THEN @c END FROM @from",
+    "SELECT @x, k FROM (SELECT @a{|::@cast} AS x, count(*) AS k FROM @from GROUP BY {@a|@a|@b|@b, @a|1}) q",
+    "SELECT @x, k FROM (SELECT @a AS x, count(*) AS k FROM @from GROUP BY @a, @b HAVING {@a|@b} IS NOT NULL) q",
+    "SELECT @x, k, g FROM (SELECT @a AS x, count(*) AS k, grouping({@a|@b}) AS g FROM @from GROUP BY {ROLLUP|CUBE} (@b, @a)) q",
+    "SELECT @x FROM (SELECT DISTINCT @a AS x FROM @from ORDER BY {@a|@a|@b|1}) q",
+    "SELECT count(*) FROM (SELECT DISTINCT ON (@b) @a FROM @from {|ORDER BY @b, @a}) q",
+    "SELECT @a, count(*) OVER (PARTITION BY @b), rank() OVER (ORDER BY @b) FROM @from",
+    "SELECT array_agg(@a ORDER BY @b, @a::text), count(DISTINCT @a), count(DISTINCT @b) FROM @from",
+    "SELECT @a, (SELECT count(*) FROM {m1|m3|m4} i WHERE i.@name = @b), (SELECT @a || '') FROM @from",
+    "SELECT l.* FROM @from, LATERAL (SELECT @a AS x, @c AS y {|FROM m2 i|UNION ALL SELECT @b, @c|GROUP BY 1, 2}) l",
+    "SELECT @x FROM (SELECT @a AS x FROM @from {UNION|UNION ALL|EXCEPT} SELECT i.@name FROM {m1|m2|m4} i) q",
+    "SELECT @c AS @name, @a AS x FROM @from ORDER BY 2, 1 {|OFFSET 0}",
+    "SELECT ROW(@a, @c)::text, to_jsonb(@a), ARRAY[@a, @b]::text FROM @from",
+    "SELECT @row::text FROM @from",
+];
+
+/// A FROM item and what can be named in it.
+#[derive(Default)]
+struct Joined {
+    text: String,
+    /// The names of its columns, some of which may be there twice.
+    columns: Vec<String>,
+    /// The relations that can qualify a column, each with its columns.
+    relations: Vec<(String, Vec<String>)>,
+}
+
+impl Joined {
+    /// Every unambiguous way to name a column that is called so.
+    fn references(&self, name: &str) -> Vec<String> {
+        let qualified = self.relations.iter().filter(|(_, columns)| has_once(columns, name));
+        let qualified = qualified.map(|(relation, _)| format!("{relation}.{name}"));
+        // The bare name is the merged column, so it comes as often as all others together.
+        let bare = if has_once(&self.columns, name) { self.relations.len() } else { 0 };
+        qualified.chain(std::iter::repeat_n(name.to_owned(), bare)).collect()
+    }
+}
+
+fn has_once(columns: &[String], name: &str) -> bool {
+    columns.iter().filter(|column| *column == name).count() == 1
+}
+
+impl RandomQueries {
+    /// A query whose rows may come in any order.
+    pub(super) fn over_merged_columns(&mut self) -> String {
+        let template = *self.dice.pick(QUERIES);
+        self.merged_query(template)
+    }
+
+    /// A query whose ORDER BY decides the place of every row.
+    pub(super) fn ordered_by_merged_columns(&mut self) -> String {
+        self.merged_query("SELECT @a {|AS x|AS @name} FROM @from ORDER BY @b {|DESC}, @a::text")
+    }
+
+    fn merged_query(&mut self, template: &str) -> String {
+        let (from, names) = loop {
+            let from = self.merging_join(0);
+            let names = Vec::from_iter(SHARED.into_iter().filter(|name| !from.references(name).is_empty()));
+            if !names.is_empty() {
+                break (from, names);
+            }
+        };
+        let (name, other) = (*self.dice.pick(&names), *self.dice.pick(&names));
+        let [a, b, c] = [name, name, other].map(|name| self.dice.pick(&from.references(name)).clone());
+        let (shown, cast) = match name {
+            "n" => ("x::float8", "numeric(5, 2)"),
+            "s" => ("lower(x::text)", "varchar(5)"),
+            _ => ("x::timestamp", "timestamp(0)"),
+        };
+        let row = &self.dice.pick(&from.relations).0;
+        let words = [("@from", &*from.text), ("@name", name), ("@cast", cast), ("@row", row), ("@x", shown)];
+        let words = words.into_iter().chain([("@a", &*a), ("@b", &*b), ("@c", &*c)]);
+        let query = words.fold(self.dice.choose(template), |text, (word, value)| text.replace(word, value));
+        // Without this setting, Redoubt accepts some of the groupings that PostgreSQL refuses.
+        format!("SET LOCAL redoubt.strict = on; {query}")
+    }
+
+    fn merging_join(&mut self, depth: usize) -> Joined {
+        let (left, right) = (self.merging_side(depth + 1), self.merging_side(depth + 1));
+        let common = Vec::from_iter(left.columns.iter().filter(|name| right.columns.contains(name)).cloned());
+        let is_mergeable = |name: &String| has_once(&left.columns, name) && has_once(&right.columns, name);
+        let mut merged = Vec::from_iter(common.iter().filter(|name| is_mergeable(name)).cloned());
+        let kind = *self.dice.pick(&["INNER", "INNER", "LEFT", "LEFT", "RIGHT", "FULL"]);
+        let mut relations = [left.relations.clone(), right.relations.clone()].concat();
+        let join = if merged.len() == common.len() && !merged.is_empty() && self.dice.in_hundred(20) {
+            format!("NATURAL {kind} JOIN {}", right.text)
+        } else if merged.is_empty() || self.dice.in_hundred(10) {
+            merged.clear();
+            let sides = [&left, &right].map(|side| {
+                let mut named = side.references("n");
+                named.retain(|name| name.contains('.') || !common.contains(name));
+                (!named.is_empty()).then(|| self.dice.pick(&named).clone())
+            });
+            match sides {
+                [Some(near), Some(far)] => format!("{kind} JOIN {} ON {near} = {far}", right.text),
+                _ => format!("CROSS JOIN {}", right.text),
+            }
+        } else {
+            let kept = self.dice.pick(&merged).clone();
+            merged.retain(|name| *name == kept || self.dice.in_hundred(30));
+            let mut join = format!("{kind} JOIN {} USING ({})", right.text, merged.join(", "));
+            if self.dice.in_hundred(10) {
+                let alias = self.name();
+                join += &format!(" AS {alias}");
+                relations.push((alias, merged.clone()));
+            }
+            join
+        };
+        let others = left.columns.into_iter().chain(right.columns).filter(|name| !merged.contains(name));
+        let columns = Vec::from_iter(merged.iter().cloned().chain(others));
+        let joined = Joined { text: format!("({} {join})", left.text), columns, relations };
+        if self.dice.in_hundred(30) { self.with_alias(joined) } else { joined }
+    }
+
+    /// Hides the relations of an item behind an alias, which may rename its first column.
+    fn with_alias(&mut self, Joined { mut text, mut columns, .. }: Joined) -> Joined {
+        let alias = self.name();
+        text += &format!(" {alias}");
+        if self.dice.in_hundred(10) {
+            columns[0] = format!("{alias}_first");
+            text += &format!("({})", columns[0]);
+        }
+        Joined { text, relations: vec![(alias, columns.clone())], columns }
+    }
+
+    fn merging_side(&mut self, depth: usize) -> Joined {
+        if depth <= MAX_DEPTH && self.dice.in_hundred(30) {
+            return self.merging_join(depth);
+        }
+        let number = self.dice.between(1, 6);
+        let mut columns = Vec::from(SHARED.map(String::from));
+        let text = if self.dice.in_hundred(35) {
+            columns.remove(self.dice.roll(SHARED.len()));
+            format!("(SELECT {} FROM m{number})", columns.join(", "))
+        } else {
+            columns.push(format!("own{number}"));
+            format!("m{number}")
+        };
+        self.with_alias(Joined { text, columns, ..Joined::default() })
+    }
+}
