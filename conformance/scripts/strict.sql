@@ -141,3 +141,6 @@ BEGIN; ALTER TABLE bare OWNER TO pg_monitor; SET ROLE pg_monitor; ALTER TABLE ba
 CREATE FUNCTION all_of(q text) RETURNS SETOF int LANGUAGE plpgsql AS 'BEGIN RETURN QUERY EXECUTE q; END';
 SELECT all_of('RESET work_mem; SELECT 1');
 SELECT all_of('SELECT true; SELECT 1');
+CREATE TABLE wide (n bigint, m numeric(5, 2));
+SELECT DISTINCT n FROM t LEFT JOIN wide USING (n) ORDER BY t.n;
+SELECT m FROM (SELECT n FROM t) s (m) JOIN wide USING (m) GROUP BY wide.m;

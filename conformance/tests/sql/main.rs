@@ -20,6 +20,7 @@ mod gin_batches;
 mod index_methods;
 mod isolation;
 mod leniencies;
+mod merged_columns;
 mod modules;
 mod orders;
 mod partitionwise;

@@ -128,7 +128,7 @@ impl Analyzer<'_> {
             let position = sort.expr.location();
             let expr = self.expr(&sort.expr, place)?;
             let expr = self.resolve_unknown(expr, Some(position))?;
-            let argument = args.iter().find(|arg| **arg == expr || *strip_implicit(arg) == expr);
+            let argument = self.argument_for_key(call, args, &expr)?;
             let is_refused = |arg: &Expr| {
                 self.env.refuses(Leniency::DistinctOrderedByCast)
                     && strip_implicit(arg) != strip_implicit(&expr)
@@ -143,6 +143,31 @@ impl Analyzer<'_> {
             keys.push(self.order_key(argument.cloned().unwrap_or(expr), sort, position)?);
         }
         Ok(keys)
+    }
+
+    /// The argument that a key of an aggregate's ORDER BY means: it is the key, or was the key before the call cast it.
+    fn argument_for_key<'e>(
+        &mut self,
+        call: &ast::FuncCall,
+        args: &'e [Expr],
+        key: &Expr,
+    ) -> PgResult<Option<&'e Expr>> {
+        let mut found = None;
+        for (index, arg) in args.iter().enumerate() {
+            let is_key = match call.args.get(index).map(|raw| &raw.value) {
+                _ if arg == key => true,
+                _ if strip_implicit(arg) != strip_implicit(key) => false,
+                // The implicit cast of a merged column is a part of what was written.
+                Some(column @ ast::Expr::Column(_)) => self.expr(column, self.place())? == *key,
+                _ => strip_implicit(arg) == key,
+            };
+            if is_key {
+                found = Some(index);
+                break;
+            }
+        }
+        let side = args.iter().position(|arg| arg == key || strip_implicit(arg) == key);
+        Ok(self.by_merge_rules(found, side).map(|index| &args[index]))
     }
 
     /// PostgreSQL has to hash a grouping set that it cannot sort, and then cannot order an aggregate's input.

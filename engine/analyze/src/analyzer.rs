@@ -1,5 +1,6 @@
 //! The analyzer's state: what it may ask, and the query levels it is inside of.
 
+use crate::join::earlier_rules::MergeRules;
 use crate::params::Params;
 use crate::query::{Cte, RangeTblEntry, WindowClause};
 use crate::scope::Scope;
@@ -124,6 +125,8 @@ pub struct Analyzer<'a> {
     pub(crate) depth: Depth,
     /// The old and the new type of a field that a stored row constructor has been cast for.
     pub(crate) retyped_field: Option<[Oid; 2]>,
+    /// Which rules apply to the columns that USING merges.
+    pub(crate) merge_rules: MergeRules,
 }
 
 /// Query levels within each other, through views and WITH queries too. All that follows analysis recurses over them.

@@ -234,6 +234,7 @@ impl Analyzer<'_> {
             allows_circles: self.allows_circles,
             depth: self.depth,
             retyped_field: None,
+            merge_rules: Default::default(),
         }
     }
 }

@@ -9,7 +9,7 @@ mod constant;
 mod definition;
 mod expr;
 mod from;
-pub(crate) mod joins;
+mod joins;
 mod json;
 mod names;
 mod parens;

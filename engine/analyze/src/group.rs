@@ -112,8 +112,10 @@ impl Analyzer<'_> {
         place: Place,
     ) -> PgResult<usize> {
         let expr = self.expr(raw, place)?;
-        let same = targets.entries.iter().position(|entry| equal::same(&expr, strip_implicit(&entry.expr)));
-        if let Some(found) = same {
+        // An implicit cast around an output column belongs to a merged column, which may sort and group unlike its side.
+        let same = targets.entries.iter().position(|entry| equal::same(&expr, &entry.expr));
+        let side = targets.entries.iter().position(|entry| equal::same(&expr, strip_implicit(&entry.expr)));
+        if let Some(found) = self.by_merge_rules(same, side) {
             return Ok(found);
         }
         let name = column_name(raw, &expr);

@@ -1,9 +1,12 @@
 //! Joins in FROM: ON, USING and NATURAL, and the columns that a join shows.
 
+pub(crate) mod columns;
+pub(crate) mod earlier_rules;
+
 use crate::analyzer::{Analyzer, Place};
 use crate::coerce::Coercion;
 use crate::from::{Ranged, set_lateral};
-use crate::query::{Expr, FromItem, JoinKind, Position, RteKind};
+use crate::query::{ColumnType, Expr, FromItem, JoinKind, Position, RteKind};
 use crate::scope::{NsColumns, NsItem, live_columns, var};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree as ast;
@@ -158,12 +161,15 @@ impl Analyzer<'_> {
         let sides = [left, right];
         let typmod = Self::common_typmod(&sides, common);
         let [left, right] = sides;
-        let (left_is_plain, right_is_plain) = (left.ty().type_oid == common, right.ty().type_oid == common);
+        let takes_right = kind == ast::JoinKind::Inner && {
+            let merged = ColumnType { type_oid: common, typmod, collation: 0 };
+            let by_type_alone = left.ty().type_oid != common && right.ty().type_oid == common;
+            self.by_merge_rules(columns::inner_join_takes_right(left.ty(), right.ty(), merged), by_type_alone)
+        };
         let left = self.coerce_side(left, common, typmod, position)?;
         let right = self.coerce_side(right, common, typmod, position)?;
         Ok(match kind {
-            // Either side does; one that needs no cast is cheaper.
-            ast::JoinKind::Inner if !left_is_plain && right_is_plain => right,
+            ast::JoinKind::Inner if takes_right => right,
             ast::JoinKind::Inner | ast::JoinKind::Left => left,
             ast::JoinKind::Right => right,
             ast::JoinKind::Full => {
@@ -179,7 +185,7 @@ impl Analyzer<'_> {
         }
         if side.ty().typmod != typmod {
             // The value is as it was, its type says less about it.
-            let ty = crate::query::ColumnType { typmod, ..side.ty() };
+            let ty = ColumnType { typmod, ..side.ty() };
             return Ok(Expr::Relabel { arg: Box::new(side), ty, explicit: false });
         }
         Ok(side)

@@ -1,6 +1,7 @@
 //! SELECT and VALUES (PostgreSQL's transformSelectStmt and transformValuesClause).
 
 use crate::analyzer::{Analyzer, Level, Place};
+use crate::join::earlier_rules::MergeRules;
 use crate::query::{CommandType, Expr, FromExpr, Position, Query, RteKind};
 use crate::scope::var;
 use crate::target::Targets;
@@ -11,10 +12,14 @@ use std::sync::Arc;
 impl Analyzer<'_> {
     /// A subquery of an expression.
     pub(crate) fn sub_query(&mut self, query: &ast::Query) -> PgResult<Query> {
-        self.in_level(|analyzer| {
-            analyzer.level().scope.blocked = Some("a subquery");
-            analyzer.query(query, true)
-        })
+        // In a policy or in a rule's condition, no statement is around the subquery.
+        match self.merge_rules {
+            MergeRules::Idle => self.with_either_merge_rules(|analyzer| analyzer.sub_query(query)),
+            _ => self.in_level(|analyzer| {
+                analyzer.level().scope.blocked = Some("a subquery");
+                analyzer.query(query, true)
+            }),
+        }
     }
 
     /// A query at a level of its own. `resolve_unknowns` makes text of output columns whose type is

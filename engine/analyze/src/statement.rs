@@ -35,6 +35,7 @@ impl<'a> AnalyzeContext<'a> {
             allows_circles: false,
             depth: Default::default(),
             retyped_field: None,
+            merge_rules: Default::default(),
         }
     }
 }
@@ -69,6 +70,10 @@ pub fn analyze_copied_row(
 impl Analyzer<'_> {
     /// A statement before the rewriter has seen it.
     pub(crate) fn as_written(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
+        self.with_either_merge_rules(|analyzer| analyzer.statement(stmt))
+    }
+
+    fn statement(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
         match stmt {
             DmlStatement::Select(query) => self.in_level(|analyzer| analyzer.query(query, true)),
             DmlStatement::Insert(insert) => self.in_level(|analyzer| analyzer.insert(insert)),

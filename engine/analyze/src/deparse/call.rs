@@ -144,7 +144,7 @@ impl Printer<'_> {
     pub(super) fn sort_value(&mut self, expr: &Expr) -> PgResult<()> {
         match expr {
             Expr::Const { value, ty } => self.constant(value, *ty, Label::Always),
-            Expr::Var(_) => self.expr(expr, true),
+            _ if matches!(expr, Expr::Var(_)) || self.join_column(expr).is_some() => self.expr(expr, true),
             _ => {
                 let call = match expr {
                     Expr::Call(call) => !matches!(call.form, CallForm::Operator { .. }),
@@ -289,6 +289,17 @@ impl Printer<'_> {
             let scope = &self.scopes[scope];
             let key = scope.group_by.get(*key).ok_or_else(missing)?;
             args.push(scope.targets.get(key.target).ok_or_else(missing)?.expr.clone());
+        }
+        // The keys are expressions of their own query, and are printed in one further in.
+        for arg in &mut args {
+            crate::visit::rewrite(arg, 0, &mut |node, depth| {
+                if let Expr::Var(var) = node
+                    && var.levels_up >= depth
+                {
+                    var.levels_up += levels_up;
+                }
+                true
+            });
         }
         self.text("GROUPING(");
         self.list(&args, |p, arg| p.expr(arg, true))?;

@@ -13,6 +13,11 @@ impl Printer<'_> {
             self.print_join_column(&column);
             return Ok(());
         }
+        self.spelled_out(expr, show_implicit || self.is_merged_cast(expr))
+    }
+
+    /// Prints an expression as what it computes, even if it is a merged column that has a name.
+    pub(super) fn spelled_out(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         match expr {
             Expr::Const { value, ty } => self.constant(value, *ty, Label::Needed),
             Expr::Var(var) => self.variable(var, false).map(|_| ()),
@@ -189,26 +194,24 @@ impl Printer<'_> {
         parent: &Expr,
         show_implicit: bool,
     ) -> PgResult<()> {
-        if !explicit && !show_implicit && !self.is_merged_cast(arg, ty.type_oid) {
+        if !explicit && !show_implicit {
             return self.paren(arg, false, parent);
         }
-        // A cast to a length is made behind one to the type, which goes without saying.
-        let arg = match arg {
-            Expr::Relabel { arg: inner, ty: same, .. } | Expr::CoerceViaIo { arg: inner, ty: same, .. }
-                if same.type_oid == ty.type_oid && same.typmod == -1 && ty.typmod != -1 =>
-            {
-                inner
+        // A cast to a length implies one from another type before it. It does not imply one that only drops a length.
+        let inner = match arg {
+            Expr::Relabel { arg, .. } | Expr::CoerceViaIo { arg, .. } => Some(&**arg),
+            Expr::Call(call) if matches!(call.form, CallForm::ExplicitCast | CallForm::ImplicitCast) => {
+                call.args.first()
             }
-            Expr::Call(call)
-                if matches!(call.form, CallForm::ExplicitCast | CallForm::ImplicitCast)
-                    && call.ty.type_oid == ty.type_oid
-                    && call.ty.typmod == -1
-                    && ty.typmod != -1 =>
-            {
-                &call.args[0]
-            }
-            arg => arg,
+            _ => None,
         };
+        let is_implied = |inner: &&Expr| {
+            ty.typmod != -1
+                && (arg.ty().type_oid, arg.ty().typmod) == (ty.type_oid, -1)
+                && inner.ty().type_oid != ty.type_oid
+                && !self.is_merged_cast(arg)
+        };
+        let arg = inner.filter(is_implied).unwrap_or(arg);
         match arg {
             // The cast says the type, the constant need not.
             Expr::Const { value, ty: from } if from.type_oid == ty.type_oid && from.typmod == -1 => {

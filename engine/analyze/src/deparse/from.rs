@@ -1,8 +1,8 @@
 //! FROM (ruleutils.c's `get_from_clause_item`).
 
-use super::joins::join_columns;
 use super::query::own_names;
 use super::{INDENT, INDENT_JOIN, INDENT_LIST, Printer};
+use crate::join::columns::join_columns;
 use crate::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, types};
@@ -10,21 +10,22 @@ use std::sync::Arc;
 
 impl Printer<'_> {
     pub(super) fn print_from(&mut self, query: &Query, word: &str) -> PgResult<()> {
-        let items: Vec<&FromItem> = query
-            .jointree
-            .items
-            .iter()
-            .filter(|item| !matches!(item, FromItem::Rte(rt) if !query.rtable[*rt].in_from_clause))
-            .filter(|item| !matches!(item, FromItem::Rte(rt) if query.result_relation == Some(*rt)))
-            .collect();
-        for (index, item) in items.iter().enumerate() {
+        let is_shown = |item: &&FromItem| match item {
+            FromItem::Rte(rt) => query.rtable[*rt].in_from_clause && query.result_relation != Some(*rt),
+            FromItem::Join { .. } => true,
+        };
+        let items = Vec::from_iter(&query.jointree.items);
+        for (index, (place, item)) in items.iter().enumerate().filter(|(_, item)| is_shown(item)).enumerate()
+        {
+            // A LATERAL item sees the items before it.
+            let print = |p: &mut Self| p.seeing_only(&items[..place], query, |p| p.print_item(item, query));
             if index == 0 {
                 self.keyword(word, -INDENT, INDENT, 2);
-                self.print_item(item, query)?;
+                print(self)?;
                 continue;
             }
             self.text(", ");
-            let printed = self.aside(|p| p.print_item(item, query))?;
+            let printed = self.aside(print)?;
             if printed.starts_with('\n') {
                 self.out.truncate(self.out.trim_end_matches(' ').len());
             } else {
@@ -38,34 +39,14 @@ impl Printer<'_> {
     pub(super) fn print_item(&mut self, item: &FromItem, query: &Query) -> PgResult<()> {
         match item {
             FromItem::Rte(rt) => self.print_entry(*rt, query),
-            FromItem::Join { kind, left, right, quals, rt, using } => {
+            FromItem::Join { rt, .. } => {
                 let entry = &query.rtable[*rt];
                 let alias = self.scopes.last().and_then(|scope| scope.entries[*rt].0.clone());
                 let outer = !self.context.pretty || alias.is_some();
                 if outer {
                     self.text("(");
                 }
-                // Inside, its parts still go by their own names.
-                let hidden = alias.as_ref().map(|_| self.enter_join(left, right, query));
-                self.print_item(left, query)?;
-                let word = match (kind, quals) {
-                    (JoinKind::Inner, None) => " CROSS JOIN ",
-                    (JoinKind::Inner, Some(_)) => " JOIN ",
-                    (JoinKind::Left, _) => " LEFT JOIN ",
-                    (JoinKind::Right, _) => " RIGHT JOIN ",
-                    (JoinKind::Full, _) => " FULL JOIN ",
-                };
-                self.keyword(word, -INDENT, INDENT, INDENT_JOIN);
-                let inner = self.context.pretty && self.needs_parens(right);
-                if inner {
-                    self.text("(");
-                }
-                self.print_item(right, query)?;
-                if inner {
-                    self.text(")");
-                }
-                self.join_condition(*kind, using, quals.as_ref())?;
-                self.leave_join(hidden);
+                self.inside_join(item, query, |p| p.print_join(item, query))?;
                 if outer {
                     self.text(")");
                 }
@@ -79,6 +60,31 @@ impl Printer<'_> {
                 Ok(())
             }
         }
+    }
+
+    /// Prints the two sides of a join and its condition.
+    fn print_join(&mut self, join: &FromItem, query: &Query) -> PgResult<()> {
+        let FromItem::Join { kind, left, right, quals, using, .. } = join else {
+            return Err(PgError::internal("not a join"));
+        };
+        self.print_item(left, query)?;
+        let word = match (kind, quals) {
+            (JoinKind::Inner, None) => " CROSS JOIN ",
+            (JoinKind::Inner, Some(_)) => " JOIN ",
+            (JoinKind::Left, _) => " LEFT JOIN ",
+            (JoinKind::Right, _) => " RIGHT JOIN ",
+            (JoinKind::Full, _) => " FULL JOIN ",
+        };
+        self.keyword(word, -INDENT, INDENT, INDENT_JOIN);
+        let parens = self.context.pretty && self.needs_parens(right);
+        if parens {
+            self.text("(");
+        }
+        self.seeing_also(&[left], query, |p| p.print_item(right, query))?;
+        if parens {
+            self.text(")");
+        }
+        self.seeing_only(&[left, right], query, |p| p.join_condition(*kind, using, quals.as_ref()))
     }
 
     /// A join on the right side, unless its alias brings parentheses along.

@@ -1,144 +1,157 @@
-//! Columns of joins. The tree refers to what a join is made of; in the text an alias hides that, and
-//! a column that USING merged out of both sides of a full join has no other name.
+//! How the columns of joins are named in the text.
+//!
+//! The tree refers only to the entries that a join is made of. The printer has three ways to write such a reference:
+//!
+//! | the reference | is printed as |
+//! |---|---|
+//! | from outside a join with an alias, which hides its entries | the alias and the join's column |
+//! | a merged column that is a cast or a COALESCE, where its bare name finds it | that name |
+//! | any other | the expression, with the casts of merged columns written out |
 
 use super::Printer;
-use super::names::JoinColumn;
-use crate::query::*;
-use redoubt_functions::Oid;
+use super::names::Scope;
+use crate::join::columns::{
+    Agreement, JoinColumns, JoinValue, aliased_columns, below_implicit_cast, join_columns,
+};
+use crate::query::{Expr, FromItem, Query};
+use redoubt_error::PgResult;
 use std::sync::Arc;
 
-/// Names of relations by range-table index.
+/// What the joins of one query level mean for names, at the place that is being printed.
+#[derive(Default)]
+pub(super) struct JoinNames {
+    /// The columns of the joins with an alias that the place is not inside of.
+    aliased: Vec<AliasedJoin>,
+    /// The columns that a name without a qualifier can mean. It is empty if the query merges no columns.
+    unqualified: JoinColumns,
+    /// The merged columns of each join with USING.
+    merged: Vec<Vec<JoinValue>>,
+}
+
+#[derive(Clone)]
+struct AliasedJoin {
+    rt: usize,
+    alias: String,
+    columns: JoinColumns,
+}
+
+/// The name by which an expression is printed.
+pub(super) struct JoinColumn {
+    /// The join's alias.
+    pub relation: Option<String>,
+    pub name: Arc<str>,
+    /// How many query levels further out the join is.
+    pub levels_up: usize,
+}
+
+/// The names of a query's entries and of their columns, by range-table index.
 type Entries = [(Option<String>, Vec<Arc<str>>)];
 
-/// The columns of a FROM item as the text has them: name and value.
-pub(crate) fn join_columns(item: &FromItem, query: &Query) -> Vec<(Arc<str>, Expr)> {
-    match item {
-        FromItem::Rte(rt) => {
-            let entry = &query.rtable[*rt];
-            let live = entry.column_names.iter().zip(&entry.columns).enumerate();
-            live.filter(|(_, (name, _))| !name.is_empty())
-                .map(|(index, (name, ty))| (name.clone(), column(*rt, index, *ty)))
-                .collect()
+impl JoinNames {
+    /// The names as the clauses outside of FROM see them.
+    pub(super) fn of(query: &Query, entries: &Entries) -> JoinNames {
+        let mut names = JoinNames::default();
+        for item in &query.jointree.items {
+            names.add_aliased(item, query, entries);
+            names.add_merged(item, query);
         }
-        FromItem::Join { kind, left, right, using, rt, .. } => {
-            let (mut left, mut right) = (named_columns(left, query), named_columns(right, query));
-            let types = &query.rtable[*rt].columns;
-            let mut columns = Vec::with_capacity(left.len() + right.len());
-            for (index, name) in using.iter().enumerate() {
-                let (Some(l), Some(r)) = (take(&mut left, name), take(&mut right, name)) else { continue };
-                let value = match kind {
-                    JoinKind::Inner
-                        if l.ty().type_oid != types[index].type_oid
-                            && r.ty().type_oid == types[index].type_oid =>
-                    {
-                        r
-                    }
-                    JoinKind::Inner | JoinKind::Left => l,
-                    JoinKind::Right => r,
-                    JoinKind::Full => Expr::Coalesce { args: vec![l, r], ty: types[index] },
-                };
-                columns.push((name.clone(), value));
+        query.jointree.items.iter().for_each(|item| names.add_unqualified(item, query));
+        names
+    }
+
+    /// Adds the outermost joins with an alias in an item.
+    fn add_aliased(&mut self, item: &FromItem, query: &Query, entries: &Entries) {
+        let FromItem::Join { left, right, rt, .. } = item else { return };
+        match entries[*rt].0.clone() {
+            Some(alias) => {
+                self.aliased.push(AliasedJoin { rt: *rt, alias, columns: aliased_columns(item, query) })
             }
-            columns.append(&mut left);
-            columns.append(&mut right);
-            columns
+            None => [left, right].into_iter().for_each(|side| self.add_aliased(side, query, entries)),
         }
     }
-}
 
-/// The same under the names that an alias gives them.
-fn named_columns(item: &FromItem, query: &Query) -> Vec<(Arc<str>, Expr)> {
-    let mut columns = join_columns(item, query);
-    if let FromItem::Join { rt, .. } = item {
-        for ((name, _), alias) in columns.iter_mut().zip(&query.rtable[*rt].column_names) {
-            *name = alias.clone();
+    fn add_merged(&mut self, item: &FromItem, query: &Query) {
+        let FromItem::Join { left, right, using, .. } = item else { return };
+        self.add_merged(left, query);
+        self.add_merged(right, query);
+        if !using.is_empty() {
+            let merged = join_columns(item, query).into_iter().take(using.len());
+            self.merged.push(merged.map(|(_, value)| value).collect());
         }
     }
-    columns
-}
 
-fn column(rt: usize, index: usize, ty: ColumnType) -> Expr {
-    Expr::Var(Var {
-        rt,
-        attno: i16::try_from(index + 1).unwrap_or(i16::MAX),
-        type_oid: ty.type_oid,
-        typmod: ty.typmod,
-        collation: ty.collation,
-        levels_up: 0,
-        position: Position::default(),
-    })
-}
-
-fn take(columns: &mut Vec<(Arc<str>, Expr)>, name: &Arc<str>) -> Option<Expr> {
-    let index = columns.iter().position(|(column, _)| column == name)?;
-    Some(columns.remove(index).1)
-}
-
-/// The columns of joins that an item shows under names of their own.
-pub(super) fn visible(item: &FromItem, query: &Query, entries: &Entries) -> Vec<JoinColumn> {
-    let FromItem::Join { left, right, rt, using, .. } = item else { return Vec::new() };
-    if let Some(alias) = &entries[*rt].0 {
-        return named_columns(item, query)
-            .into_iter()
-            .map(|(name, value)| JoinColumn { value, relation: Some(alias.clone()), name })
-            .collect();
-    }
-    let mut columns = visible(left, query, entries);
-    columns.extend(visible(right, query, entries));
-    for (name, value) in join_columns(item, query).into_iter().take(using.len()) {
-        if !matches!(value, Expr::Var(_)) && is_only_one_named(&name, &value, query) {
-            columns.push(JoinColumn { value, relation: None, name });
+    fn add_unqualified(&mut self, item: &FromItem, query: &Query) {
+        if !self.merged.is_empty() {
+            self.unqualified.extend(aliased_columns(item, query));
         }
     }
-    columns
-}
 
-/// The merged columns in an item that have another type or length than the side that they come from.
-pub(super) fn merged_casts(item: &FromItem, query: &Query) -> Vec<(Expr, Oid)> {
-    let FromItem::Join { left, right, rt, using, .. } = item else { return Vec::new() };
-    let mut casts = merged_casts(left, query);
-    casts.extend(merged_casts(right, query));
-    if !using.is_empty() {
-        let merged = join_columns(item, query).into_iter().zip(&query.rtable[*rt].columns).take(using.len());
-        let cast = merged
-            .filter(|((_, value), to)| (value.ty().type_oid, value.ty().typmod) != (to.type_oid, to.typmod));
-        casts.extend(cast.map(|((_, value), to)| (value, to.type_oid)));
+    fn aliased_column(&self, expr: &Expr, levels_up: usize) -> Option<JoinColumn> {
+        self.aliased.iter().find_map(|join| {
+            let (name, _) =
+                join.columns.iter().find(|(_, value)| value.is(expr, levels_up, Agreement::Loose))?;
+            Some(JoinColumn { relation: Some(join.alias.clone()), name: name.clone(), levels_up })
+        })
     }
-    casts
+
+    /// The name of the merged column that an expression is, if no other column of this level has that name.
+    fn unique_name(&self, expr: &Expr, levels_up: usize) -> Option<&Arc<str>> {
+        let (name, _) =
+            self.unqualified.iter().find(|(_, value)| value.is(expr, levels_up, Agreement::Exact))?;
+        let namesakes = self.unqualified.iter().filter(|(other, _)| other == name).count();
+        (namesakes == 1 && crate::scope::system_attno(name).is_none()).then_some(name)
+    }
 }
 
 impl Printer<'_> {
-    /// Whether a cast is that of a merged column which is printed as its side's. Nothing would imply it in the text.
-    pub(super) fn is_merged_cast(&self, arg: &Expr, to: Oid) -> bool {
-        let side = uncast(arg);
-        let is_merged = self.scopes.iter().rev().enumerate().any(|(levels, scope)| {
-            scope.merged_casts.iter().any(|(value, merged)| *merged == to && same_value(value, side, levels))
-        });
-        is_merged && self.join_column(side).is_none()
-    }
-
-    /// The join's column that an expression goes by, if it does.
+    /// The column of a join by whose name an expression is printed, if there is one.
     pub(super) fn join_column(&self, expr: &Expr) -> Option<JoinColumn> {
-        if !matches!(expr, Expr::Var(_) | Expr::Coalesce { .. }) {
+        let is_computed = matches!(expr, Expr::Coalesce { .. }) || below_implicit_cast(expr).is_some();
+        if !is_computed && !matches!(expr, Expr::Var(_)) {
             return None;
         }
-        self.scopes
-            .iter()
-            .rev()
-            .enumerate()
-            .find_map(|(levels, scope)| {
-                scope.join_columns.iter().find(|c| same_value(&c.value, expr, levels))
+        self.scopes.iter().rev().enumerate().find_map(|(levels_up, scope)| {
+            scope.joins.aliased_column(expr, levels_up).or_else(|| {
+                let name = is_computed.then(|| scope.joins.unique_name(expr, levels_up))??;
+                let hides = |inner: &Scope| inner.entries.iter().any(|(_, columns)| columns.contains(name));
+                let is_hidden = self.scopes.iter().rev().take(levels_up).any(hides);
+                (!is_hidden).then(|| JoinColumn { relation: None, name: name.clone(), levels_up })
             })
-            .cloned()
+        })
+    }
+
+    /// Whether an expression is the cast that gives a merged column its type. Nothing in the text would imply that cast.
+    pub(super) fn is_merged_cast(&self, expr: &Expr) -> bool {
+        below_implicit_cast(expr).is_some()
+            && self.scopes.iter().rev().enumerate().any(|(levels_up, scope)| {
+                scope.joins.merged.iter().flatten().any(|value| value.is(expr, levels_up, Agreement::Loose))
+            })
+    }
+
+    /// The operand of an implicit cast that can be left out of the text.
+    pub(super) fn below_implied_cast<'e>(&self, expr: &'e Expr) -> Option<&'e Expr> {
+        below_implicit_cast(expr).filter(|_| !self.is_merged_cast(expr))
     }
 
     /// Prints the whole row of a join with an alias, if the expression is one.
     pub(super) fn whole_join(&mut self, expr: &Expr, suffix: &str) -> bool {
         let Expr::Row { fields, names, .. } = expr else { return false };
-        let first = fields.first().filter(|_| !names.is_empty());
-        let Some(alias) = first.and_then(|field| self.join_column(uncast(field))?.relation) else {
-            return false;
-        };
+        let alias = self.scopes.iter().rev().enumerate().find_map(|(levels_up, scope)| {
+            let is_value = |value: &JoinValue, field: &Expr| value.is(field, levels_up, Agreement::Loose);
+            let join = scope.joins.aliased.iter().find(|join| {
+                let is_column = |field| join.columns.iter().any(|(_, value)| is_value(value, field));
+                !names.is_empty() && fields.iter().all(is_column)
+            })?;
+            // A join may have gained columns since the row was stored. But the row of `USING (...) AS name` is narrower, too.
+            let is_row_of_using = |merged: &Vec<JoinValue>| {
+                merged.len() == fields.len()
+                    && merged.iter().zip(fields).all(|(value, field)| is_value(value, field))
+            };
+            let is_whole =
+                fields.len() == join.columns.len() || !scope.joins.merged.iter().any(is_row_of_using);
+            is_whole.then(|| join.alias.clone())
+        });
+        let Some(alias) = alias else { return false };
         self.ident(&alias);
         self.text(suffix);
         true
@@ -152,57 +165,59 @@ impl Printer<'_> {
         self.ident(&column.name);
     }
 
-    /// Inside an aliased join only the joins within it hide anything.
-    pub(super) fn enter_join(&mut self, left: &FromItem, right: &FromItem, query: &Query) -> Vec<JoinColumn> {
-        let Some(scope) = self.scopes.last_mut() else { return Vec::new() };
-        let mut inner = visible(left, query, &scope.entries);
-        inner.extend(visible(right, query, &scope.entries));
-        std::mem::replace(&mut scope.join_columns, inner)
+    /// Prints the inside of a join, where its own alias hides nothing.
+    pub(super) fn inside_join(
+        &mut self,
+        item: &FromItem,
+        query: &Query,
+        print: impl FnOnce(&mut Self) -> PgResult<()>,
+    ) -> PgResult<()> {
+        let (FromItem::Join { left, right, rt, .. }, Some(scope)) = (item, self.scopes.last_mut()) else {
+            return print(self);
+        };
+        if scope.entries[*rt].0.is_none() {
+            return print(self);
+        }
+        let outside = scope.joins.aliased.clone();
+        scope.joins.aliased.retain(|join| join.rt != *rt);
+        scope.joins.add_aliased(left, query, &scope.entries);
+        scope.joins.add_aliased(right, query, &scope.entries);
+        let result = print(self);
+        if let Some(scope) = self.scopes.last_mut() {
+            scope.joins.aliased = outside;
+        }
+        result
     }
 
-    pub(super) fn leave_join(&mut self, hidden: Option<Vec<JoinColumn>>) {
-        if let (Some(hidden), Some(scope)) = (hidden, self.scopes.last_mut()) {
-            scope.join_columns = hidden;
+    /// Prints a part of FROM in which bare names find only the columns of these items.
+    pub(super) fn seeing_only(
+        &mut self,
+        items: &[&FromItem],
+        query: &Query,
+        print: impl FnOnce(&mut Self) -> PgResult<()>,
+    ) -> PgResult<()> {
+        let before = self.scopes.last_mut().map(|scope| std::mem::take(&mut scope.joins.unqualified));
+        let result = self.seeing_also(items, query, print);
+        if let (Some(before), Some(scope)) = (before, self.scopes.last_mut()) {
+            scope.joins.unqualified = before;
         }
+        result
     }
-}
 
-/// Whether an expression, seen from `levels` queries further in, is the join's column. The casts to the
-/// merged column's type are no part of the question.
-fn same_value(column: &Expr, expr: &Expr, levels: usize) -> bool {
-    match (column, expr) {
-        (Expr::Var(own), Expr::Var(var)) => {
-            (own.rt, own.attno) == (var.rt, var.attno) && var.levels_up == own.levels_up + levels
+    /// Prints a part of FROM in which bare names also find the columns of these items.
+    pub(super) fn seeing_also(
+        &mut self,
+        items: &[&FromItem],
+        query: &Query,
+        print: impl FnOnce(&mut Self) -> PgResult<()>,
+    ) -> PgResult<()> {
+        let Some(scope) = self.scopes.last_mut() else { return print(self) };
+        let before = scope.joins.unqualified.len();
+        items.iter().for_each(|item| scope.joins.add_unqualified(item, query));
+        let result = print(self);
+        if let Some(scope) = self.scopes.last_mut() {
+            scope.joins.unqualified.truncate(before);
         }
-        (Expr::Coalesce { args: own, .. }, Expr::Coalesce { args, .. }) => {
-            own.len() == args.len()
-                && own.iter().zip(args).all(|(own, arg)| same_value(own, uncast(arg), levels))
-        }
-        _ => false,
-    }
-}
-
-fn uncast(expr: &Expr) -> &Expr {
-    match expr {
-        Expr::Relabel { arg, explicit: false, .. } | Expr::CoerceViaIo { arg, explicit: false, .. } => {
-            uncast(arg)
-        }
-        Expr::Call(call) if call.form == CallForm::ImplicitCast => uncast(&call.args[0]),
-        expr => expr,
-    }
-}
-
-/// Whether a bare name finds this merged column. If not, it is printed as the COALESCE that it is.
-fn is_only_one_named(name: &str, value: &Expr, query: &Query) -> bool {
-    let mut all = query.jointree.items.iter().flat_map(|item| named_columns(item, query));
-    all.all(|(other, column)| *other != *name || same_value(&column, value, 0))
-}
-
-/// The columns that joins merge by name.
-pub(super) fn names_joined(item: &FromItem, found: &mut Vec<Arc<str>>) {
-    if let FromItem::Join { left, right, using, .. } = item {
-        found.extend(using.iter().cloned());
-        names_joined(left, found);
-        names_joined(right, found);
+        result
     }
 }

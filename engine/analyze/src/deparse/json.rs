@@ -15,7 +15,8 @@ impl Printer<'_> {
     pub(super) fn json_form(&mut self, call: &Call, whole: &Expr, show_implicit: bool) -> PgResult<bool> {
         match (&*call.name, call.args.as_slice()) {
             (sql_json::FORMAT, [value, clause]) => {
-                self.expr(&strip_casts(value.clone()), false)?;
+                let written = std::iter::successors(Some(value), |cast| self.below_implied_cast(cast)).last();
+                self.expr(written.unwrap_or(value), false)?;
                 self.text(word(clause));
             }
             (sql_json::RETURNING, [value]) => self.json_constructor(&strip_casts(value.clone()), call)?,

@@ -1,6 +1,6 @@
 //! Names: of relations in scope, and of objects, qualified where they must be.
 
-use super::joins::{merged_casts, visible};
+use super::joins::JoinNames;
 use super::{DeparseContext, Printer};
 use crate::default_expr::TableShape;
 use crate::query::{Expr, Query, RteKind, SortGroup, TargetEntry, Var, WindowClause};
@@ -24,27 +24,14 @@ pub(super) struct Scope {
     pub group_by: Vec<SortGroup>,
     /// What windows and grouping keys refer to; empty if there are none.
     pub targets: Vec<TargetEntry>,
-    /// Values that go by a join's column.
-    pub join_columns: Vec<JoinColumn>,
-    /// Values that USING casts, each with the type of its merged column.
-    pub merged_casts: Vec<(Expr, Oid)>,
+    /// The names that joins give to columns.
+    pub joins: JoinNames,
     /// The queries behind those entries that have columns of type `record`.
     pub sources: Vec<(usize, Query)>,
     /// The same for the WITH queries.
     pub cte_sources: Vec<(usize, Query)>,
     /// The entry that stands for `MERGE_ACTION()`.
     pub merge_action: Option<usize>,
-}
-
-/// A column of a join that hides what it is made of: the join has an alias, or the column is both
-/// sides' at once.
-#[derive(Clone)]
-pub(super) struct JoinColumn {
-    /// What the tree has in its place.
-    pub value: Expr,
-    /// The join's alias.
-    pub relation: Option<String>,
-    pub name: Arc<str>,
 }
 
 impl Scope {
@@ -56,8 +43,7 @@ impl Scope {
             windows: Vec::new(),
             group_by: Vec::new(),
             targets: Vec::new(),
-            join_columns: Vec::new(),
-            merged_casts: Vec::new(),
+            joins: JoinNames::default(),
             sources: Vec::new(),
             cte_sources: Vec::new(),
             merge_action: None,
@@ -82,8 +68,7 @@ impl Printer<'_> {
             let name = name.or_else(|| entry.is_old_or_new().then(|| entry.alias.to_string()));
             entries.push((name, column_names(query, rt)));
         }
-        let join_columns =
-            query.jointree.items.iter().flat_map(|item| visible(item, query, &entries)).collect();
+        let joins = JoinNames::of(query, &entries);
         let needs_targets = !query.windows.is_empty() || !query.group_by.is_empty();
         let has_record = |query: &Query| {
             query.outputs().iter().any(|target| target.expr.ty().type_oid == redoubt_functions::types::RECORD)
@@ -120,8 +105,7 @@ impl Printer<'_> {
             windows: query.windows.clone(),
             group_by: query.group_by.clone(),
             targets: if needs_targets { query.target_list.clone() } else { Vec::new() },
-            join_columns,
-            merged_casts: query.jointree.items.iter().flat_map(|item| merged_casts(item, query)).collect(),
+            joins,
         }
     }
 

@@ -176,7 +176,7 @@ impl Printer<'_> {
                 let sets = sets.iter().cloned().map(GroupingItem::Keys);
                 self.grouping_item(query, &GroupingItem::Sets(sets.collect()))?;
             }
-            (None, None) => self.list(&query.group_by, |p, key| p.sort_key(query, key))?,
+            (None, None) => self.list(&query.group_by, |p, key| p.group_key(query, key))?,
         }
         self.in_group_by = false;
         Ok(())
@@ -200,7 +200,7 @@ impl Printer<'_> {
 
     fn group_keys(&mut self, query: &Query, keys: &[usize], in_parens: bool) -> PgResult<()> {
         self.text(if in_parens { "(" } else { "" });
-        self.list(keys, |p, key| p.sort_key(query, &query.group_by[*key]))?;
+        self.list(keys, |p, key| p.group_key(query, &query.group_by[*key]))?;
         self.text(if in_parens { ")" } else { "" });
         Ok(())
     }
@@ -219,23 +219,32 @@ impl Printer<'_> {
             self.prefix = self.variable(var, false)?.is_some_and(|own| is_taken(&own));
             self.out.truncate(start);
         }
-        // No table's name can qualify a column that a full join has merged, so it is spelled as its COALESCE.
-        let merged =
-            self.join_column(expr).filter(|column| column.relation.is_none() && is_taken(&column.name));
-        let hidden = merged.zip(self.scopes.last_mut()).map(|(merged, scope)| {
-            let all = scope.join_columns.clone();
-            scope.join_columns.retain(|column| column.relation.is_some() || column.name != merged.name);
-            all
-        });
-        let printed = self.sort_key(query, key);
-        self.leave_join(hidden);
+        let is_captured =
+            self.join_column(expr).is_some_and(|column| column.relation.is_none() && is_taken(&column.name));
+        let printed = if is_captured { self.key_without_name(query, key) } else { self.sort_value(expr) };
         self.prefix = prefix;
         printed
     }
 
-    /// A key of ORDER BY, GROUP BY or DISTINCT ON.
-    fn sort_key(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
-        self.sort_value(&query.target_list[key.target].expr)
+    /// A key of GROUP BY, where a bare name means an output column rather than a column of an outer query.
+    fn group_key(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
+        let expr = &query.target_list[key.target].expr;
+        match self.join_column(expr) {
+            Some(column) if column.relation.is_none() && column.levels_up > 0 => {
+                self.key_without_name(query, key)
+            }
+            _ => self.sort_value(expr),
+        }
+    }
+
+    /// A merged column as a key, where its name would mean something else and no table's name can qualify it.
+    fn key_without_name(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
+        let target = &query.target_list[key.target];
+        if target.junk {
+            return self.spelled_out(&target.expr, true);
+        }
+        self.text(&(key.target + 1).to_string());
+        Ok(())
     }
 
     pub(super) fn target_list(
@@ -362,11 +371,25 @@ impl Printer<'_> {
         if parens {
             self.text("(");
         }
-        self.query(&as_written(inner), columns, names_matter)?;
+        let arm = self.without_common_casts(inner);
+        self.query(&arm, columns, names_matter)?;
         if parens {
             self.text(")");
         }
         Ok(())
+    }
+
+    /// An arm of a set operation without the casts to the common types, which reading it back adds again.
+    fn without_common_casts(&mut self, arm: &Query) -> Query {
+        let mut arm = arm.clone();
+        self.scopes.push(self.scope_of(&arm));
+        for target in &mut arm.target_list {
+            if let Some(written) = self.below_implied_cast(&target.expr) {
+                target.expr = written.clone();
+            }
+        }
+        self.scopes.pop();
+        arm
     }
 
     pub(super) fn with_clause(&mut self, query: &Query) -> PgResult<()> {
@@ -443,19 +466,4 @@ fn values_alone<'q>(query: &'q Query, columns: Option<&[Arc<str>]>) -> Option<&'
             && *name == entry.column_names[index]
     });
     (plain && same).then_some(rows)
-}
-
-/// An arm of a set operation without the casts to the common types, which reading it back adds again.
-fn as_written(arm: &Query) -> Query {
-    let (mut arm, mut merged) = (arm.clone(), Vec::new());
-    // The cast of a column that USING has merged must stay.
-    arm.jointree.items.iter().for_each(|item| super::joins::names_joined(item, &mut merged));
-    for target in arm.target_list.iter_mut().filter(|_| merged.is_empty()) {
-        match &target.expr {
-            Expr::Call(call) if call.form == CallForm::ImplicitCast => target.expr = call.args[0].clone(),
-            Expr::Relabel { arg, explicit: false, .. } => target.expr = Expr::clone(arg),
-            _ => {}
-        }
-    }
-    arm
 }

@@ -135,7 +135,7 @@ impl Printer<'_> {
             return Err(PgError::internal("MERGE joins its source and its target"));
         };
         self.keyword(" USING ", -INDENT, INDENT, 2);
-        self.print_item(left, query)?;
+        self.seeing_only(&[], query, |p| p.print_item(left, query))?;
         self.keyword(" ON ", -INDENT, INDENT, 2);
         self.expr(on, false)?;
         let has_by_source = query.merge.iter().any(|step| step.kind == MatchKind::NotMatchedBySource);

@@ -7,7 +7,7 @@
 use super::codec::{Fields, Node, Reader, Writer};
 use crate::analyzer::Analyzer;
 use crate::assign::column_type;
-use crate::deparse::joins::join_columns;
+use crate::join::columns::join_columns;
 use crate::query::*;
 use crate::visit;
 use redoubt_catalog::{CatalogView, Relation};
@@ -187,7 +187,7 @@ impl Entry {
                 if let Some((item, _, merged)) = joins.items.iter().find(|(_, of, _)| *of == rt) {
                     columns.truncate(*merged);
                     if &*alias != UNNAMED {
-                        origins.extend(join_columns(item, query).iter().map(|(_, value)| origin(value)));
+                        origins.extend(join_columns(item, query).iter().map(|(_, value)| value.origin()));
                     }
                 }
                 column_names.truncate(origins.len());
@@ -400,7 +400,7 @@ fn restore_joins(query: &mut Query, origins: &[(usize, Vec<Origin>)]) {
         };
         for (own, value) in columns {
             let kept =
-                origins.iter().zip(&old).find(|(from, _)| **from == origin(&value)).map(|(_, name)| name);
+                origins.iter().zip(&old).find(|(from, _)| value.includes(**from)).map(|(_, name)| name);
             let name = unused(kept.unwrap_or(&own), |name| {
                 entry.column_names.contains(name)
                     || kept != Some(name) && (old.contains(name) || joins.using.contains(name))
@@ -409,14 +409,6 @@ fn restore_joins(query: &mut Query, origins: &[(usize, Vec<Origin>)]) {
         }
     }
     query.jointree = from;
-}
-
-fn origin(column: &Expr) -> Origin {
-    match column {
-        Expr::Var(var) => (var.rt, var.attno),
-        Expr::Coalesce { args, .. } => origin(&args[0]),
-        _ => unreachable!("a join has its sides' columns, some merged"),
-    }
 }
 
 fn unused(name: &Arc<str>, is_taken: impl Fn(&Arc<str>) -> bool) -> Arc<str> {

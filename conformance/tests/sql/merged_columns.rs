@@ -1,0 +1,83 @@
+//! Columns that USING merges, in the cases for which PostgreSQL cannot record an answer: it refuses the query, or prints a
+//! definition that means something else. `scripts/merged_columns.sql` has the other cases.
+
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+
+const TABLES: &str =
+    "CREATE TABLE i (k int); CREATE TABLE b (k bigint); CREATE TABLE fixed (k numeric(5, 2));
+    INSERT INTO i VALUES (1), (2); INSERT INTO b VALUES (1), (3); INSERT INTO fixed VALUES (1)";
+
+fn servers(name: &str) -> impl Iterator<Item = Server> {
+    ["15", "18"].into_iter().map(move |version| {
+        let data = scratch_dir(&format!("{name}-{version}")).join("data");
+        let server = Server::start_with(&data, unused_port(), &["--postgres-version", version]);
+        server.psql(TABLES);
+        server
+    })
+}
+
+/// Checks the rows of a query, of a view of it, and of both forms of the view's definition in strict mode.
+fn check_view(server: &Server, query: &str, expected: &str) {
+    let rows = |query: &str| format!("SELECT string_agg(q::text, ' ' ORDER BY q::text) FROM ({query}) q");
+    assert_eq!(server.psql(&rows(query)), expected, "{query}");
+    assert_eq!(server.psql(&format!("CREATE VIEW v AS {query}; {}", rows("TABLE v"))), expected, "{query}");
+    for pretty in [false, true] {
+        let definition = server.psql(&format!("SELECT rtrim(pg_get_viewdef('v', {pretty}), ';')"));
+        let again = server.psql(&format!("SET redoubt.strict = on; {}", rows(&definition)));
+        assert_eq!(again, expected, "{definition}");
+    }
+    server.psql("DROP VIEW v");
+}
+
+#[test]
+fn a_definition_avoids_the_bare_name_where_that_means_another_column() {
+    for server in servers("merged-names") {
+        for (query, expected) in [
+            (
+                "SELECT (SELECT u.k * 10 + o.k FROM i o WHERE o.k = 2) FROM i FULL JOIN b USING (k) AS u",
+                "(12) (22) (32)",
+            ),
+            ("SELECT DISTINCT k AS x, -k AS k FROM i FULL JOIN b USING (k) ORDER BY 1 LIMIT 1", "(1,-1)"),
+            ("SELECT -k AS k FROM i LEFT JOIN b USING (k) AS u ORDER BY u.k LIMIT 1", "(-1)"),
+            (
+                "SELECT l.* FROM i LEFT JOIN b USING (k) AS u, LATERAL (SELECT count(*) AS k FROM (SELECT 1) o GROUP BY u.k) l",
+                "(1) (1)",
+            ),
+        ] {
+            check_view(&server, query, expected);
+        }
+        let definition = server.psql(
+            "CREATE FUNCTION f() RETURNS bigint LANGUAGE sql BEGIN ATOMIC
+                 UPDATE fixed SET k = 7 FROM i FULL JOIN b USING (k) AS u WHERE fixed.k = u.k - 2 RETURNING u.k;
+             END; SELECT pg_get_functiondef('f'::regproc)",
+        );
+        assert_eq!(server.psql(&format!("{definition}; SELECT f()")), "3");
+    }
+}
+
+/// The views hold the trees that releases up to 0.5.0 stored for these queries.
+#[test]
+fn a_side_still_stands_for_its_merged_column_unless_the_server_is_strict() {
+    for server in servers("merged-sides") {
+        for (query, expected) in [
+            ("SELECT DISTINCT k FROM i LEFT JOIN b USING (k) ORDER BY i.k", "(1) (2)"),
+            ("SELECT DISTINCT ON (i.k) k FROM i LEFT JOIN b USING (k) ORDER BY k", "(1) (2)"),
+            ("SELECT k, rank() OVER (ORDER BY i.k) FROM i LEFT JOIN b USING (k) GROUP BY k", "(1,1) (2,2)"),
+            ("SELECT k, grouping(k) FROM i JOIN fixed f USING (k) GROUP BY ROLLUP (f.k)", "(,1) (1.00,0)"),
+            (
+                "SELECT array_agg(DISTINCT k ORDER BY i.k DESC)::text FROM i LEFT JOIN b USING (k)",
+                "(\"{2,1}\")",
+            ),
+            ("SELECT k, k + 1 AS next FROM i JOIN fixed USING (k) GROUP BY fixed.k", "(1.00,2.00)"),
+        ] {
+            check_view(&server, query, expected);
+            assert!(server.try_psql(&format!("SET redoubt.strict = on; {query}")).is_err(), "{query}");
+        }
+        server.psql(
+            "CREATE POLICY p ON b USING (k IN (SELECT k FROM i JOIN fixed USING (k) GROUP BY fixed.k))",
+        );
+        // If the earlier rules refuse a query too, the error is PostgreSQL's.
+        let error = server.try_psql("SELECT k, fixed.ctid FROM i JOIN fixed USING (k) GROUP BY fixed.k");
+        assert!(error.is_err_and(|error| error.contains("column \"i.k\" must appear")));
+    }
+}

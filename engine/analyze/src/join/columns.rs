@@ -1,0 +1,181 @@
+//! The columns of the joins in a finished query tree.
+//!
+//! A tree has no references to a join. In the place of a column that USING merges, it has the column's value: one side,
+//! perhaps below a cast to the common type, or the COALESCE of both. This module works out those values again, so that the
+//! deparser can recognize them.
+
+use crate::default_expr::is_implicit;
+use crate::query::{CallForm, ColumnType, Expr, FromItem, JoinKind, Query};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// What a column of a FROM item stands for.
+#[derive(Clone)]
+pub(crate) enum JoinValue {
+    /// A column of a range-table entry that is not a join.
+    Column { rt: usize, attno: i16, ty: ColumnType },
+    /// A column that USING or NATURAL has merged.
+    Merged(Rc<Merged>),
+}
+
+/// The two columns that a join merges, and their common type.
+pub(crate) struct Merged {
+    kind: JoinKind,
+    left: JoinValue,
+    right: JoinValue,
+    ty: ColumnType,
+}
+
+/// The names and values of a FROM item's columns, in order.
+pub(crate) type JoinColumns = Vec<(Arc<str>, JoinValue)>;
+
+/// How closely an expression has to agree with a merged column.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Agreement {
+    /// The analyzer makes this very expression of the column's name.
+    Exact,
+    /// The expression may lack a cast, and may read either side of an inner join, as trees of earlier releases do.
+    Loose,
+}
+
+/// Whether a side of USING has the merged column's type and modifier, and so needs no cast.
+pub(super) fn needs_no_cast(side: ColumnType, merged: ColumnType) -> bool {
+    (side.type_oid, side.typmod) == (merged.type_oid, merged.typmod)
+}
+
+/// An inner join takes a merged column from its right side if only that side needs no cast.
+pub(super) fn inner_join_takes_right(left: ColumnType, right: ColumnType, merged: ColumnType) -> bool {
+    !needs_no_cast(left, merged) && needs_no_cast(right, merged)
+}
+
+/// The operand of a cast that nobody wrote.
+pub(crate) fn below_implicit_cast(expr: &Expr) -> Option<&Expr> {
+    match expr {
+        Expr::Relabel { arg, explicit: false, .. } | Expr::CoerceViaIo { arg, explicit: false, .. } => {
+            Some(arg)
+        }
+        Expr::ArrayCoerce { arg, element, .. } if is_implicit(element) => Some(arg),
+        Expr::Call(call) if call.form == CallForm::ImplicitCast => call.args.first(),
+        _ => None,
+    }
+}
+
+impl JoinValue {
+    pub(crate) fn ty(&self) -> ColumnType {
+        match self {
+            JoinValue::Column { ty, .. } => *ty,
+            JoinValue::Merged(merged) => merged.ty,
+        }
+    }
+
+    /// The range-table index and attribute number of the column that the value is taken from first.
+    pub(crate) fn origin(&self) -> (usize, i16) {
+        match self {
+            JoinValue::Column { rt, attno, .. } => (*rt, *attno),
+            JoinValue::Merged(merged) => merged.first_side().origin(),
+        }
+    }
+
+    /// Whether the value is this column, or merges it with others.
+    pub(crate) fn includes(&self, column: (usize, i16)) -> bool {
+        match self {
+            JoinValue::Column { rt, attno, .. } => (*rt, *attno) == column,
+            JoinValue::Merged(merged) => merged.left.includes(column) || merged.right.includes(column),
+        }
+    }
+
+    /// Whether an expression is this value. The expression stands `levels` subqueries below the join's query.
+    pub(crate) fn is(&self, expr: &Expr, levels: usize, agreement: Agreement) -> bool {
+        let merged = match self {
+            JoinValue::Column { rt, attno, .. } => {
+                return matches!(expr, Expr::Var(var) if (var.rt, var.attno, var.levels_up) == (*rt, *attno, levels));
+            }
+            JoinValue::Merged(merged) => merged,
+        };
+        let is_side = |side, expr| merged.is_side(side, expr, levels, agreement);
+        match (merged.kind, expr) {
+            (JoinKind::Full, Expr::Coalesce { args, .. }) => {
+                matches!(args.as_slice(), [left, right] if is_side(&merged.left, left) && is_side(&merged.right, right))
+            }
+            (JoinKind::Full, _) => false,
+            (JoinKind::Inner, _) if agreement == Agreement::Loose => {
+                is_side(&merged.left, expr) || is_side(&merged.right, expr)
+            }
+            _ => is_side(merged.first_side(), expr),
+        }
+    }
+}
+
+impl Merged {
+    /// The side that supplies the value. In a full join, the other side supplies it where this one is NULL.
+    fn first_side(&self) -> &JoinValue {
+        match self.kind {
+            JoinKind::Inner if inner_join_takes_right(self.left.ty(), self.right.ty(), self.ty) => {
+                &self.right
+            }
+            JoinKind::Right => &self.right,
+            JoinKind::Inner | JoinKind::Left | JoinKind::Full => &self.left,
+        }
+    }
+
+    /// Whether an expression is one of the two sides, cast to the common type if it needs that.
+    fn is_side(&self, side: &JoinValue, expr: &Expr, levels: usize, agreement: Agreement) -> bool {
+        if needs_no_cast(side.ty(), self.ty) {
+            return side.is(expr, levels, agreement);
+        }
+        let Some(mut operand) = below_implicit_cast(expr).filter(|_| needs_no_cast(expr.ty(), self.ty))
+        else {
+            return agreement == Agreement::Loose && side.is(expr, levels, agreement);
+        };
+        // A cast from a domain can take two steps.
+        while operand.ty().type_oid != side.ty().type_oid
+            && let Some(inner) = below_implicit_cast(operand)
+        {
+            operand = inner;
+        }
+        side.is(operand, levels, agreement)
+    }
+}
+
+/// The columns of a FROM item. Those of a join have the names that its sides give them, and the merged ones come first.
+pub(crate) fn join_columns(item: &FromItem, query: &Query) -> JoinColumns {
+    match item {
+        FromItem::Rte(rt) => {
+            let column = |(index, name, ty): (usize, &Arc<str>, ColumnType)| {
+                let attno = i16::try_from(index + 1).unwrap_or(i16::MAX);
+                (name.clone(), JoinValue::Column { rt: *rt, attno, ty })
+            };
+            crate::scope::live_columns(&query.rtable[*rt]).map(column).collect()
+        }
+        FromItem::Join { kind, left, right, using, rt, .. } => {
+            let (mut left, mut right) = (aliased_columns(left, query), aliased_columns(right, query));
+            let mut columns = Vec::with_capacity(left.len() + right.len());
+            for (name, ty) in using.iter().zip(&query.rtable[*rt].columns) {
+                let (Some(left), Some(right)) = (take(&mut left, name), take(&mut right, name)) else {
+                    continue;
+                };
+                let merged = Merged { kind: *kind, left, right, ty: *ty };
+                columns.push((name.clone(), JoinValue::Merged(Rc::new(merged))));
+            }
+            columns.append(&mut left);
+            columns.append(&mut right);
+            columns
+        }
+    }
+}
+
+/// The columns of a FROM item, under the names that its alias gives them.
+pub(crate) fn aliased_columns(item: &FromItem, query: &Query) -> JoinColumns {
+    let mut columns = join_columns(item, query);
+    if let FromItem::Join { rt, .. } = item {
+        for ((name, _), alias) in columns.iter_mut().zip(&query.rtable[*rt].column_names) {
+            *name = alias.clone();
+        }
+    }
+    columns
+}
+
+fn take(columns: &mut JoinColumns, name: &Arc<str>) -> Option<JoinValue> {
+    let index = columns.iter().position(|(column, _)| column == name)?;
+    Some(columns.remove(index).1)
+}

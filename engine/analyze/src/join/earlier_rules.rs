@@ -1,0 +1,73 @@
+//! Keeps statements working that rely on how releases up to 0.5.0 treated the columns that USING merges.
+//!
+//! Those releases differed from PostgreSQL in two ways:
+//!
+//! - A key of GROUP BY, ORDER BY or DISTINCT ON that named one side meant the output column that was a cast of that side.
+//! - An inner join chose the side of a merged column by type alone, without the type's modifier.
+//!
+//! Every statement is analyzed by PostgreSQL's rules first. It is analyzed again by the earlier rules only if it is refused
+//! and the two sets of rules have disagreed about it.
+
+use crate::analyzer::Analyzer;
+use redoubt_error::{PgError, PgResult};
+use redoubt_version::Leniency;
+
+/// Which rules the analyzer applies to merged columns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum MergeRules {
+    /// No statement is being analyzed.
+    #[default]
+    Idle,
+    /// PostgreSQL's rules apply, and the earlier ones have agreed with them so far.
+    Current,
+    /// PostgreSQL's rules apply, and the earlier ones would have made another choice.
+    CurrentAndDiffering,
+    /// The earlier rules apply.
+    Earlier,
+}
+
+impl Analyzer<'_> {
+    /// Analyzes a statement or a subquery. If it is not inside another, it gets a second attempt by the earlier rules.
+    #[inline(never)] // The frames of nested subqueries must not hold two results.
+    pub(crate) fn with_either_merge_rules<T>(
+        &mut self,
+        analyze: impl Fn(&mut Self) -> PgResult<T>,
+    ) -> PgResult<T> {
+        if self.merge_rules != MergeRules::Idle {
+            return analyze(self);
+        }
+        let unsettled = self.params.is_open().then(|| self.params.clone());
+        self.merge_rules = MergeRules::Current;
+        let mut result = analyze(self);
+        if self.merge_rules == MergeRules::CurrentAndDiffering
+            && result.as_ref().is_err_and(is_refusal)
+            && !self.env.refuses(Leniency::SideForMergedColumn)
+        {
+            if let Some(params) = unsettled {
+                self.params = params;
+            }
+            self.merge_rules = MergeRules::Earlier;
+            let second = analyze(self);
+            if !second.as_ref().is_err_and(is_refusal) {
+                result = second;
+            }
+        }
+        self.merge_rules = MergeRules::Idle;
+        result
+    }
+
+    /// Takes the choice of the rules that apply, and notes whether the others would have chosen differently.
+    pub(crate) fn by_merge_rules<T: PartialEq>(&mut self, current: T, earlier: T) -> T {
+        match self.merge_rules {
+            MergeRules::Earlier => return earlier,
+            MergeRules::Current if current != earlier => self.merge_rules = MergeRules::CurrentAndDiffering,
+            _ => {}
+        }
+        current
+    }
+}
+
+/// Whether the error is about the statement's text, unlike a cancel or a lock timeout.
+fn is_refusal(error: &PgError) -> bool {
+    error.code().as_str().starts_with("42")
+}
