@@ -10,6 +10,7 @@ mod partitions;
 mod rephrased;
 mod replicas;
 mod schemas;
+mod scripted;
 mod session;
 mod shapes;
 mod switches;
@@ -24,7 +25,6 @@ use replicas::Replicas;
 use std::process::Command;
 use switches::Switches;
 
-pub use migrations::replay;
 pub use old_tables::OLD_DIRECTORIES;
 pub use replicas::ReplicaPorts;
 pub use schemas::SchemaHistory;
@@ -46,6 +46,9 @@ pub const ALL: &[Generator] = &[
     schemas::GENERATOR,
     migrations::GENERATOR,
     shapes::GENERATOR,
+    scripted::PROTOCOL,
+    scripted::ROUTINES,
+    scripted::ROW_LOCKS,
 ];
 
 /// One kind of random work.
@@ -128,6 +131,15 @@ pub fn named(name: &str) -> Result<&'static Generator, String> {
         let names: Vec<&str> = ALL.iter().map(|generator| generator.name).collect();
         format!("no generator is called {name}; there are {}", names.join(", "))
     })
+}
+
+/// Plays a script that a failed case has printed, and shortens it. The names of its sessions tell which generator it is from.
+pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
+    if scripted::is_script(script) {
+        scripted::replay(servers, script)
+    } else {
+        migrations::replay(servers, script)
+    }
 }
 
 fn queries(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {

@@ -73,6 +73,8 @@ pub struct Tally {
     pub aged: BTreeMap<&'static str, usize>,
     /// How many answers of a reader or a standby were the writer's, by what went on beside them.
     pub on_replicas: BTreeMap<&'static str, usize>,
+    /// How many requests, waits and cancels the scripts have had, and how many errors and notices of each SQLSTATE.
+    pub events: BTreeMap<String, usize>,
     /// The steps that have aged the current tables since the last difference, which has the earlier ones.
     pub(crate) past: Vec<String>,
 }

@@ -4,7 +4,7 @@
 //! go on to further seeds for that long. Every seed gets new servers. Every difference is printed with its statements
 //! and fails the run. `--executor datafusion` also asks each query in both of Redoubt's executors.
 //! `--set name=value`, which may be repeated, starts Redoubt with a setting.
-//! `--replay file` plays and shortens a script that the generator `migrations` has printed.
+//! `--replay file` plays and shortens a script that `migrations`, `protocol`, `routines` or `row_locks` has printed.
 //!
 //! On version 15, every third seed starts Redoubt on a directory of an earlier release. With `--directory file.tar.zst`,
 //! every seed starts on that one. Otherwise the seeds 1, 4, 7 and so on also ask a reader and a standby.
@@ -16,6 +16,8 @@ use redoubt_conformance::{
     BothExecutors, COUNTING_WORK, Suite, Tally, Target, compare_work, old_directory, readable_copy,
     redoubt_binary, scratch_dir, unused_port, unused_ports,
 };
+use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -199,11 +201,15 @@ fn report(name: &str, tally: &Tally) -> bool {
         tally.unordered,
         tally.different.len()
     );
-    for (heading, counts) in [("ageing", &tally.aged), ("replicas", &tally.on_replicas)] {
-        let counts = Vec::from_iter(counts.iter().map(|(kind, count)| format!("{kind} {count}")));
-        if !counts.is_empty() {
-            println!("{heading}: {}", counts.join(", "));
-        }
-    }
+    print_counts("ageing", &tally.aged);
+    print_counts("replicas", &tally.on_replicas);
+    print_counts("scripts", &tally.events);
     tally.different.is_empty()
+}
+
+fn print_counts(heading: &str, counts: &BTreeMap<impl Display, usize>) {
+    let counts = Vec::from_iter(counts.iter().map(|(kind, count)| format!("{kind} {count}")));
+    if !counts.is_empty() {
+        println!("{heading}: {}", counts.join(", "));
+    }
 }

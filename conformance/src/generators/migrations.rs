@@ -6,7 +6,7 @@
 mod case;
 mod commands;
 mod player;
-mod probes;
+pub(super) mod probes;
 mod schema;
 mod script;
 mod sessions;
@@ -15,8 +15,10 @@ mod statements;
 use super::{Ageing, Generator, Servers, Switches};
 use crate::dice::Dice;
 use crate::side_by_side::{Answers, Tally, ask_rows};
-use player::{NEW_SCHEMA, Player};
+use player::Player;
 use script::{Role, Step};
+
+pub(super) use player::NEW_SCHEMA;
 
 pub const GENERATOR: Generator = Generator { name: "migrations", cases: 40, run };
 

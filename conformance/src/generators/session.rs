@@ -1,6 +1,6 @@
 //! A session whose statement may wait for another session.
 
-use crate::raw_client::{Message, RawClient};
+use crate::raw_client::{Message, RawClient, message};
 use crate::side_by_side::rows;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
@@ -11,7 +11,7 @@ const CLOSED: &str = "a server closed the connection";
 
 pub(super) struct Session {
     pub pid: String,
-    statements: Sender<String>,
+    requests: Sender<Vec<u8>>,
     answers: Receiver<Vec<Message>>,
     /// One that has arrived and was not asked for yet.
     answer: Option<Vec<Message>>,
@@ -21,13 +21,23 @@ impl Session {
     pub(super) fn open(port: u16) -> Session {
         let mut client = RawClient::session(port);
         let pid = rows(&client.query("SET jit = off; SELECT pg_backend_pid()")).concat();
-        let ((statements, asked), (answered, answers)) = (channel::<String>(), channel());
-        std::thread::spawn(move || asked.iter().try_for_each(|text| answered.send(client.query(&text))));
-        Session { pid, statements, answers, answer: None }
+        let ((requests, asked), (answered, answers)) = (channel::<Vec<u8>>(), channel());
+        std::thread::spawn(move || {
+            asked.iter().try_for_each(|request| {
+                client.send_bytes(&request);
+                answered.send(client.until_ready())
+            })
+        });
+        Session { pid, requests, answers, answer: None }
     }
 
     pub(super) fn send(&mut self, statement: &str) -> Result<(), String> {
-        self.statements.send(statement.into()).map_err(|_| CLOSED.into())
+        self.send_messages(message(b'Q', &[statement.as_bytes(), b"\0"].concat()))
+    }
+
+    /// Sends messages that the server answers with exactly one ReadyForQuery.
+    pub(super) fn send_messages(&mut self, messages: Vec<u8>) -> Result<(), String> {
+        self.requests.send(messages).map_err(|_| CLOSED.into())
     }
 
     /// True as soon as the statement waits for a lock, false as soon as it has ended.

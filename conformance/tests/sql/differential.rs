@@ -70,6 +70,28 @@ fn shapes() {
 }
 
 #[test]
+fn protocol() {
+    check_scripts("protocol", 1, &["34000", "55006", "23503"]);
+}
+
+#[test]
+fn routines() {
+    check_scripts("routines", 1, &["55006", "2D000", "23503"]);
+}
+
+#[test]
+fn row_locks() {
+    check_scripts("row_locks", 1, &["waits", "cancels", "55P03", "40001"]);
+}
+
+#[test]
+fn a_few_scripts() {
+    for name in ["protocol", "routines", "row_locks"] {
+        check_scripts(name, 25, &["requests"]);
+    }
+}
+
+#[test]
 fn a_slice_of_each_on_18() {
     let Some(mut pair) = Pair::of(18) else { return };
     for generator in generators::ALL {
@@ -125,6 +147,15 @@ fn check(name: &str) {
     if let Some(mut pair) = Pair::of(15) {
         pair.check(name, 1, None);
     }
+}
+
+/// Also checks that the scripts have reached these events. A mistake in a grammar would fail alike on both servers.
+fn check_scripts(name: &str, divisor: usize, expected: &[&str]) {
+    const SYNTAX_ERROR: &str = "42601";
+    let Some(mut pair) = Pair::of(15) else { return };
+    let events = pair.check(name, divisor, None).events;
+    assert!(expected.iter().all(|event| events.contains_key(*event)), "{name}: {events:?}");
+    assert!(!events.contains_key(SYNTAX_ERROR), "{name}: {events:?}");
 }
 
 struct Pair {

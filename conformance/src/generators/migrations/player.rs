@@ -10,7 +10,7 @@ use crate::generators::Servers;
 use crate::side_by_side::{Answers, SideBySide, compare, error_of, rows_and_tags, sorted_rows};
 use std::collections::BTreeMap;
 
-pub(super) const NEW_SCHEMA: &str = "DROP SCHEMA IF EXISTS app CASCADE; CREATE SCHEMA app";
+pub(in crate::generators) const NEW_SCHEMA: &str = "DROP SCHEMA IF EXISTS app CASCADE; CREATE SCHEMA app";
 const DEADLOCK_DETECTED: &str = "40P01";
 /// The class of SQLSTATEs for internal errors and corruption.
 const INTERNAL_ERROR: &str = "XX";

@@ -29,17 +29,17 @@ const BY_TABLE: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitma
 const BY_INDEX: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_sort = off";
 
 /// Queries for the relations and all their rows.
-pub(super) fn contents(client: &mut RawClient) -> Result<Vec<String>, String> {
+pub(in crate::generators) fn contents(client: &mut RawClient) -> Result<Vec<String>, String> {
     let rows = tables(client)?.into_iter().map(|table| format!("TABLE ONLY {table}"));
     Ok([RELATIONS.to_owned()].into_iter().chain(rows).collect())
 }
 
-pub(super) fn tables(client: &mut RawClient) -> Result<Vec<String>, String> {
+pub(in crate::generators) fn tables(client: &mut RawClient) -> Result<Vec<String>, String> {
     ask_rows(client, TABLES)
 }
 
 /// Fails if an index answers otherwise than its table, or a row has lost its parent.
-pub(super) fn check(client: &mut RawClient) -> Result<(), String> {
+pub(in crate::generators) fn check(client: &mut RawClient) -> Result<(), String> {
     for query in ask_rows(client, THROUGH_INDEXES)? {
         let by_table = ask_rows(client, &format!("{BY_TABLE}; {query}"))?;
         let by_index = ask_rows(client, &format!("{BY_INDEX}; {query}"))?;

@@ -1,0 +1,110 @@
+//! Generators whose cases are scripts for one or more sessions, drawn from the grammars in `conformance/grammars`.
+//!
+//! Both servers play each step of a script. They must give the same answers, make the same sessions wait, and end with the
+//! same tables. The README beside the grammars describes their notation and that of the scripts.
+
+mod answers;
+mod grammar;
+mod player;
+mod script;
+mod server;
+mod shorten;
+
+use super::migrations::{NEW_SCHEMA, probes};
+use super::{Ageing, Generator, Servers, Switches};
+use crate::dice::Dice;
+use crate::side_by_side::{Tally, ask_rows};
+use grammar::Grammar;
+use player::Player;
+use script::{Action, SCHEMA, Step};
+
+pub const PROTOCOL: Generator = Generator {
+    name: "protocol",
+    cases: 100,
+    run: |servers, seed, cases, tally| run("protocol", servers, seed, cases, tally),
+};
+
+pub const ROUTINES: Generator = Generator {
+    name: "routines",
+    cases: 100,
+    run: |servers, seed, cases, tally| run("routines", servers, seed, cases, tally),
+};
+
+pub const ROW_LOCKS: Generator = Generator {
+    name: "row_locks",
+    cases: 100,
+    run: |servers, seed, cases, tally| run("row_locks", servers, seed, cases, tally),
+};
+
+/// One case in so many ages a table, and is followed by `ctl check`.
+const CASES_PER_AGEING: usize = 10;
+const AGEING_STEPS: usize = 6;
+/// Begins the first line of a printed case.
+const HEADING: &str = "-- case";
+
+/// Whether one of these generators has printed the text.
+pub(super) fn is_script(text: &str) -> bool {
+    script::parse(text).is_ok()
+}
+
+/// Plays the cases in a text again. The tally has those that still fail, without the steps that the failure does not need.
+pub(super) fn replay(servers: &Servers, text: &str) -> Result<Tally, String> {
+    let (mut player, mut tally) = (Player::new(servers)?, Tally::default());
+    // A script may name the role and the functions of the ageing.
+    Ageing::new(servers, 0, &[])?;
+    let lines = Vec::from_iter(text.lines().map(str::trim));
+    for case in lines.split(|line| line.starts_with(HEADING)) {
+        let steps = script::parse(&case.join("\n"))?;
+        if !steps.is_empty() {
+            let outcome = shorten::shorten(&mut player, &steps)?;
+            tally.record(&format!("{HEADING}\n  {}", outcome.script()), outcome.verdict());
+        }
+    }
+    Ok(tally)
+}
+
+fn run(name: &str, servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
+    let (grammar, mut player) = (Grammar::read(name)?, Player::new(servers)?);
+    let (mut switches, mut ageing) = (Switches::new(servers, seed), Ageing::new(servers, seed, &[])?);
+    ageing.both.execute("SET search_path = app, public")?;
+    let (mut dice, version) = (Dice::new(seed), servers.suite.major.to_string());
+    for number in 0..cases {
+        let lines = grammar.draw(&mut dice, &[("version", &version), ("switches", &switches.draw())])?;
+        let is_aged = number % CASES_PER_AGEING == 0;
+        let steps = with_ageing(script::parse(&lines)?, is_aged.then_some(&mut ageing), tally)?;
+        let outcome = player.play(&steps).map_err(|error| format!("case {number}: {error}\n{lines}"))?;
+        let script = format!("{HEADING} {number}\n  {}", outcome.script());
+        tally.record(&script, outcome.verdict());
+        if is_aged && outcome.failure.is_none() {
+            let tables = probes::tables(&mut ageing.both.ours)?;
+            servers.record_damage(tally, &script, &Vec::from_iter(tables.iter().map(String::as_str)));
+        }
+        for event in outcome.events {
+            *tally.events.entry(event).or_default() += 1;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces each `\age` by steps that PostgreSQL accepts for its table, or by none if the case is not aged.
+fn with_ageing(
+    drawn: Vec<Step>,
+    mut ageing: Option<&mut Ageing>,
+    tally: &mut Tally,
+) -> Result<Vec<Step>, String> {
+    let mut steps: Vec<Step> = Vec::new();
+    for step in drawn {
+        match (&step.action, &mut ageing) {
+            (Action::Age(table), Some(ageing)) => {
+                let so_far = String::from_iter(steps.iter().map(|step| format!("; {}", step.text)));
+                ask_rows(&mut ageing.both.theirs, &format!("{NEW_SCHEMA}{so_far}"))?;
+                for sql in ageing.rehearse(table, AGEING_STEPS, tally)? {
+                    steps.push(Step::new(SCHEMA, &sql)?);
+                }
+            }
+            (Action::Age(_), None) => {}
+            _ => steps.push(step),
+        }
+    }
+    Ok(steps)
+}

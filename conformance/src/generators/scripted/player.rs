@@ -1,0 +1,317 @@
+//! Plays a script on both servers, step by step.
+//!
+//! At most one session is left waiting for a lock, and its later steps are put off until the wait ends. A second one that
+//! waits is cancelled. So no two sessions race for a row that has become free, and no deadlock needs a victim.
+
+use super::answers::{self, Failure, error_in};
+use super::grammar::read_lines;
+use super::script::{Action, MAINTENANCE, SCHEMA, Step};
+use super::server::{Blockers, Server};
+use crate::generators::Servers;
+use crate::generators::migrations::{NEW_SCHEMA, probes};
+use crate::raw_client::{Message, message};
+use crate::side_by_side::{Answers, ask_rows, compare, sorted_rows};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a request that seems to wait on one server only may take to end, before that counts as a difference.
+const GRACE: Duration = Duration::from_secs(2);
+/// The class of SQLSTATEs for internal errors and corruption.
+const INTERNAL_ERRORS: &str = "XX";
+const OURS: usize = 0;
+const THEIRS: usize = 1;
+
+pub(super) struct Player {
+    servers: [Server; 2],
+    /// Parts of the errors by which PostgreSQL shows a fault of its own.
+    their_faults: Vec<String>,
+}
+
+/// What came of a script.
+#[derive(Default)]
+pub(super) struct Outcome {
+    /// The steps in the order in which they were played.
+    pub played: Vec<Step>,
+    /// The same as text, with waits and errors as comments.
+    trace: Vec<String>,
+    pub failure: Option<Failure>,
+    /// Whether the comparison has ended at a fault of PostgreSQL.
+    is_cut_short: bool,
+    /// An entry for each request, wait, cancel, and SQLSTATE of an error or notice.
+    pub events: Vec<String>,
+}
+
+impl Outcome {
+    pub(super) fn script(&self) -> String {
+        self.trace.join("\n  ")
+    }
+
+    pub(super) fn verdict(&self) -> Answers {
+        match &self.failure {
+            Some(failure) => Answers::Different(failure.report.clone()),
+            None if self.is_cut_short => Answers::Refused,
+            None => Answers::Same,
+        }
+    }
+}
+
+/// Why a script is not played to its end.
+enum Stop {
+    Failed(Failure),
+    /// A server hangs or has closed a connection, so that no further script can be played.
+    Broken(String),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Stop {
+        Stop::Failed(failure)
+    }
+}
+
+impl From<String> for Stop {
+    fn from(error: String) -> Stop {
+        Stop::Broken(error)
+    }
+}
+
+/// The state of one script.
+struct Play<'a> {
+    /// Redoubt, and PostgreSQL for as long as the two are compared.
+    servers: &'a mut [Server],
+    their_faults: &'a [String],
+    /// For each session, the messages that await a Sync.
+    unsent: BTreeMap<&'static str, Vec<u8>>,
+    /// For each session, the status in its last ReadyForQuery.
+    statuses: BTreeMap<&'static str, u8>,
+    /// The step that waits for a lock.
+    waiter: Option<Step>,
+    outcome: Outcome,
+}
+
+impl Player {
+    pub(super) fn new(servers: &Servers) -> Result<Player, String> {
+        let servers =
+            [Server::new("Redoubt", servers.our_port), Server::new("PostgreSQL", servers.their_port)];
+        Ok(Player { servers, their_faults: read_lines("postgresql_faults")? })
+    }
+
+    /// Plays the steps in a new schema, with new sessions.
+    pub(super) fn play(&mut self, steps: &[Step]) -> Result<Outcome, String> {
+        for server in &mut self.servers {
+            server.is_strict = true;
+            ask_rows(&mut server.observer, NEW_SCHEMA)?;
+        }
+        let mut play = Play {
+            servers: &mut self.servers,
+            their_faults: &self.their_faults,
+            unsent: BTreeMap::new(),
+            statuses: BTreeMap::new(),
+            waiter: None,
+            outcome: Outcome::default(),
+        };
+        let (result, mut outcome) = (play.all(steps), play.outcome);
+        match result {
+            Ok(()) => {}
+            Err(Stop::Failed(failure)) => outcome.failure = Some(failure),
+            Err(Stop::Broken(error)) => return Err(format!("{error}\n  {}", outcome.script())),
+        }
+        self.servers.iter_mut().try_for_each(Server::close_sessions)?;
+        Ok(outcome)
+    }
+}
+
+impl Play<'_> {
+    fn all(&mut self, steps: &[Step]) -> Result<(), Stop> {
+        let mut remaining = Vec::from_iter(steps);
+        while !remaining.is_empty() || self.waiter.is_some() {
+            let waiting = self.waiter.as_ref().map(|step| step.session);
+            match remaining.iter().position(|step| Some(step.session) != waiting) {
+                Some(at) => self.step(remaining.remove(at))?,
+                None => self.waiter.take().into_iter().try_for_each(|step| self.cancel(&step))?,
+            }
+        }
+        self.check_tables()
+    }
+
+    fn step(&mut self, step: &Step) -> Result<(), Stop> {
+        let session = step.session;
+        if step.action == Action::Query && self.unsent.contains_key(session) {
+            // After an error, a server would skip the query while it looks for a Sync.
+            self.step(&Step::new(session, "\\sync")?)?;
+            if self.waiter.as_ref().is_some_and(|waiter| waiter.session == session) {
+                return Ok(());
+            }
+        }
+        if step.condition.is_some_and(|status| status != *self.statuses.get(session).unwrap_or(&b'I')) {
+            return Ok(());
+        }
+        self.outcome.trace.push(step.to_string());
+        self.outcome.played.push(Step { condition: None, ..step.clone() });
+        match &step.action {
+            Action::Query => self.request(step, &query(&step.text)),
+            Action::Message(bytes) => {
+                self.unsent.entry(session).or_default().extend(bytes);
+                Ok(())
+            }
+            Action::Sync => {
+                let messages = [self.unsent.remove(session).unwrap_or_default(), message(b'S', &[])].concat();
+                self.request(step, &messages)
+            }
+            Action::Age(_) => Ok(()),
+            Action::Lenient => {
+                self.check_tables()?;
+                self.stop_comparing();
+                self.servers[OURS].is_strict = false;
+                Ok(())
+            }
+        }
+    }
+
+    fn stop_comparing(&mut self) {
+        self.servers = &mut std::mem::take(&mut self.servers)[..=OURS];
+    }
+
+    fn note(&mut self, remark: &str) {
+        self.outcome.trace.push(format!("-- {remark}"));
+    }
+
+    /// The servers on which a session runs.
+    fn servers_of(&mut self, session: &str) -> &mut [Server] {
+        if session == MAINTENANCE { &mut self.servers[..=OURS] } else { self.servers }
+    }
+
+    /// Sends a request, and returns when it has ended or waits, and so has the one that waited before.
+    fn request(&mut self, step: &Step, messages: &[u8]) -> Result<(), Stop> {
+        self.outcome.events.push("requests".into());
+        for server in self.servers_of(step.session) {
+            server.send(step.session, messages)?;
+        }
+        let blockers = self.settle(step)?;
+        if blockers.is_empty() {
+            self.take_answers(step)?;
+        } else if self.waiter.is_some() || step.has_any_order() {
+            self.cancel(step)?;
+        } else {
+            self.note(&format!("{} waits for {:?}", step.session, blockers[OURS]));
+            self.outcome.events.push("waits".into());
+            self.waiter = Some(step.clone());
+            return self.check_blockers(&blockers);
+        }
+        if let Some(waiter) = self.waiter.take() {
+            if self.settle(&waiter)?.is_empty() {
+                self.note(&format!("{} goes on", waiter.session));
+                self.take_answers(&waiter)?;
+            } else {
+                self.waiter = Some(waiter);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whom the step waits for on each server, or nothing if it has ended.
+    fn settle(&mut self, step: &Step) -> Result<Vec<Blockers>, Stop> {
+        let servers = self.servers_of(step.session);
+        let waits = servers.iter_mut().map(|server| server.settle(step.session));
+        let waits = waits.collect::<Result<Vec<_>, _>>()?;
+        // A statement that visits rows in any order may fail at one of them before it would wait for another.
+        if waits.iter().any(Option::is_none) && !step.has_any_order() {
+            for (server, blockers) in servers.iter_mut().zip(waits) {
+                if !server.ends_within(step.session, GRACE)? {
+                    let detail = format!("{step}, for {:?}", blockers.unwrap_or_default());
+                    return Err(Failure::new(&format!("only {} waits", server.name), &detail).into());
+                }
+            }
+            return Ok(Vec::new());
+        }
+        Ok(waits.into_iter().flatten().collect())
+    }
+
+    /// Of several holders of a row, each server may name another. Then the wait must outlast the one that PostgreSQL names.
+    fn check_blockers(&mut self, blockers: &[Blockers]) -> Result<(), Stop> {
+        let [ours, theirs] = blockers else { return Ok(()) };
+        let Some(&named) = theirs.first().filter(|_| !ours.is_empty() && ours.is_disjoint(theirs)) else {
+            return Ok(());
+        };
+        self.note(&format!("PostgreSQL names {named} instead, so the player rolls that session back"));
+        self.request(&Step::new(named, "ROLLBACK")?, &query("ROLLBACK"))?;
+        if self.waiter.is_none() {
+            return Err(
+                Failure::new("Redoubt names a wrong blocker", &format!("{ours:?} for {named}")).into()
+            );
+        }
+        Ok(())
+    }
+
+    fn cancel(&mut self, step: &Step) -> Result<(), Stop> {
+        self.note(&format!("{} waits and is cancelled", step.session));
+        self.outcome.events.push("cancels".into());
+        self.servers_of(step.session).iter_mut().try_for_each(|server| server.cancel(step.session))?;
+        self.take_answers(step)
+    }
+
+    fn take_answers(&mut self, step: &Step) -> Result<(), Stop> {
+        let answers = self.servers_of(step.session).iter_mut().map(|server| server.answer(step.session));
+        let answers = answers.collect::<Result<Vec<_>, _>>()?;
+        self.record(step.session, &answers[OURS]);
+        let errors = Vec::from_iter(answers.iter().map(|answer| error_in(answer).map(Message::error)));
+        // A routine's handler reports the error that it has caught as a notice.
+        if let Some(error) = reports(&answers[OURS]).find(|report| report.starts_with(INTERNAL_ERRORS)) {
+            return Err(Failure::new("Redoubt has an internal error", &error).into());
+        }
+        if let Some(error) =
+            errors.iter().flatten().next().filter(|_| [SCHEMA, MAINTENANCE].contains(&step.session))
+        {
+            return Err(Failure::new(&format!("a step of {} fails", step.session), error).into());
+        }
+        let [ours, theirs] = &answers[..] else { return Ok(()) };
+        // The order of the rows decides which error comes first.
+        if step.has_any_order() && errors.iter().all(Option::is_some) {
+            return Ok(());
+        }
+        let Err(failure) = answers::compare(theirs, ours) else { return Ok(()) };
+        if !reports(theirs).any(|report| self.their_faults.iter().any(|fault| report.contains(fault))) {
+            return Err(failure.into());
+        }
+        self.note("PostgreSQL has a fault here, so Redoubt goes on alone");
+        self.outcome.is_cut_short = true;
+        self.stop_comparing();
+        Ok(())
+    }
+
+    /// Keeps the status, the error and the SQLSTATEs of Redoubt's answer.
+    fn record(&mut self, session: &'static str, answer: &[Message]) {
+        self.statuses
+            .extend(answer.last().and_then(|ready| ready.body.first()).map(|status| (session, *status)));
+        self.outcome
+            .events
+            .extend(reports(answer).filter_map(|report| report.split(' ').next().map(str::to_owned)));
+        if let Some(error) = error_in(answer) {
+            self.note(&format!("{session}: {}", error.error()));
+        }
+    }
+
+    /// Ends all transactions. Then the tables must be PostgreSQL's, and agree with their indexes and foreign keys.
+    fn check_tables(&mut self) -> Result<(), Stop> {
+        self.servers.iter_mut().try_for_each(Server::close_sessions)?;
+        (self.unsent, self.statuses, self.waiter) = Default::default();
+        if self.servers.len() > THEIRS {
+            for question in probes::contents(&mut self.servers[THEIRS].observer)? {
+                let [theirs, ours] = [THEIRS, OURS].map(|at| self.servers[at].observer.query(&question));
+                if let Answers::Different(what) = compare(&theirs, &ours, sorted_rows) {
+                    return Err(Failure::new("the tables differ", &format!("{question}: {what}")).into());
+                }
+            }
+        }
+        probes::check(&mut self.servers[OURS].observer)
+            .map_err(|report| Failure::new("a table of Redoubt is damaged", &report).into())
+    }
+}
+
+fn query(text: &str) -> Vec<u8> {
+    message(b'Q', &[text.as_bytes(), b"\0"].concat())
+}
+
+/// The SQLSTATE and message of each error and notice.
+fn reports(answer: &[Message]) -> impl Iterator<Item = String> {
+    answer.iter().filter(|message| matches!(message.kind, b'E' | b'N')).map(Message::error)
+}

@@ -1,0 +1,108 @@
+//! The sessions of a script on one server.
+
+use crate::generators::session::Session;
+use crate::raw_client::{Message, RawClient};
+use crate::side_by_side::{ask_rows, error_of};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// A statement that neither ends nor waits for a lock within this time hangs.
+const HANG_LIMIT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The player cancels a statement that would close a cycle of waits, so no server has to choose a victim.
+const SETTINGS: &str = "SET search_path = app, public; SET deadlock_timeout = '1h'";
+
+/// The sessions that a statement waits for. A prepared transaction is not among them.
+pub(super) type Blockers = BTreeSet<&'static str>;
+
+pub(super) struct Server {
+    pub name: &'static str,
+    port: u16,
+    /// Asks who waits, and reads the tables.
+    pub observer: RawClient,
+    /// Each is opened by its first step.
+    sessions: BTreeMap<&'static str, Session>,
+    /// The sessions whose answers have not been taken.
+    running: BTreeSet<&'static str>,
+    /// The value of `redoubt.strict` for new sessions.
+    pub is_strict: bool,
+}
+
+impl Server {
+    pub(super) fn new(name: &'static str, port: u16) -> Server {
+        let (observer, sessions) = (RawClient::session(port), BTreeMap::new());
+        Server { name, port, observer, sessions, running: BTreeSet::new(), is_strict: true }
+    }
+
+    fn session(&mut self, name: &str) -> &mut Session {
+        self.sessions.get_mut(name).expect("a request has opened the session")
+    }
+
+    pub(super) fn send(&mut self, name: &'static str, messages: &[u8]) -> Result<(), String> {
+        if !self.sessions.contains_key(name) {
+            let mut session = Session::open(self.port);
+            session.send(&format!("{SETTINGS}; SET redoubt.strict = {}", self.is_strict))?;
+            if let Some(error) = error_of(&session.answer()?) {
+                return Err(format!("{} refuses the settings of a session: {error}", self.name));
+            }
+            self.sessions.insert(name, session);
+        }
+        self.running.insert(name);
+        self.session(name).send_messages(messages.to_vec())
+    }
+
+    /// Returns `None` once the session's request has ended, or else whom it waits for.
+    pub(super) fn settle(&mut self, name: &str) -> Result<Option<Blockers>, String> {
+        let question = format!("SELECT unnest(pg_blocking_pids({}))", self.session(name).pid);
+        let (started, mut earlier) = (Instant::now(), Vec::new());
+        while started.elapsed() < HANG_LIMIT {
+            // Asking costs the server time, so a long statement is asked about less often.
+            let patience =
+                if earlier.is_empty() { POLL_INTERVAL + started.elapsed() / 2 } else { Duration::ZERO };
+            if self.ends_within(name, patience)? {
+                return Ok(None);
+            }
+            let pids = ask_rows(&mut self.observer, &question)?;
+            if !pids.is_empty() && pids == earlier {
+                let blockers = self.sessions.iter().filter(|(_, session)| pids.contains(&session.pid));
+                return Ok(Some(blockers.map(|(name, _)| *name).collect()));
+            }
+            earlier = pids;
+        }
+        Err(format!("in {}, session {name} has neither ended nor waited for {HANG_LIMIT:?}", self.name))
+    }
+
+    pub(super) fn ends_within(&mut self, name: &str, limit: Duration) -> Result<bool, String> {
+        self.session(name).ends_within(limit)
+    }
+
+    pub(super) fn answer(&mut self, name: &str) -> Result<Vec<Message>, String> {
+        self.running.remove(name);
+        self.session(name).answer().map_err(|_| format!("{} has closed the connection of {name}", self.name))
+    }
+
+    /// Cancels the session's request, unless that has ended.
+    pub(super) fn cancel(&mut self, name: &str) -> Result<(), String> {
+        if !self.ends_within(name, Duration::ZERO)? {
+            let request = format!("SELECT pg_cancel_backend({})", self.session(name).pid);
+            ask_rows(&mut self.observer, &request)?;
+        }
+        if self.ends_within(name, HANG_LIMIT)? {
+            Ok(())
+        } else {
+            Err(format!("in {}, session {name} ignores a cancel", self.name))
+        }
+    }
+
+    /// Closes the sessions, and rolls back their open and prepared transactions.
+    pub(super) fn close_sessions(&mut self) -> Result<(), String> {
+        for name in std::mem::take(&mut self.running) {
+            self.cancel(name)?;
+        }
+        self.sessions.clear();
+        for name in ask_rows(&mut self.observer, "SELECT gid FROM pg_prepared_xacts")? {
+            ask_rows(&mut self.observer, &format!("ROLLBACK PREPARED '{name}'"))?;
+        }
+        Ok(())
+    }
+}
