@@ -11,6 +11,7 @@ mod protocol;
 mod rebinding;
 mod released_sql;
 mod replication;
+mod row_locks;
 mod serializable;
 mod system_views;
 mod two_phase;

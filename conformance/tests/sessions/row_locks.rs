@@ -1,0 +1,255 @@
+//! A row lock follows its row, never passes to another one, and takes little memory.
+
+use super::{ask, begin, gist, start, wait_until};
+use redoubt_conformance::raw_client::RawClient;
+use redoubt_conformance::{Server, unused_port};
+
+const SETTINGS: &[&str] = &["-cmax_prepared_transactions=4", "-cautovacuum=off"];
+
+const TABLES: &str = "DROP TABLE IF EXISTS parent, child; CREATE TABLE parent (id int PRIMARY KEY, n int);
+    CREATE TABLE child (id int REFERENCES parent); INSERT INTO parent VALUES (1, 0)";
+
+/// Lists the rows that another transaction has locked.
+const LOCKED: &str =
+    "SELECT id FROM parent WHERE id NOT IN (SELECT id FROM parent FOR UPDATE SKIP LOCKED) ORDER BY id";
+
+/// Runs steps, each in one of three sessions, and compares their answers.
+#[track_caller]
+fn play(server: &Server, steps: &[(usize, &str, &str)]) {
+    let mut sessions = [(); 3].map(|()| RawClient::session(server.port));
+    for (number, &(session, sql, expected)) in steps.iter().enumerate() {
+        assert_eq!(ask(&mut sessions[session], sql), expected, "step {number}: {sql}");
+    }
+}
+
+fn on_both_versions(name: &str, scenarios: &[&[(usize, &str, &str)]]) {
+    for version in ["15", "18"] {
+        let option = format!("--postgres-version={version}");
+        let server = start(&format!("{name}-{version}"), &[SETTINGS, &[&option]].concat());
+        for steps in scenarios {
+            server.psql(TABLES);
+            play(&server, steps);
+        }
+    }
+}
+
+#[test]
+fn a_rolled_back_version_is_not_followed() {
+    on_both_versions(
+        "locks-rolled-back",
+        &[
+            // VACUUM truncates the blocks of the rolled-back versions.
+            &[
+                (0, "INSERT INTO parent SELECT generate_series(2, 1000), 0", ""),
+                (0, "BEGIN; UPDATE parent SET n = 1; ROLLBACK", ""),
+                (0, "VACUUM parent", ""),
+                (0, "INSERT INTO child SELECT generate_series(1, 1000)", ""),
+                (0, "SELECT count(*) FROM (SELECT FROM parent FOR KEY SHARE) s", "1000"),
+            ],
+            // The same at the end of a chain, which an old snapshot follows.
+            &[
+                (0, "INSERT INTO parent SELECT generate_series(2, 1000), 0", ""),
+                (1, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1", "1"),
+                (0, "UPDATE parent SET n = 1", ""),
+                (0, "BEGIN; UPDATE parent SET n = 2; ROLLBACK", ""),
+                (0, "VACUUM parent", ""),
+                (1, "SELECT count(*) FROM (SELECT FROM parent FOR KEY SHARE) s", "1000"),
+                (0, "SELECT count(*) FROM (SELECT FROM parent FOR UPDATE SKIP LOCKED) s", "0"),
+            ],
+            // A row that is skipped stays unlocked. PostgreSQL waits here in spite of SKIP LOCKED.
+            &[
+                (0, "BEGIN; UPDATE parent SET n = 1; UPDATE parent SET id = 5", ""),
+                (1, "BEGIN; SELECT id FROM parent FOR KEY SHARE SKIP LOCKED", ""),
+                (0, "ROLLBACK", ""),
+                (0, LOCKED, ""),
+            ],
+        ],
+    );
+}
+
+#[test]
+fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
+    on_both_versions(
+        "locks-slots",
+        &[
+            // The lock was copied to a version that is rolled back.
+            &[
+                (1, "BEGIN; INSERT INTO child VALUES (1)", ""),
+                (0, "BEGIN; UPDATE parent SET n = 1; ROLLBACK", ""),
+                (0, "VACUUM parent", ""),
+                (0, "INSERT INTO parent VALUES (2, 0)", ""),
+                (0, LOCKED, "1"),
+            ],
+            // The lock was taken while that update was running.
+            &[
+                (0, "BEGIN; SAVEPOINT s; UPDATE parent SET n = 1", ""),
+                (1, "BEGIN; INSERT INTO child VALUES (1)", ""),
+                (0, "ROLLBACK TO s; COMMIT", ""),
+                (0, "VACUUM parent", ""),
+                (0, "INSERT INTO parent VALUES (2, 0)", ""),
+                (0, LOCKED, "1"),
+            ],
+            // The locked versions were replaced and are dead.
+            &[
+                (1, "BEGIN; SELECT id FROM parent FOR KEY SHARE", "1"),
+                (0, "UPDATE parent SET n = 1", ""),
+                (0, "UPDATE parent SET n = 2", ""),
+                (0, "VACUUM parent", ""),
+                (0, "INSERT INTO parent VALUES (2, 0), (3, 0)", ""),
+                (0, LOCKED, "1"),
+            ],
+            // Updates prune the page themselves.
+            &[
+                (0, "INSERT INTO parent VALUES (2, 0)", ""),
+                (1, "BEGIN; INSERT INTO child VALUES (1)", ""),
+                (
+                    0,
+                    "DO 'BEGIN FOR i IN 1..300 LOOP UPDATE parent SET n = i WHERE id = 1; ROLLBACK; END LOOP; END'",
+                    "",
+                ),
+                (0, "INSERT INTO parent SELECT generate_series(3, 500), 0", ""),
+                (0, "UPDATE parent SET n = 1 WHERE id = 2", ""),
+                (0, LOCKED, "1"),
+            ],
+        ],
+    );
+}
+
+#[test]
+fn locks_end_with_their_subtransaction_and_outlast_a_rewrite_that_is_rolled_back() {
+    on_both_versions(
+        "locks-savepoints",
+        &[
+            &[
+                (0, "INSERT INTO parent SELECT generate_series(2, 4), 0", ""),
+                (1, "BEGIN; SAVEPOINT a; SELECT id FROM parent WHERE id = 1 FOR KEY SHARE; RELEASE a", "1"),
+                (
+                    1,
+                    "SAVEPOINT b; SAVEPOINT c; SELECT id FROM parent WHERE id = 2 FOR KEY SHARE; RELEASE c",
+                    "2",
+                ),
+                (1, "SAVEPOINT d; SELECT id FROM parent WHERE id <= 3 ORDER BY id FOR KEY SHARE", "1 2 3"),
+                (0, "UPDATE parent SET n = 1", ""),
+                (0, LOCKED, "1 2 3"),
+                (1, "ROLLBACK TO d", ""),
+                (0, LOCKED, "1 2"),
+                (1, "ROLLBACK TO b", ""),
+                (0, LOCKED, "1"),
+            ],
+            &[
+                (1, "BEGIN; INSERT INTO child VALUES (1)", ""),
+                (0, "SET lock_timeout = 10", ""),
+                (0, "VACUUM FULL parent", "55P03"),
+                (
+                    1,
+                    "SAVEPOINT s; ALTER TABLE parent ALTER n TYPE bigint; TRUNCATE parent, child; ROLLBACK TO s",
+                    "",
+                ),
+                (0, LOCKED, "1"),
+            ],
+        ],
+    );
+}
+
+#[test]
+fn a_waiter_goes_on_when_the_savepoint_that_inherited_the_lock_is_rolled_back() {
+    let server = start("locks-waiter", SETTINGS);
+    server.psql(&format!("{TABLES}; INSERT INTO parent VALUES (2, 0)"));
+    let [holder, waiter] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let is_blocked = format!("SELECT pg_blocking_pids({}) <> '{{}}'", ask(waiter, "SELECT pg_backend_pid()"));
+    ask(holder, "BEGIN; SAVEPOINT a; SAVEPOINT b; SELECT FROM parent WHERE id = 1 FOR SHARE");
+    begin(waiter, "DELETE FROM parent WHERE id = 1 RETURNING id");
+    for step in [
+        "RELEASE b",
+        "SAVEPOINT c; SELECT FROM parent WHERE id = 2 FOR SHARE; RELEASE c",
+        "SAVEPOINT d; UPDATE parent SET n = 1 WHERE id = 2; ROLLBACK TO d",
+        "ROLLBACK TO a",
+    ] {
+        wait_until("the deletion waits", || server.psql(&is_blocked) == "t");
+        ask(holder, step);
+    }
+    assert_eq!(gist(&waiter.until_ready()), "1");
+}
+
+#[test]
+fn a_prepared_lock_stays_on_its_row_across_a_crash() {
+    let mut server = start("locks-prepared", SETTINGS);
+    server.psql(&format!("{TABLES}; INSERT INTO parent VALUES (2, 0), (3, 0), (4, 0)"));
+    play(
+        &server,
+        &[
+            (1, "BEGIN; SAVEPOINT s; INSERT INTO child VALUES (1), (2), (3); RELEASE s", ""),
+            (1, "SAVEPOINT s; SELECT id FROM parent WHERE id = 4 FOR SHARE", "4"),
+            (0, "UPDATE parent SET n = 1 WHERE id = 1", ""),
+            (0, "UPDATE parent SET n = 2 WHERE id = 1", ""),
+            (0, "BEGIN; UPDATE parent SET n = 1 WHERE id = 2", ""),
+            (2, "BEGIN; UPDATE parent SET n = 1 WHERE id = 3", ""),
+            (1, "PREPARE TRANSACTION 'p'", ""),
+            (0, "ROLLBACK", ""),
+            (2, "COMMIT", ""),
+        ],
+    );
+    for round in 1..=2 {
+        let insert = format!("INSERT INTO parent SELECT generate_series({round}0, {round}5), 0");
+        let update = "UPDATE parent SET n = n + 1 WHERE id = 3";
+        play(&server, &[(0, "VACUUM parent", ""), (0, &insert, ""), (0, update, ""), (0, LOCKED, "1 2 3 4")]);
+        server = Server::start_with(&server.kill(), unused_port(), SETTINGS);
+    }
+    play(&server, &[(0, LOCKED, "1 2 3 4"), (0, "COMMIT PREPARED 'p'", ""), (0, LOCKED, "")]);
+}
+
+/// Statements that lock every row of `parent`, whose `id` runs from 1 to `rows`.
+fn bulk_statements(rows: usize) -> [String; 6] {
+    [
+        "SELECT count(*) FROM (SELECT FROM parent FOR UPDATE) s".into(),
+        "SELECT count(*) FROM (SELECT FROM parent FOR KEY SHARE) s".into(),
+        format!("INSERT INTO child SELECT generate_series(1, {rows})"),
+        "CREATE TRIGGER t BEFORE UPDATE ON parent FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
+         UPDATE parent SET n = n".into(),
+        format!("INSERT INTO parent SELECT generate_series(1, {rows}) ON CONFLICT (id) DO UPDATE SET n = 1 WHERE false"),
+        format!(
+            "DO 'BEGIN FOR i IN 1..{rows} LOOP BEGIN PERFORM FROM parent WHERE id = i FOR UPDATE;
+             EXCEPTION WHEN OTHERS THEN RAISE; END; END LOOP; END'"
+        ),
+    ]
+}
+
+fn check_bulk_locks(name: &str, rows: usize, most_bytes: usize) {
+    let limits = ["--copies=1", "-cshared_buffers=32MB", "-credoubt.memory_limit=300MB"];
+    let server = start(name, &[SETTINGS, &limits].concat());
+    server.psql(&format!("{TABLES}; INSERT INTO parent SELECT generate_series(2, {rows}), 0"));
+    let [holder, other] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let pid = ask(holder, "SELECT pg_backend_pid()");
+    let memory =
+        format!("SELECT session_bytes < {most_bytes} FROM redoubt_session_memory() WHERE pid = {pid}");
+    let last_row = format!("SELECT FROM parent WHERE id = {rows} FOR UPDATE NOWAIT");
+    for statement in bulk_statements(rows) {
+        let answer = holder.query(&format!("BEGIN; {statement}"));
+        assert!(answer.iter().all(|message| message.kind != b'E'), "{statement}: {}", gist(&answer));
+        assert_eq!(ask(other, &last_row), "55P03", "{statement}");
+        assert_eq!(ask(other, &memory), "t", "{statement}");
+        ask(holder, "ROLLBACK");
+    }
+}
+
+#[test]
+fn locks_on_many_rows_take_little_memory() {
+    check_bulk_locks("locks-memory", 50_000, 3 << 20);
+}
+
+#[test]
+fn ten_million_rows_are_locked_within_the_memory_limit() {
+    check_bulk_locks("locks-ten-million", 10_000_000, 16 << 20);
+}
+
+/// Each block with EXCEPTION would otherwise leave a lock entry behind for the later ones to pass.
+#[test]
+fn subtransactions_with_foreign_keys_share_their_parents_bitmaps() {
+    let server = start("locks-exceptions", SETTINGS);
+    server.psql(&format!("{TABLES}; INSERT INTO parent SELECT generate_series(2, 30000), 0"));
+    let memory = "SELECT session_bytes < 2 << 20 FROM redoubt_session_memory() WHERE pid = pg_backend_pid()";
+    let each_in_a_block = "BEGIN; DO 'BEGIN FOR i IN 1..30000 LOOP BEGIN INSERT INTO child VALUES (i);
+        PERFORM 1 / (i % 100); EXCEPTION WHEN division_by_zero THEN NULL; END; END LOOP; END'";
+    let unlocked = "SELECT count(*) FROM (SELECT id FROM parent FOR UPDATE SKIP LOCKED) s";
+    play(&server, &[(0, each_in_a_block, ""), (0, memory, "t"), (1, unlocked, "300")]);
+}
