@@ -21,7 +21,7 @@ use futures_util::{Stream, stream};
 use parking_lot::{Condvar, Mutex};
 use redoubt_access::{Heap, Pushdown};
 use redoubt_buffer::{Count, Usage};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_plan::Slot;
 use redoubt_txn::{Backend, Snapshot};
 use std::fmt;
@@ -284,15 +284,10 @@ impl Batches {
     }
 }
 
-/// Fails if the session was asked to stop. The interrupt stays: the session's own thread reports it.
+/// Fails if the session was asked to stop, or if the subtree that this task works for has ended.
 pub(crate) fn check_pending(backend: &Backend) -> PgResult<()> {
-    if !backend.interrupts().is_pending() {
-        return redoubt_functions::memory::check();
-    }
-    Err(match backend.interrupts().is_raised(redoubt_txn::Interrupt::OutOfMemory) {
-        true => redoubt_functions::memory::out_of_memory(),
-        false => PgError::new(code::QUERY_CANCELED, "canceling statement due to user request"),
-    })
+    crate::tasks::check_session(backend)?;
+    redoubt_functions::interrupts::check()
 }
 
 impl Iterator for Batches {

@@ -174,7 +174,8 @@ impl DataFusion {
         let cut = team.zip(cut.map_err(|error| from_datafusion(&error))?);
         let ((sender, batches), context) = (mpsc::channel(WAITING_BATCHES), self.task_context()?);
         translator.supplied.values().try_for_each(|rows| rows.fill(supplier, &context))?;
-        let delegation = tasks::delegation(backend.clone());
+        let interrupts = tasks::SubtreeInterrupts::new(backend.clone());
+        let delegation = redoubt_functions::interrupts::Delegation::new(interrupts.clone());
         let task = match &cut {
             None => {
                 runtime()?.spawn(delegation.task(run(ready(Ok((built.exec, Arc::new(context)))), sender)))
@@ -193,6 +194,7 @@ impl DataFusion {
             of_subqueries,
             team: cut.map(|(team, _)| team.clone()),
             backend,
+            interrupts,
             batches,
             task: Some(task),
             holders: holders.clone(),
@@ -314,6 +316,7 @@ struct Running {
     /// If it is divided among readers.
     team: Option<Team>,
     backend: Arc<Backend>,
+    interrupts: Arc<tasks::SubtreeInterrupts>,
     batches: mpsc::Receiver<Result<RecordBatch, DataFusionError>>,
     /// Until it has ended.
     task: Option<JoinHandle<()>>,
@@ -328,6 +331,7 @@ struct Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
+        self.interrupts.end();
         self.task.iter().for_each(JoinHandle::abort);
         // What has been sent, and the plan itself, hold the snapshot too.
         self.batches.close();

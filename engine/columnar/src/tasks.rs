@@ -1,20 +1,15 @@
 //! The tasks of a subtree work for its statement: their memory is the session's, and its interrupts reach their functions.
 
-use crate::heap_scan::check_pending;
 use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
 use futures_util::future::BoxFuture;
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::interrupts::{Delegation, Interruptible};
-use redoubt_txn::Backend;
+use redoubt_txn::{Backend, Interrupt};
 use std::any::Any;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 type Output = Box<dyn Any + Send>;
-
-/// For the first task of a subtree. Called on the session's thread.
-pub(crate) fn delegation(backend: Arc<Backend>) -> Delegation {
-    Delegation::new(Arc::new(PendingInterrupts(backend)))
-}
 
 /// Has the tasks that DataFusion starts inherit from the one that starts them.
 pub(crate) fn install_tracer() {
@@ -27,12 +22,44 @@ pub(crate) fn prepare_thread() {
     redoubt_functions::memory::set_wait_hook(|wait| tokio::task::block_in_place(wait));
 }
 
-struct PendingInterrupts(Arc<Backend>);
+/// What stops the tasks of one subtree: an interrupt of its session, or the end of the subtree's run.
+///
+/// The second matters because the session clears an interrupt when it reports it, and a task that never yields cannot be aborted.
+pub(crate) struct SubtreeInterrupts {
+    backend: Arc<Backend>,
+    has_ended: AtomicBool,
+}
 
-impl Interruptible for PendingInterrupts {
-    fn check(&self) -> PgResult<()> {
-        check_pending(&self.0)
+impl SubtreeInterrupts {
+    pub(crate) fn new(backend: Arc<Backend>) -> Arc<Self> {
+        Arc::new(SubtreeInterrupts { backend, has_ended: AtomicBool::new(false) })
     }
+
+    /// Nobody wants more rows. Each task fails at its next check.
+    pub(crate) fn end(&self) {
+        self.has_ended.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Interruptible for SubtreeInterrupts {
+    fn check(&self) -> PgResult<()> {
+        if self.has_ended.load(Ordering::Relaxed) { Err(canceled()) } else { check_session(&self.backend) }
+    }
+}
+
+/// Fails if the session was asked to stop. The interrupt stays: the session's own thread reports it.
+pub(crate) fn check_session(backend: &Backend) -> PgResult<()> {
+    if !backend.interrupts().is_pending() {
+        return redoubt_functions::memory::check();
+    }
+    Err(match backend.interrupts().is_raised(Interrupt::OutOfMemory) {
+        true => redoubt_functions::memory::out_of_memory(),
+        false => canceled(),
+    })
+}
+
+fn canceled() -> PgError {
+    PgError::new(code::QUERY_CANCELED, "canceling statement due to user request")
 }
 
 struct Inheritance;

@@ -83,6 +83,7 @@ impl LevelPlanner<'_, '_> {
         window: usize,
         active: &[usize],
     ) -> PgResult<Vec<Rc<Path>>> {
+        self.builder.ctx.env.check_interrupts()?;
         let definition = self.query.windows[window].clone();
         let targets = self.query.target_list.clone();
         let keys: Vec<SortGroup> =
