@@ -218,17 +218,14 @@ fn check_bulk_locks(name: &str, rows: usize, most_bytes: usize) {
     let limits = ["--copies=1", "-cshared_buffers=32MB", "-credoubt.memory_limit=300MB"];
     let server = start(name, &[SETTINGS, &limits].concat());
     server.psql(&format!("{TABLES}; INSERT INTO parent SELECT generate_series(2, {rows}), 0"));
-    let [holder, other] = &mut [(); 2].map(|()| RawClient::session(server.port));
-    let pid = ask(holder, "SELECT pg_backend_pid()");
-    let memory =
-        format!("SELECT session_bytes < {most_bytes} FROM redoubt_session_memory() WHERE pid = {pid}");
-    let last_row = format!("SELECT FROM parent WHERE id = {rows} FOR UPDATE NOWAIT");
+    let is_locked_and_small = format!(
+        "SELECT xmax <> 0, session_bytes < {most_bytes} FROM parent, redoubt_session_memory()
+         WHERE id = {rows} AND pid = pg_backend_pid()"
+    );
     for statement in bulk_statements(rows) {
-        let answer = holder.query(&format!("BEGIN; {statement}"));
-        assert!(answer.iter().all(|message| message.kind != b'E'), "{statement}: {}", gist(&answer));
-        assert_eq!(ask(other, &last_row), "55P03", "{statement}");
-        assert_eq!(ask(other, &memory), "t", "{statement}");
-        ask(holder, "ROLLBACK");
+        // Unlike a raw client, psql waits as long as the statement takes.
+        let answer = server.psql(&format!("BEGIN; {statement}; {is_locked_and_small}; ROLLBACK"));
+        assert_eq!(answer.lines().last(), Some("t|t"), "{statement}");
     }
 }
 
