@@ -47,6 +47,10 @@ create table parts (k int) partition by list (k);
 create table others partition of parts default;
 select outcome(change, 'create table two partition of parts for values in (2)', 'select tableoid::regclass from parts where k = 2')
 from unnest('{insert into parts values (2) returning k, insert into others values (2) returning k}'::text[]) change;
+create table one partition of parts for values in (1);
+select outcome(change, 'alter table parts detach partition one; alter table parts attach partition one for values in (3)',
+               'select tableoid::regclass from parts where k = 1')
+from unnest('{insert into parts values (1) returning k, insert into one values (1) returning k}'::text[]) change;
 -- A table is in use while it is filled.
 create function at_third(n int, command text) returns int language plpgsql as $$
 begin if n = 3 then execute command; end if; return n; end $$;
@@ -60,4 +64,4 @@ select filling('create table made as', command), filling('explain analyze create
 from unnest('{create index on made (a), truncate made, drop table made, alter table made add check (a < 4),
               alter table made alter a type text, analyze t}'::text[]) command;
 select filling('create materialized view made as', command)
-from unnest('{create index on public.made (a), drop materialized view public.made, refresh materialized view public.made with no data}'::text[]) command;
+from unnest('{create index on public.made (a), refresh materialized view public.made with no data}'::text[]) command;

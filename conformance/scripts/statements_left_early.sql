@@ -63,6 +63,9 @@ begin
   end loop;
 end $$;
 select id from invoice order by id;
+-- A loop outlives the rollback in a procedure, however the call is spelled.
+create procedure undo() language plpgsql as 'begin rollback; end';
+do $$ declare n int; begin for n in select id from invoice order by id loop call"undo"(); raise notice '%', n; end loop; end $$;
 -- A held cursor that has failed goes with its transaction.
 begin;
 declare broken cursor with hold for select 1 / (g - 2) from generate_series(1, 3) g;

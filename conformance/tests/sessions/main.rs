@@ -7,6 +7,7 @@ mod online_changes;
 mod origins;
 mod outdated;
 mod plans;
+mod portals;
 mod protocol;
 mod rebinding;
 mod released_sql;

@@ -1,7 +1,7 @@
 //! Portals beside other statements: DDL, savepoints and simple queries. Unless a test says otherwise, PostgreSQL 15 and 18 give
 //! the same answers.
 
-use super::{ask, gist, start};
+use super::{ask, gist, start, wait_until};
 use redoubt_conformance::raw_client::{RawClient, message};
 
 const SET_UP: &str = "BEGIN; SET LOCAL enable_seqscan = off; CREATE TABLE t (id int PRIMARY KEY, n int);
@@ -77,6 +77,7 @@ const ENDINGS: &[(&str, &str)] = &[
         "22012 25P02 1 s",
     ),
     ("bind p UPDATE t SET id = 1 | SAVEPOINT s | execute p 0 | ROLLBACK TO s | execute p 0", "23505 55000"),
+    ("SAVEPOINT s; SELECT 1/0 | bind p SHOW work_mem | aside ROLLBACK TO s | SELECT 7", "22012 25P02 7"),
     // CLOSE reaches every named portal.
     ("bind p DELETE FROM t | CLOSE p | SELECT count(*) FROM t | execute p 0", "3 34000"),
     ("bind p DELETE FROM t | CLOSE ALL | execute p 0", "34000"),
@@ -150,4 +151,16 @@ fn a_bound_query_is_planned_again_after_ddl() {
         ("bind _ TABLE t | execute _ 0 | aside TRUNCATE t", "1 2 3"),
     ];
     check("idle-portal", false, &cases);
+}
+
+#[test]
+fn a_session_that_leaves_a_cursor_open_still_drops_its_temporary_tables() {
+    let server = start("cursor-at-exit", &[]);
+    let mut client = RawClient::session(server.port);
+    assert_eq!(ask(&mut client, "CREATE TEMP TABLE passing ()"), "");
+    assert_eq!(ask(&mut client, "BEGIN; DECLARE c CURSOR FOR SELECT 1"), "");
+    drop(client);
+    wait_until("the table is gone", || {
+        server.psql("SELECT count(*) FROM pg_class WHERE relname = 'passing'") == "0"
+    });
 }

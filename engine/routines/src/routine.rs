@@ -98,7 +98,7 @@ pub(crate) fn argument_types(row: &PgProc, context: &CallContext<'_>, args: &[Da
 /// The refusal of COMMIT or ROLLBACK in a loop over a statement that changes rows.
 pub fn commit_in_changing_loop() -> PgError {
     let message = "cannot perform transaction commands inside a cursor loop that is not read-only";
-    PgError::new(code::INVALID_TRANSACTION_TERMINATION, message)
+    PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
 
 /// `pg_language.lanname`.

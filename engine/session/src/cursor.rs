@@ -280,7 +280,8 @@ impl Session {
 
     fn close_cursors(&self, is_chosen: impl Fn(&Cursor) -> bool) {
         let mut cursors = self.cursors.borrow_mut();
-        cursors.extract_if(|_, cursor| is_chosen(cursor)).for_each(|(_, cursor)| cursor.close());
+        let chosen = cursors.extract_if(|_, cursor| is_chosen(cursor));
+        RunningStatement::close_all(chosen.filter_map(|(_, cursor)| cursor.statement).collect());
     }
 
     /// Whether this transaction has declared a cursor WITH HOLD.

@@ -6,7 +6,7 @@ use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_sql::tree::{DmlStatement, Statement};
+use redoubt_sql::tree::{DmlStatement, Statement, StatementKind, TransactionStatement, UtilityStatement};
 use redoubt_statement::analyzed::KeptAnalysis;
 use redoubt_statement::block::State;
 use redoubt_statement::client::{Client, OutputColumn};
@@ -308,6 +308,9 @@ impl Session {
             for_log: None,
             prepared: prepared.clone(),
         });
+        if self.is_failed() && !prepared.statement.as_ref().is_none_or(may_end_failed_block) {
+            self.block.check_not_failed()?;
+        }
         let has_params = !prepared.param_types.is_empty();
         if prepared.dml.is_some() || has_params {
             self.block.check_not_failed()?;
@@ -428,6 +431,17 @@ impl Session {
     pub fn is_failed(&self) -> bool {
         self.block.state() == State::Failed
     }
+}
+
+fn may_end_failed_block(statement: &Statement) -> bool {
+    use TransactionStatement::{Commit, PrepareTransaction, Rollback, RollbackTo};
+    let StatementKind::Utility(utility) = &statement.kind else { return false };
+    matches!(
+        **utility,
+        UtilityStatement::Transaction(
+            Commit { .. } | Rollback { .. } | RollbackTo(_) | PrepareTransaction(_)
+        )
+    )
 }
 
 fn describe_columns(columns: Option<&[OutputColumn]>, client: &mut dyn Client) {

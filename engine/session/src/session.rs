@@ -434,6 +434,7 @@ impl Drop for Session {
         self.origin.take();
         self.registration.lifeline.check_client_after(std::time::Duration::ZERO);
         self.portals.clear();
+        self.tx().abort_statements(0);
         self.cursors.get_mut().clear();
         self.report_end();
         if let Some(txn) = self.txn.take() {

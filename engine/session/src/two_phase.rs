@@ -56,6 +56,7 @@ impl Session {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
         self.drop_cursors(0);
+        tx.check_statements_ended()?;
         let info = PreparedInfo {
             xid: tx.txn().xid()?,
             gid: gid.to_owned(),

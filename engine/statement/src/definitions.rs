@@ -12,6 +12,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_plan::Plan;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The definitions of a plan's tables at one time. Names are left out, because a plan does not depend on them.
 #[derive(PartialEq)]
@@ -27,8 +28,8 @@ struct Definition {
     constraints: Vec<Oid>,
     /// In the order of firing.
     triggers: Vec<Trigger>,
-    /// The children of the table and of each of its ancestors. A default partition's bound depends on its siblings.
-    family: Vec<Oid>,
+    /// The children of the table and of each of its ancestors, with their bounds. A default partition's depends on its siblings.
+    family: Vec<(Oid, Option<Arc<str>>)>,
 }
 
 /// The type, its modifier and collation, and whether the column is NOT NULL, generated or dropped.
@@ -59,13 +60,17 @@ impl Definition {
             family.extend(catalog.all_children_of(parent)?.iter().map(|row| row.inhrelid));
             parents.extend(catalog.relation_by_oid(parent)?.iter().flat_map(|parent| &parent.parents));
         }
+        let with_bound = |oid: Oid| {
+            let member = catalog.relation_by_oid(oid)?;
+            PgResult::Ok((oid, member.and_then(|member| member.class.relpartbound.clone())))
+        };
         Ok(Definition {
             storage: table.node,
             columns: table.attributes.iter().map(column).collect(),
             indexes,
             constraints,
             triggers: table.triggers.iter().map(|row| trigger(row)).collect(),
-            family,
+            family: family.into_iter().map(with_bound).collect::<PgResult<_>>()?,
         })
     }
 }

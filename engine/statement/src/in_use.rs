@@ -28,10 +28,12 @@ pub(crate) struct Statements {
     /// In the order of their numbers.
     running: Vec<Entry>,
     started: u64,
-    /// The outermost subtransaction with a query that was dropped before it had ended.
+    /// The outermost subtransaction with a statement that was dropped before it had ended, and had written nothing.
     dropped_query: Option<usize>,
-    /// The same for statements that change rows.
+    /// The same for statements that may have written.
     dropped_change: Option<usize>,
+    /// Whether any entry of this transaction has had narrowed partitions.
+    has_narrowed: bool,
 }
 
 struct Entry {
@@ -80,7 +82,9 @@ impl Statements {
 /// A statement's place in the register.
 pub(crate) struct Registration {
     state: State,
-    number: u64,
+    /// Later statements have higher ones.
+    pub(crate) number: u64,
+    pub(crate) may_have_written: bool,
 }
 
 enum State {
@@ -136,8 +140,11 @@ impl Registration {
     fn note_dropped(&self, register: &Register) {
         let statements = &mut *register.lock();
         let Some(entry) = statements.remove(self.number) else { return };
-        let mark =
-            if entry.changes_rows { &mut statements.dropped_change } else { &mut statements.dropped_query };
+        let mark = if self.may_have_written {
+            &mut statements.dropped_change
+        } else {
+            &mut statements.dropped_query
+        };
         *mark = Some(mark.map_or(entry.level, |level| level.min(entry.level)));
     }
 }
@@ -168,7 +175,7 @@ impl Transaction<'_> {
             narrowed: Vec::new(),
         });
         drop(statements);
-        Registration { state: State::Running(register), number }
+        Registration { state: State::Running(register), number, may_have_written: false }
     }
 
     /// Aborts the statements of the subtransactions from `level` on, which are rolled back. Level 0 is the transaction.
@@ -187,7 +194,7 @@ impl Transaction<'_> {
         levels.for_each(|own| *own = (*own).min(level - 1));
     }
 
-    /// Counts the queries that a failing routine has dropped as aborted. The planner ignores some errors of the calls that it
+    /// Counts the statements that a failing routine has dropped as aborted, if they have written nothing. The planner ignores some errors of the calls that it
     /// folds, so no rollback need follow.
     pub fn abort_dropped_queries(self) {
         self.state.running.lock().dropped_query = None;
@@ -196,11 +203,12 @@ impl Transaction<'_> {
     /// Before a commit, checks that every statement has been finished or aborted.
     ///
     /// # Errors
-    /// `XX000` if one that changes rows has not, because its changes may be incomplete or unchecked. A query does no harm, and
+    /// `XX000` if one that has begun to change rows has not, because its changes may be incomplete or unchecked. Any other does no harm, and
     /// is reported only under `redoubt.verify_plans`.
     #[inline]
     pub fn check_statements_ended(self) -> PgResult<()> {
         let mut statements = self.state.running.lock();
+        statements.has_narrowed = false;
         let has_change =
             statements.dropped_change.is_some() || statements.running.iter().any(|entry| entry.changes_rows);
         let has_query = statements.dropped_query.take().is_some() || !statements.running.is_empty();
@@ -249,14 +257,17 @@ impl Transaction<'_> {
 
     /// Tells the running statements that default partitions have lost values to a new partition.
     pub fn note_narrowed(self, partitions: &[Oid]) {
-        for entry in self.state.running.lock().running.iter_mut().filter(|entry| entry.changes_rows) {
+        let mut statements = self.state.running.lock();
+        statements.has_narrowed = true;
+        for entry in statements.running.iter_mut().filter(|entry| entry.changes_rows) {
             entry.narrowed.extend_from_slice(partitions);
         }
     }
 
     /// Whether a running statement was planned before a partition lost values.
     pub(crate) fn is_narrowed(self, partition: Oid) -> bool {
-        self.state.running.lock().running.iter().any(|entry| entry.narrowed.contains(&partition))
+        let statements = self.state.running.lock();
+        statements.has_narrowed && statements.running.iter().any(|entry| entry.narrowed.contains(&partition))
     }
 }
 

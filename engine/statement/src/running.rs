@@ -260,6 +260,12 @@ impl RunningStatement {
         }
     }
 
+    /// Closes several, the newest first, because the register is quickest at removing its last entry.
+    pub fn close_all(mut statements: Vec<RunningStatement>) {
+        statements.sort_unstable_by_key(|statement| statement.registration.number);
+        statements.into_iter().rev().for_each(RunningStatement::close);
+    }
+
     /// Ends it without its pending work. If it has changed rows, a rollback must follow.
     pub fn abort(mut self) {
         self.registration.abort();
@@ -298,6 +304,7 @@ impl RunningStatement {
         if self.is_aborted() {
             return Err(was_aborted());
         }
+        self.registration.may_have_written = self.changes_rows;
         let result = run(&mut self.execution);
         if result.is_err() {
             self.registration.abort();

@@ -452,7 +452,8 @@ fn ends_transactions(statements: &[ast::Statement]) -> bool {
     statements.iter().any(|statement| match &statement.kind {
         K::Commit { .. } | K::Rollback { .. } => true,
         K::Sql { query, .. } => {
-            let word = query.text.split_whitespace().next().unwrap_or_default();
+            let word =
+                query.text.trim_start().split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
             word.eq_ignore_ascii_case("call") || word.eq_ignore_ascii_case("do")
         }
         K::Block(block) => {
