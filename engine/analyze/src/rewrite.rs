@@ -118,7 +118,6 @@ impl Analyzer<'_> {
         if query.command == CommandType::Select {
             return Ok(vec![(query, origin)]);
         }
-        redoubt_functions::interrupts::check_periodically()?;
         let (relation, command) = (self.target_of(&query)?, query.command);
         if command == CommandType::Merge {
             check_merge(&relation)?;
@@ -127,6 +126,8 @@ impl Analyzer<'_> {
         if relation.rules.is_empty() {
             return Ok(vec![(self.last_round(query, &relation)?, origin)]);
         }
+        // Each rule and each view can double the statement's expressions.
+        self.env.check_interrupts()?;
         rounds.enter(&relation, command)?;
         let fired = self.fire_rules(&query, &relation, rounds)?;
         let passes_down = relation.kind == 'v'

@@ -9,6 +9,7 @@ use redoubt_functions::types;
 impl Printer<'_> {
     /// Prints an expression; `show_implicit` prints casts that nobody wrote as well.
     pub(super) fn expr(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
+        redoubt_functions::interrupts::check_periodically()?;
         if let Some(column) = self.join_column(expr) {
             self.print_join_column(&column);
             return Ok(());

@@ -16,6 +16,7 @@ impl Printer<'_> {
         columns: Option<&[Arc<str>]>,
         names_matter: bool,
     ) -> PgResult<()> {
+        redoubt_functions::interrupts::check_periodically()?;
         let scope = self.scope_of(query);
         let (indent, prefix, in_group_by) = (self.indent, self.prefix, self.in_group_by);
         // The statements of rules and routines come here with a prefix: other names are in scope there.

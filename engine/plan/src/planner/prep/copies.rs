@@ -8,8 +8,12 @@ use redoubt_analyze::visit;
 
 /// The nodes that the copies of one column may add. Few queries reach this without doubling, so plans stay as in PostgreSQL.
 pub(crate) const MAX_ADDED_NODES: usize = 25_000;
-/// The same for VALUES of one row, which is the usual way to name the steps of a calculation.
-pub(crate) const MAX_ADDED_NODES_OF_VALUES: usize = 500;
+/// The same for a long chain of VALUES that name the steps of a calculation. With the higher limit, each row would compute the
+/// first steps thousands of times.
+pub(crate) const MAX_ADDED_NODES_IN_LONG_CHAIN: usize = 500;
+/// A statement with more VALUES than this counts as such a chain. Shorter ones are pulled up as far as possible, since a subquery that
+/// stays also computes the values that a CASE would skip, and those may fail.
+pub(crate) const MAX_VALUES_IN_SHORT_CHAIN: usize = 16;
 
 /// The number of nodes of an expression, with those of its subqueries.
 pub(crate) fn size(expr: &Expr) -> usize {

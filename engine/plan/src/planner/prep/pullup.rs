@@ -106,10 +106,16 @@ impl LevelPlanner<'_, '_> {
         if let Some(tree) = tree {
             each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut |node, _| uses.count(node)));
         }
-        let limit = match self.builder.ranges[range].kind {
-            RangeKind::Values => copies::MAX_ADDED_NODES_OF_VALUES,
-            _ => copies::MAX_ADDED_NODES,
-        };
+        let (ranges, is_values) =
+            (&self.builder.ranges, |range: &PlanRange| matches!(range.kind, RangeKind::Values));
+        let is_in_long_chain = is_values(&ranges[range])
+            && ranges
+                .iter()
+                .filter(|other| is_values(other))
+                .nth(copies::MAX_VALUES_IN_SHORT_CHAIN)
+                .is_some();
+        let limit =
+            if is_in_long_chain { copies::MAX_ADDED_NODES_IN_LONG_CHAIN } else { copies::MAX_ADDED_NODES };
         uses.exceed(copies::columns_of(&query.target_list), limit)
     }
 
