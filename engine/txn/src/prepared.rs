@@ -265,7 +265,10 @@ impl PreparedTransactions {
 
 impl Held {
     fn end(self, txns: &TxnManager, commit: Option<Lsn>) {
-        txns.inner.finish(&self.backend, &self.xids, self.serial, commit);
+        // The session that ends a prepared transaction was not charged with its locks.
+        redoubt_interrupts::memory::uncharged(|| {
+            txns.inner.finish(&self.backend, &self.xids, self.serial, commit)
+        });
         txns.inner.prepared.store.free(&self.blocks);
         self.backend.snapshots.lock().clear();
         txns.disconnect(&self.backend);

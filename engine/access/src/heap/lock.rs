@@ -59,7 +59,10 @@ impl Heap {
             // version stays unlocked if one of them cannot be locked.
             let mut followed = Xid::INVALID;
             while let Some((next, maker)) = self.try_lock((txn, xid), tid, mode, wait, followed, buf)? {
-                self.lock_successors(txn, next, maker, xid)?;
+                self.lock_successors(txn, next, maker, xid).map_err(|stop| match stop {
+                    Stop::Busy(busy) => Stop::BusyLater(busy),
+                    other => other,
+                })?;
                 followed = maker;
             }
             Ok(())

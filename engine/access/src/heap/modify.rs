@@ -43,6 +43,9 @@ pub enum TmResult {
 pub(super) enum Stop {
     /// These transactions have to end first.
     Busy(Vec<Xid>),
+    /// These transactions hold a later version of the row. They are waited for outside the queue, whose members may be
+    /// waiting for a lock on this version that lasts longer.
+    BusyLater(Vec<Xid>),
     /// Nothing will help.
     Never(TmResult),
     /// The page changed between two looks; try again.
@@ -227,6 +230,8 @@ impl Heap {
                 Err(Stop::Again) => (),
                 Err(Stop::Status(missing)) => self.txns.load_status(missing)?,
                 Err(Stop::Failed(error)) => return Err(error),
+                Err(Stop::BusyLater(_)) if wait == LockWait::NoWait => return Ok(Err(TmResult::WouldBlock)),
+                Err(Stop::BusyLater(busy)) => busy.into_iter().try_for_each(|xid| queue.txn.wait_for(xid))?,
                 Err(Stop::Busy(busy)) => {
                     if !queue.wait(&busy, wait)? {
                         return Ok(Err(TmResult::WouldBlock));

@@ -6,7 +6,9 @@
 use std::collections::hash_map::Entry;
 use std::sync::atomic::Ordering;
 
-use super::{Bitmap, Owner, RowKey, RowLockMode, RowLocks, Tile};
+use redoubt_interrupts::memory;
+
+use super::{Bitmap, Holder, Owner, RowKey, RowLockMode, RowLocks, Tile};
 use crate::backend::Backend;
 use crate::manager::Inner;
 use crate::table::XidState;
@@ -94,7 +96,7 @@ impl RowLocks {
         }
     }
 
-    /// Moves a session's locks to its prepared transaction.
+    /// Moves a session's locks to its prepared transaction. Their memory is no longer the session's.
     pub(crate) fn transfer(&self, from: &Backend, to: &Backend) {
         let (mut owned, mut adopted) = (from.row_locks.lock(), to.row_locks.lock());
         for &tile in owned.0.iter().flat_map(|(_, tiles)| tiles) {
@@ -104,7 +106,11 @@ impl RowLocks {
                 .filter(|holder| holder.owner.backend == from.id())
                 .for_each(|holder| holder.owner.backend = to.id());
         }
-        *adopted = std::mem::take(&mut *owned);
+        let bytes =
+            |tiles: &Vec<Tile>| tiles.len() * size_of::<Holder>() + tiles.capacity() * size_of::<Tile>();
+        memory::adjust(-(owned.0.iter().map(|(_, tiles)| bytes(tiles)).sum::<usize>() as i64));
+        memory::uncharged(|| adopted.0.append(&mut owned.0));
+        owned.0.shrink_to(KEPT_NUMBERS);
     }
 
     /// Adds locks that are known to conflict with none.
@@ -138,7 +144,8 @@ impl RowLocks {
             && let Some(mut owned) = owned
         {
             let (tile, place) = Tile::of(to);
-            self.add(&mut owned, owner, tile, &Bitmap::of(place));
+            // The updater never frees this memory.
+            memory::uncharged(|| self.add(&mut owned, owner, tile, &Bitmap::of(place)));
         }
         true
     }
