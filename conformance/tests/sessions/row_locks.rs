@@ -152,6 +152,34 @@ fn locks_end_with_their_subtransaction_and_outlast_a_rewrite_that_is_rolled_back
 }
 
 #[test]
+fn an_old_snapshot_locks_the_current_version_after_a_rewrite() {
+    on_both_versions(
+        "locks-rewrites",
+        &[
+            &[
+                (0, "INSERT INTO parent SELECT generate_series(2, 1000), 0", ""),
+                (1, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1", "1"),
+                (0, "UPDATE parent SET n = 1", ""),
+                (0, "UPDATE parent SET n = 2", ""),
+                (0, "CREATE INDEX newest_first ON parent (n DESC)", ""),
+                (0, "VACUUM FULL parent", ""),
+                (0, "CLUSTER parent USING newest_first", ""),
+                (1, "INSERT INTO child VALUES (1), (500)", ""),
+                (0, LOCKED, "1 500"),
+            ],
+            // PostgreSQL accepts this row, which has no parent.
+            &[
+                (1, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1", "1"),
+                (0, "UPDATE parent SET n = 1", ""),
+                (0, "DELETE FROM parent", ""),
+                (0, "VACUUM FULL parent", ""),
+                (1, "INSERT INTO child VALUES (1)", "40001"),
+            ],
+        ],
+    );
+}
+
+#[test]
 fn a_waiter_goes_on_when_the_savepoint_that_inherited_the_lock_is_rolled_back() {
     let server = start("locks-waiter", SETTINGS);
     server.psql(&format!("{TABLES}; INSERT INTO parent VALUES (2, 0)"));
@@ -169,6 +197,26 @@ fn a_waiter_goes_on_when_the_savepoint_that_inherited_the_lock_is_rolled_back() 
         ask(holder, step);
     }
     assert_eq!(gist(&waiter.until_ready()), "1");
+}
+
+#[test]
+fn a_key_share_lock_that_waits_for_a_later_version_does_not_queue_behind_a_deletion() {
+    let server = start("locks-later-version", SETTINGS);
+    server.psql(TABLES);
+    let [holder, deleter, inserter] = &mut [(); 3].map(|()| RawClient::session(server.port));
+    ask(holder, "BEGIN; UPDATE parent SET n = 1; SAVEPOINT s; SELECT FROM parent FOR UPDATE");
+    for (waiter, sql) in
+        [(&mut *deleter, "DELETE FROM parent"), (&mut *inserter, "INSERT INTO child VALUES (1)")]
+    {
+        let is_blocked =
+            format!("SELECT pg_blocking_pids({}) <> '{{}}'", ask(waiter, "SELECT pg_backend_pid()"));
+        begin(waiter, sql);
+        wait_until(sql, || server.psql(&is_blocked) == "t");
+    }
+    ask(holder, "ROLLBACK TO s");
+    assert_eq!(gist(&inserter.until_ready()), "");
+    ask(holder, "COMMIT");
+    assert_eq!(gist(&deleter.until_ready()), "23503");
 }
 
 #[test]

@@ -56,8 +56,8 @@ pub use heap::block_rows::BlockRows;
 pub use heap::partial::{Partial, PartialTuple, StoredValue, Whole};
 pub use heap::{
     Condition, Damage, Direction, FetchBuf, Heap, HeapCheck, HeapScan, InsertBuffer, InsertOptions, Liveness,
-    LockedRow, Locker, LongValues, MAX_TUPLE_BYTES, MapPin, Pushdown, RowChain, RowQueue, RowVersions,
-    TableId, TmResult, UpdateOptions, Updated, VacuumOptions, VacuumStats,
+    LockedRow, Locker, LongValues, MAX_TUPLE_BYTES, MapPin, Pushdown, Rewrite, RowChain, RowQueue,
+    RowVersions, TableId, TmResult, UpdateOptions, Updated, VacuumOptions, VacuumStats,
 };
 pub use nearest::{GraphBuilder, Nearest, NearestSearch};
 pub use saved_counters::{CounterRecord, SavedCounters};

@@ -257,10 +257,12 @@ pub(crate) fn copy_stamps(from: TupleRef<'_>, tuple: &mut [u8]) {
     tuple[..AT_INFOMASK + 2].copy_from_slice(&from.bytes()[..AT_INFOMASK + 2]);
 }
 
-/// Prepares a version that moves to other storage with its stamps: there it is a row of its own, and leads nowhere.
+/// Prepares a version that moves to other storage with its stamps. There it is the root of a chain, and if it was replaced it
+/// looks deleted until it is linked to its successor.
 pub(crate) fn detach(tuple: &mut [u8]) {
     tuple[AT_CTID..AT_INFOMASK].fill(0);
-    let infomask = u16_at(tuple, AT_INFOMASK) & (mask::KEYS_UPDATED | mask::COMBO);
+    let ended = if u64_at(tuple, AT_XMAX.into()) == 0 { 0 } else { mask::KEYS_UPDATED };
+    let infomask = u16_at(tuple, AT_INFOMASK) & (mask::UPDATED | mask::COMBO) | ended;
     tuple[AT_INFOMASK..AT_INFOMASK + 2].copy_from_slice(&infomask.to_le_bytes());
 }
 

@@ -8,7 +8,7 @@ use redoubt_txn::{CommandId, Txn, Write, Xid};
 use crate::heap::page::{SPECIAL_BYTES, free_slot, has_room};
 use crate::heap::visibility_map::ChangeTarget;
 use crate::heap::{Heap, MAX_TUPLE_BYTES};
-use crate::tuple::{Tid, TupleRef, copy_stamps, detach, stamp_new};
+use crate::tuple::{Tid, stamp_new};
 
 /// How to insert.
 #[derive(Clone, Copy, Debug)]
@@ -78,16 +78,6 @@ impl Heap {
         Ok(tid)
     }
 
-    /// Takes in a version from other storage of the same table, as [`crate::RowVersions`] gives it: who sees it there sees it
-    /// here. Other transactions that have made or ended it are over.
-    ///
-    /// # Errors
-    /// As [`Heap::insert`].
-    pub fn insert_version(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
-        detach(tuple);
-        self.insert_stamped(txn, tuple, options)
-    }
-
     /// Inserts a row that every snapshot sees. The storage must be new in this subtransaction, so that it goes if that fails.
     ///
     /// # Errors
@@ -97,22 +87,12 @@ impl Heap {
         self.insert_stamped(txn, tuple, options)
     }
 
-    /// As [`Heap::insert_version`], with other values: `tuple` is made by [`crate::form_tuple`], and gets the stamps of `version`.
-    ///
-    /// # Errors
-    /// As [`Heap::insert`].
-    pub fn insert_converted(
+    pub(super) fn insert_stamped(
         &self,
         txn: &Txn,
-        version: TupleRef<'_>,
         tuple: &mut [u8],
         options: InsertOptions,
     ) -> PgResult<Tid> {
-        copy_stamps(version, tuple);
-        self.insert_version(txn, tuple, options)
-    }
-
-    fn insert_stamped(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
         let shortened = self.shorten(txn, tuple, None, options.long_values)?;
         let stored = shortened.row.as_deref().unwrap_or(tuple);
         check_size(stored)?;

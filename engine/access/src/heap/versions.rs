@@ -34,6 +34,14 @@ pub struct RowChain<'a> {
     pub versions: &'a [Vec<u8>],
     /// Whether the newest version is alive, so that it counts for uniqueness.
     pub live: bool,
+    places: &'a [Version],
+}
+
+impl RowChain<'_> {
+    /// The place of one of its versions.
+    pub fn place_of(&self, version: usize) -> Tid {
+        Tid::new(self.root.block, self.places[version].slot)
+    }
 }
 
 /// A pass over all rows of a table that anybody may see. The caller's lock keeps writers out, or [`RowVersions::seen_by`] is
@@ -49,6 +57,7 @@ pub struct RowVersions<'a> {
     /// The next slot of the page to look at, from 1.
     slot: u16,
     versions: Vec<Vec<u8>>,
+    places: Vec<Version>,
     wanted: Wanted,
 }
 
@@ -67,7 +76,19 @@ impl<'a> RowVersions<'a> {
         let page = Page::absent(PageId::new(0));
         let ahead = ScanAhead::default();
         let (slot, versions, wanted) = (u16::MAX, Vec::new(), Wanted::All);
-        RowVersions { heap, txn, horizon, block: 0, end, ahead, page, slot, versions, wanted }
+        RowVersions {
+            heap,
+            txn,
+            horizon,
+            block: 0,
+            end,
+            ahead,
+            page,
+            slot,
+            versions,
+            places: Vec::new(),
+            wanted,
+        }
     }
 
     /// Only the versions that a snapshot sees, while writers go on. They all count as alive.
@@ -103,7 +124,7 @@ impl<'a> RowVersions<'a> {
             self.slot += 1;
             if let Some(live) = self.read_row(root)? {
                 let root = Tid::new(self.block - 1, root);
-                return Ok(Some(RowChain { root, versions: &self.versions, live }));
+                return Ok(Some(RowChain { root, versions: &self.versions, live, places: &self.places }));
             }
         }
     }
@@ -118,7 +139,7 @@ impl<'a> RowVersions<'a> {
             self.load(root.block, Access::Normal)?;
         }
         let live = self.read_row(root.slot)?;
-        Ok(live.map(|live| RowChain { root, versions: &self.versions, live }))
+        Ok(live.map(|live| RowChain { root, versions: &self.versions, live, places: &self.places }))
     }
 
     fn load(&mut self, block: BlockNo, access: Access) -> PgResult<()> {
@@ -150,7 +171,8 @@ impl<'a> RowVersions<'a> {
             tuple.bytes().clone_into(bytes);
             self.heap.complete(bytes)?;
         }
-        Ok(found.last().map(|newest| newest.live))
+        self.places = found;
+        Ok(self.places.last().map(|newest| newest.live))
     }
 }
 

@@ -2,10 +2,10 @@
 //! CLUSTER in the order of an index (PostgreSQL's `cluster_rel`). Versions keep their stamps: snapshots that are older than the move see what they saw.
 
 use super::{Options, Target, inform, lock_target};
-use crate::ddl::index_builds::index_build::{report_scanned, with_sorted_keys};
+use crate::ddl::index_builds::index_build::{report_scanned, tuple_of, with_sorted_keys};
 use crate::ddl::tables::rewrite::rebuild_indexes;
 use crate::ddl::tables::truncate::check_storage_not_in_use;
-use redoubt_access::{RowChain, RowVersions};
+use redoubt_access::{Rewrite, RowChain, RowVersions};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::PgResult;
@@ -100,11 +100,12 @@ fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<
     let heap = scope.new_heap_for(relation.oid)?;
     let mut moved = Moved { live: 0, recently_dead: 0, old_pages: old.heap.nblocks() };
     let (mut version, progress) = (Vec::new(), &scope.tx.facts.backend.progress);
+    let mut rewrite = Rewrite::new(&heap, scope.tx.txn(), options);
     let mut take = |row: RowChain<'_>| {
-        for bytes in row.versions {
+        for (at, bytes) in row.versions.iter().enumerate() {
             version.clear();
             version.extend_from_slice(bytes);
-            heap.insert_version(scope.tx.txn(), &mut version, options)?;
+            rewrite.insert(row.place_of(at), tuple_of(bytes)?, &mut version)?;
         }
         progress.add(Param::CLUSTER_HEAP_TUPLES_WRITTEN, row.versions.len());
         let live = u64::from(row.live);

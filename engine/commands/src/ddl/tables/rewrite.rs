@@ -6,7 +6,7 @@ use super::row_check::schema_of;
 use super::row_type::check_rows_stored_nowhere_else;
 use super::truncate::check_not_scanned;
 use crate::ddl::index_builds::index_build::{build_index, tuple_of};
-use redoubt_access::{Direction, HeapScan, RowVersions, TupleRef, deform, form_tuple};
+use redoubt_access::{Direction, HeapScan, Rewrite, RowVersions, TupleRef, deform, form_tuple};
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -141,11 +141,12 @@ fn move_rows(
         }
         Versions::All => {
             let mut rows = RowVersions::new(old.heap.clone(), tx.txn());
+            let mut rewrite = Rewrite::new(&heap, tx.txn(), options);
             while let Some(chain) = rows.next_row()? {
                 for (at, bytes) in chain.versions.iter().enumerate() {
                     let found = tuple_of(bytes)?;
                     convert(found, chain.live && at + 1 == chain.versions.len(), &mut tuple)?;
-                    heap.insert_converted(tx.txn(), found, &mut tuple, options)?;
+                    rewrite.insert(chain.place_of(at), found, &mut tuple)?;
                 }
             }
         }
