@@ -56,7 +56,7 @@ fn a_rolled_back_version_is_not_followed() {
                 (1, "SELECT count(*) FROM (SELECT FROM parent FOR KEY SHARE) s", "1000"),
                 (0, "SELECT count(*) FROM (SELECT FROM parent FOR UPDATE SKIP LOCKED) s", "0"),
             ],
-            // A row that is skipped stays unlocked. PostgreSQL waits here in spite of SKIP LOCKED.
+            // The first version of a skipped row stays unlocked. PostgreSQL waits here in spite of SKIP LOCKED.
             &[
                 (0, "BEGIN; UPDATE parent SET n = 1; UPDATE parent SET id = 5", ""),
                 (1, "BEGIN; SELECT id FROM parent FOR KEY SHARE SKIP LOCKED", ""),
