@@ -96,6 +96,9 @@ SELECT restored('SELECT j.x FROM (i FULL JOIN b USING (k) AS u JOIN fixed ON u.k
 SELECT restored('SELECT k FROM (i JOIN (SELECT 1.0 AS n) o ON i.k = o.n) LEFT JOIN free USING (k)');
 SELECT restored('SELECT o.x FROM (i JOIN b USING (k)) j, (cased JOIN LATERAL (SELECT j.k AS x) l ON true) o');
 SELECT restored('SELECT (SELECT grouping(k)) FROM i JOIN coded USING (k) GROUP BY ROLLUP (k)');
+-- A star can refer to columns that share a name.
+SELECT restored('SELECT q::text FROM (SELECT * FROM unnest(ARRAY[1], ARRAY[2])) q');
+SELECT restored('SELECT q::text FROM (SELECT * FROM i x(a, a)) q');
 -- A merged column is printed by its name.
 CREATE VIEW shown AS
 SELECT s, s::varchar(2) AS cut, count(*) FROM short LEFT JOIN long USING (s) WHERE s > '' GROUP BY s ORDER BY s;

@@ -10,7 +10,8 @@ const SHARED: [&str; 3] = ["n", "s", "d"];
 /// Queries over `@from`. `@a` and `@b` are columns of the same name, and `@c` is any column.
 ///
 /// Which of several equal values stands for a group is up to the plan, so `@x` shows the output column `x` in a form
-/// that is the same for all of them. `@cast` is a type with a modifier that suits `@a`.
+/// that is the same for all of them. `@cast` is a type with a modifier that suits `@a`. An aggregate's ties are broken by
+/// a concatenation, because PostgreSQL 18 can ignore a key that is only a cast of the `citext` key before it.
 #[rustfmt::skip]
 const QUERIES: &[&str] = &[
     "SELECT * FROM @from",
@@ -22,7 +23,7 @@ const QUERIES: &[&str] = &[
     "SELECT @x FROM (SELECT DISTINCT @a AS x FROM @from ORDER BY {@a|@a|@b|1}) q",
     "SELECT count(*) FROM (SELECT DISTINCT ON (@b) @a FROM @from {|ORDER BY @b, @a}) q",
     "SELECT @a, count(*) OVER (PARTITION BY @b), rank() OVER (ORDER BY @b) FROM @from",
-    "SELECT array_agg(@a ORDER BY @b, @a::text), count(DISTINCT @a), count(DISTINCT @b) FROM @from",
+    "SELECT array_agg(@a ORDER BY @b, @a || ''), count(DISTINCT @a), count(DISTINCT @b) FROM @from",
     "SELECT @a, (SELECT count(*) FROM {m1|m3|m4} i WHERE i.@name = @b), (SELECT @a || '') FROM @from",
     "SELECT l.* FROM @from, LATERAL (SELECT @a AS x, @c AS y {|FROM m2 i|UNION ALL SELECT @b, @c|GROUP BY 1, 2}) l",
     "SELECT @x FROM (SELECT @a AS x FROM @from {UNION|UNION ALL|EXCEPT} SELECT i.@name FROM {m1|m2|m4} i) q",
@@ -83,7 +84,11 @@ impl RandomQueries {
             "s" => ("lower(x::text)", "varchar(5)"),
             _ => ("x::timestamp", "timestamp(0)"),
         };
-        let row = &self.dice.pick(&from.relations).0;
+        // An unmatched join's row is a row of NULLs here and in PostgreSQL 15, but NULL in 18. The outermost join is never unmatched.
+        let row = match from.relations.as_slice() {
+            [(outermost, _)] => outermost,
+            _ => &c,
+        };
         let words = [("@from", &*from.text), ("@name", name), ("@cast", cast), ("@row", row), ("@x", shown)];
         let words = words.into_iter().chain([("@a", &*a), ("@b", &*b), ("@c", &*c)]);
         let query = words.fold(self.dice.choose(template), |text, (word, value)| text.replace(word, value));

@@ -134,7 +134,7 @@ impl Printer<'_> {
                 if entry.only {
                     self.text("ONLY ");
                 }
-                self.print_relation(*relid, &name, &entry.column_names, names)?;
+                self.print_relation(*relid, &name, &columns, names)?;
                 entry.sample.as_ref().map_or(Ok(()), |sample| self.print_sample(sample))
             }
             RteKind::Subquery(_) if entry.perms_relid != 0 => {
@@ -143,13 +143,13 @@ impl Printer<'_> {
                 let view = view.ok_or_else(|| PgError::internal("a view in FROM has gone"))?;
                 let live = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
                 let names = live.map(|attribute| attribute.name.clone()).collect();
-                self.print_relation(view.oid, &name, &entry.column_names, names)
+                self.print_relation(view.oid, &name, &columns, names)
             }
             // It is how the arm below reads back.
             RteKind::Subquery(inner) if name == "*VALUES*" => {
                 let printed = self.aside(|p| p.query(inner, None, true))?;
                 self.text(&format!("({}) \"{name}\"", printed.trim_start()));
-                self.column_aliases(&entry.column_names, &own_names(inner))
+                self.column_aliases(&columns, &own_names(inner))
             }
             RteKind::Subquery(inner) => {
                 let unmarked = query.row_marks.iter().find(|mark| mark.rt == rt).map(|mark| {
@@ -164,7 +164,7 @@ impl Printer<'_> {
                 self.column_aliases(&columns, &own_names(inner))
             }
             RteKind::Function { functions, with_ordinality } => {
-                self.functions(functions, *with_ordinality, entry, &name)
+                self.functions(functions, *with_ordinality, &columns, &name)
             }
             RteKind::Values(rows) => {
                 self.text("(");
@@ -173,7 +173,7 @@ impl Printer<'_> {
                 self.ident(&name);
                 let own: Vec<Arc<str>> =
                     (1..=entry.column_names.len()).map(|number| format!("column{number}").into()).collect();
-                self.column_aliases(&entry.column_names, &own)
+                self.column_aliases(&columns, &own)
             }
             RteKind::Cte { name: cte, levels_up, index, self_reference, .. } => {
                 let level = self.scopes.len().checked_sub(1 + levels_up);
@@ -249,7 +249,7 @@ impl Printer<'_> {
         &mut self,
         functions: &[RangeFunction],
         with_ordinality: bool,
-        entry: &RangeTblEntry,
+        columns: &[Arc<str>],
         name: &str,
     ) -> PgResult<()> {
         if let [RangeFunction { call: table @ Expr::Call(call), .. }] = functions
@@ -261,11 +261,11 @@ impl Printer<'_> {
             } else {
                 super::json::column_names(call)?
             };
-            if *name != *call.name || own != entry.column_names {
+            if *name != *call.name || own != columns {
                 self.text(" ");
                 self.ident(name);
             }
-            return self.column_aliases(&entry.column_names, &own);
+            return self.column_aliases(columns, &own);
         }
         let defined: Vec<bool> =
             functions.iter().map(|function| self.needs_definitions(function)).collect::<PgResult<_>>()?;
@@ -289,7 +289,7 @@ impl Printer<'_> {
                 let last = first + function.columns.len();
                 if *defined {
                     self.text(" AS ");
-                    self.definitions(&entry.column_names[first..last], &function.columns)?;
+                    self.definitions(&columns[first..last], &function.columns)?;
                 }
                 first = last;
             }
@@ -301,10 +301,10 @@ impl Printer<'_> {
         self.text(" ");
         self.ident(name);
         if single && defined[0] {
-            return self.definitions(&entry.column_names, &functions[0].columns);
+            return self.definitions(columns, &functions[0].columns);
         }
         // What a function calls its columns may change with the function.
-        self.column_aliases(&entry.column_names, &[])
+        self.column_aliases(columns, &[])
     }
 
     fn function_in_from(&mut self, call: &Expr) -> PgResult<()> {

@@ -191,18 +191,19 @@ impl Printer<'_> {
     }
 }
 
-/// The names of an entry's columns. Those of a subquery that are alike are numbered if `*` has referred to one of them.
+/// The names of an entry's columns. Those that are alike are numbered if `*` has referred to one of them.
 fn column_names(query: &Query, rt: usize) -> Vec<Arc<str>> {
     let names = &query.rtable[rt].column_names;
     let mut seen = HashSet::new();
-    let repeated: HashSet<&Arc<str>> = names.iter().filter(|name| !seen.insert(*name)).collect();
+    let repeated: HashSet<&Arc<str>> =
+        names.iter().filter(|name| !name.is_empty() && !seen.insert(*name)).collect();
     let mut is_ambiguous = false;
-    if !repeated.is_empty() && matches!(query.rtable[rt].kind, RteKind::Subquery(_) | RteKind::Cte { .. }) {
+    if !repeated.is_empty() && query.rtable[rt].in_from_clause {
         crate::visit::visit_query(query, 0, &mut |node, depth| {
             if let Expr::Var(var @ Var { attno: 1.., .. }) = node
                 && (var.rt, var.levels_up) == (rt, depth)
             {
-                is_ambiguous |= repeated.contains(&names[var.attno as usize - 1]);
+                is_ambiguous |= names.get(var.attno as usize - 1).is_some_and(|name| repeated.contains(name));
             }
             true
         });
@@ -212,6 +213,10 @@ fn column_names(query: &Query, rt: usize) -> Vec<Arc<str>> {
     }
     let mut counts: HashMap<&Arc<str>, usize> = HashMap::new();
     let numbered = names.iter().map(|name| {
+        // A dropped column has no name.
+        if name.is_empty() {
+            return name.clone();
+        }
         let count = counts.entry(name).or_default();
         loop {
             *count += 1;
