@@ -78,6 +78,10 @@ const ENDINGS: &[(&str, &str)] = &[
     ),
     ("bind p UPDATE t SET id = 1 | SAVEPOINT s | execute p 0 | ROLLBACK TO s | execute p 0", "23505 55000"),
     ("SAVEPOINT s; SELECT 1/0 | bind p SHOW work_mem | aside ROLLBACK TO s | SELECT 7", "22012 25P02 7"),
+    (
+        "bind p TABLE t | bind q DELETE FROM t | SELECT 1/0 | execute p 0 | execute q 0 | execute r 0",
+        "22012 25P02 25P02 34000",
+    ),
     // CLOSE reaches every named portal.
     ("bind p DELETE FROM t | CLOSE p | SELECT count(*) FROM t | execute p 0", "3 34000"),
     ("bind p DELETE FROM t | CLOSE ALL | execute p 0", "34000"),
@@ -121,6 +125,8 @@ const AFTER_BIND: &[(&str, &str)] = &[
         "bind p DELETE FROM t | ALTER TABLE t RENAME TO u; CREATE TABLE t () | execute p 0 | SELECT count(*) FROM u",
         "0",
     ),
+    ("bind p DELETE FROM t RETURNING * | ALTER TABLE t ADD note text | execute p 0", "1 2 3"),
+    ("bind p INSERT INTO t VALUES (4, 4) | ALTER TABLE t DROP id, ADD note int | execute p 0", "42804"),
     // A query sees the rows of its Bind, and a change those of its Execute.
     ("bind _ SELECT count(*) FROM t | aside DELETE FROM t | execute _ 0", "3"),
     ("bind p DELETE FROM t WHERE id > 2 RETURNING id | INSERT INTO t VALUES (4, 4) | execute p 0", "3 4"),
@@ -141,14 +147,22 @@ fn strict_mode_refuses_ddl_under_an_idle_portal() {
     check("idle-portal-strict", true, &[REFUSED, ENDINGS, AFTER_BIND].concat());
 }
 
-/// PostgreSQL refuses the DDL.
+/// PostgreSQL refuses the DDL, or the last case's Execute.
 #[test]
-fn a_bound_query_is_planned_again_after_ddl() {
+fn a_bound_statement_keeps_its_meaning_after_ddl() {
     let cases = [
         ("bind _ SELECT n::int FROM t | aside ALTER TABLE t ALTER n TYPE text | execute _ 0", "1 2 3"),
         ("bind _ SELECT n FROM t | aside ALTER TABLE t ALTER n TYPE text | execute _ 0", "0A000"),
         ("bind _ TABLE t | aside DROP TABLE t | aside CREATE TABLE t (id int, n int) | execute _ 0", "55000"),
         ("bind _ TABLE t | execute _ 0 | aside TRUNCATE t", "1 2 3"),
+        (
+            "CREATE TABLE u AS SELECT 7 a | bind _ SELECT a FROM u | aside ALTER TABLE u ADD r float DEFAULT random() | execute _ 0",
+            "7",
+        ),
+        (
+            "CREATE TABLE u (a int, b int, c int) | bind p INSERT INTO u VALUES (1, 2) | ALTER TABLE u DROP a | execute p 0 | TABLE u",
+            "2",
+        ),
     ];
     check("idle-portal", false, &cases);
 }

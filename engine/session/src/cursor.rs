@@ -275,7 +275,16 @@ impl Session {
 
     /// Closes the portal or cursor of a name, and says whether there was one.
     pub(crate) fn close_portal(&self, name: &str) -> bool {
+        self.failed_portals.borrow_mut().retain(|failed| failed != name);
         self.portals.close(name) || self.cursors.borrow_mut().remove(name).map(Cursor::close).is_some()
+    }
+
+    /// The names of the portals and cursors that a rollback to the savepoint of this level closes.
+    pub(crate) fn portals_from(&self, level: usize) -> Vec<String> {
+        let (mut names, cursors) = (self.portals.names_from(level), self.cursors.borrow());
+        let closed = cursors.iter().filter(|(_, cursor)| cursor.snapshot.is_some() && cursor.level >= level);
+        names.extend(closed.map(|(name, _)| name.clone()));
+        names
     }
 
     fn close_cursors(&self, is_chosen: impl Fn(&Cursor) -> bool) {

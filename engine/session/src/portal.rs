@@ -105,7 +105,11 @@ impl Session {
 
     /// Something of the cursor that the protocol names as a portal.
     pub(crate) fn of_cursor<T>(&self, name: &str, take: impl FnOnce(&Cursor) -> T) -> PgResult<T> {
-        self.block.check_not_failed()?;
+        if self.cursors.borrow().contains_key(name)
+            || self.failed_portals.borrow().iter().any(|failed| failed == name)
+        {
+            self.block.check_not_failed()?;
+        }
         let missing = || PgError::new(code::INVALID_CURSOR_NAME, format!("portal \"{name}\" does not exist"));
         self.cursors.borrow().get(name).map(take).ok_or_else(missing)
     }

@@ -76,6 +76,8 @@ struct ByName {
     /// Nearly all portals have no name.
     unnamed: Option<Box<Portal>>,
     named: FxHashMap<String, Box<Portal>>,
+    /// The named portals that have been bound since the last [`Portals::visit`].
+    unvisited: Vec<String>,
     /// An empty list that the last unnamed portal has left.
     spare_params: Vec<Datum>,
 }
@@ -96,6 +98,9 @@ impl Portals {
         if name.is_empty() {
             all.unnamed = Some(portal);
         } else {
+            if portal.state == PortalState::Bound {
+                all.unvisited.push(name.to_string());
+            }
             all.named.insert(name.to_string(), portal);
         }
     }
@@ -130,10 +135,19 @@ impl Portals {
     #[inline]
     pub(crate) fn clear(&self) {
         self.close_unnamed();
-        let named = &mut self.0.borrow_mut().named;
+        let ByName { named, unvisited, .. } = &mut *self.0.borrow_mut();
+        unvisited.clear();
         if !named.is_empty() {
             named.drain().for_each(|(_, mut portal)| portal.close());
         }
+    }
+
+    /// The names of those that were bound after the savepoint of this level.
+    pub(crate) fn names_from(&self, level: usize) -> Vec<String> {
+        let all = self.0.borrow();
+        let named = all.named.iter().map(|(name, portal)| (name.as_str(), portal));
+        let portals = named.chain(all.unnamed.iter().map(|portal| ("", portal)));
+        portals.filter(|(_, portal)| portal.level >= level).map(|(name, _)| name.to_string()).collect()
     }
 
     /// Closes those that were bound after the savepoint of this level, which is rolled back to.
@@ -152,10 +166,14 @@ impl Portals {
         }
     }
 
-    /// Calls `visit` for each portal. It must not run a user's code.
+    /// Calls `visit` for the unnamed portal, and once for each named one before its first Execute. It must not run a user's code.
     pub(crate) fn visit(&self, mut visit: impl FnMut(&mut Portal) -> PgResult<()>) -> PgResult<()> {
         let all = &mut *self.0.borrow_mut();
-        all.unnamed.iter_mut().chain(all.named.values_mut()).try_for_each(|portal| visit(portal))
+        while let Some(name) = all.unvisited.last() {
+            all.named.get_mut(name).map_or(Ok(()), |portal| visit(portal))?;
+            all.unvisited.pop();
+        }
+        all.unnamed.as_deref_mut().map_or(Ok(()), visit)
     }
 
     #[inline]

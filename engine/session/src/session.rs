@@ -66,6 +66,8 @@ pub struct Session {
     pub(crate) txn: OnceCell<Txn>,
     pub(crate) prepared: RefCell<FxHashMap<String, Arc<Prepared>>>,
     pub(crate) portals: Portals,
+    /// The portals and cursors that the failure of the transaction block has closed. They count as there until its rollback.
+    pub(crate) failed_portals: RefCell<Vec<String>>,
     /// Those that DECLARE has made.
     pub(crate) cursors: RefCell<FxHashMap<String, crate::cursor::Cursor>>,
     /// While a portal of a utility statement runs: the formats that Bind asked for.
@@ -190,6 +192,7 @@ impl Session {
             txn: OnceCell::new(),
             prepared: RefCell::default(),
             portals: Portals::default(),
+            failed_portals: RefCell::default(),
             cursors: RefCell::default(),
             portal_formats: None,
             unnamed: RefCell::default(),
@@ -361,6 +364,9 @@ impl Session {
     /// A statement failed: undoes what the failure undoes. Inside a block the transaction's work is given
     /// up at once, its locks too, except that savepoints keep what came before them.
     pub(crate) fn fail(&mut self) {
+        if self.block.state() == State::Block {
+            self.failed_portals.replace(self.portals_from(self.block.depth()));
+        }
         match self.block.fail() {
             State::Idle | State::Implicit => self.abort(),
             State::Block if self.block.depth() > 0 => {

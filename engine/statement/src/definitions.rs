@@ -3,8 +3,10 @@
 
 use crate::in_use::{named_tables, plans_of, written_tables};
 use crate::run::Planned;
+use crate::running::changes_rows;
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
+use redoubt_analyze::query::Perms;
 use redoubt_buffer::RelNode;
 use redoubt_catalog::rows::{PgAttribute, PgTrigger};
 use redoubt_catalog::{CatalogView, Relation};
@@ -14,14 +16,24 @@ use redoubt_plan::Plan;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The definitions of a plan's tables at one time. Names are left out, because a plan does not depend on them.
-#[derive(PartialEq)]
-pub struct TableDefinitions(BTreeMap<Oid, Option<Definition>>);
+/// The definitions of a plan's tables at one time.
+pub struct TableDefinitions {
+    tables: BTreeMap<Oid, Option<Definition>>,
+    /// The names of the columns of those tables and of the plan's row types. The plan does not depend on them, but the meaning
+    /// of its text does.
+    column_names: BTreeMap<Oid, Vec<Arc<str>>>,
+}
 
-#[derive(PartialEq)]
 struct Definition {
     storage: RelNode,
-    columns: Vec<Column>,
+    /// Nothing stands for a dropped one.
+    columns: Vec<Option<Column>>,
+    rest: Attachments,
+}
+
+/// What a table has besides its columns.
+#[derive(PartialEq)]
+struct Attachments {
     /// Each with its storage.
     indexes: Vec<(Oid, Option<RelNode>)>,
     /// Sorted by OID.
@@ -32,14 +44,17 @@ struct Definition {
     family: Vec<(Oid, Option<Arc<str>>)>,
 }
 
-/// The type, its modifier and collation, and whether the column is NOT NULL, generated or dropped.
-type Column = (Oid, i32, Oid, bool, char, bool);
+/// The type, its modifier and collation, whether the column is NOT NULL, and the expression that generates it.
+type Column = (Oid, i32, Oid, bool, Option<Arc<str>>);
 
 /// The OID, the function, the events, whether it is enabled, and whether it is deferrable and deferred.
 type Trigger = (Oid, Oid, i16, char, bool, bool);
 
-fn column(row: &PgAttribute) -> Column {
-    (row.atttypid, row.atttypmod, row.attcollation, row.attnotnull, row.attgenerated, row.attisdropped)
+fn column(table: &Relation, row: &PgAttribute) -> Option<Column> {
+    let generation =
+        table.defaults.iter().find(|default| default.attnum == row.attnum && row.attgenerated != '\0');
+    let generation = generation.map(|default| default.expression.clone());
+    (!row.attisdropped).then_some((row.atttypid, row.atttypmod, row.attcollation, row.attnotnull, generation))
 }
 
 fn trigger(row: &PgTrigger) -> Trigger {
@@ -64,14 +79,26 @@ impl Definition {
             let member = catalog.relation_by_oid(oid)?;
             PgResult::Ok((oid, member.and_then(|member| member.class.relpartbound.clone())))
         };
-        Ok(Definition {
-            storage: table.node,
-            columns: table.attributes.iter().map(column).collect(),
+        let rest = Attachments {
             indexes,
             constraints,
             triggers: table.triggers.iter().map(|row| trigger(row)).collect(),
             family: family.into_iter().map(with_bound).collect::<PgResult<_>>()?,
+        };
+        Ok(Definition {
+            storage: table.node,
+            columns: table.attributes.iter().map(|row| column(table, row)).collect(),
+            rest,
         })
+    }
+
+    /// Whether a plan for this definition is right for a later one. Dropped columns do no harm, nor do new ones unless the plan
+    /// stores rows. A plan finds new storage when it runs, but a query's snapshot may see no rows there.
+    fn serves(&self, now: &Definition, stores_rows: bool, is_query: bool) -> bool {
+        self.rest == now.rest
+            && (!is_query || self.storage == now.storage)
+            && (!stores_rows || self.columns.len() == now.columns.len())
+            && self.columns.iter().zip(&now.columns).all(|(old, new)| new.is_none() || old == new)
     }
 }
 
@@ -90,21 +117,41 @@ impl TableDefinitions {
             let definition = table.map(|table| Definition::of(&catalog, &table, named.contains(&oid)));
             definitions.insert(oid, definition.transpose()?);
         }
-        Ok(TableDefinitions(definitions))
+        let mut column_names = BTreeMap::new();
+        for oid in definitions.keys().chain(plans_of(plan).flat_map(|plan| &plan.row_types)) {
+            let Some(relation) = catalog.relation_by_oid(*oid)? else { continue };
+            column_names.insert(*oid, relation.attributes.iter().map(|row| row.attname.clone()).collect());
+        }
+        Ok(TableDefinitions { tables: definitions, column_names })
     }
 
-    /// Calls `plan_again` and returns the new plan, if the tables of `old` no longer have these definitions.
+    /// Calls `plan_again` and returns the new plan, if `old` no longer fits its tables, which had these definitions.
     ///
     /// # Errors
-    /// Those of planning; `55000` if a name in the statement means another table by now.
+    /// Those of planning; `55000` or `42804` if the statement's text may mean other tables or columns by now.
     pub fn replace_if_outdated(
         &self,
         tx: Transaction<'_>,
         old: &Plan,
         plan_again: impl FnOnce() -> PgResult<Planned>,
     ) -> PgResult<Option<Planned>> {
-        if *self == TableDefinitions::of(tx, old)? {
+        let current = TableDefinitions::of(tx, old)?;
+        let stores_rows = plans_of(old)
+            .flat_map(|plan| &plan.permissions)
+            .any(|used| used.perms.0 & Perms::INSERT.0 != 0 || !used.modified.is_empty());
+        let fits = |pair: (&Option<Definition>, &Option<Definition>)| match pair {
+            (Some(before), Some(now)) => before.serves(now, stores_rows, !changes_rows(old)),
+            (before, _) => before.is_none(),
+        };
+        if self.tables.values().zip(current.tables.values()).all(fits) {
             return Ok(None);
+        }
+        let keeps_names = |(oid, names): (&Oid, &Vec<Arc<str>>)| {
+            current.column_names.get(oid).is_none_or(|now| now.starts_with(names))
+        };
+        if !self.column_names.iter().all(keeps_names) {
+            let message = "a column of the statement has been dropped or renamed since its portal was opened";
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
         let new = plan_again()?;
         let tables = |plan: &Plan| Vec::from_iter(plan.permissions.iter().map(|used| used.relid));

@@ -19,6 +19,8 @@ use std::collections::VecDeque;
 
 const FIRST_BATCH_ROWS: usize = 10;
 const LATER_BATCH_ROWS: usize = 50;
+/// A batch ends early at this size, so that a loop over large values stays within the memory limit.
+const MAX_BATCH_BYTES: usize = 16 << 20;
 
 /// The rows that have been fetched before their turn.
 struct Batches {
@@ -62,10 +64,14 @@ impl Batches {
 
     fn fetch(&mut self, machine: &Machine<'_>, source: &mut RowStream<'_>) -> PgResult<()> {
         let size = std::mem::replace(&mut self.next_size, LATER_BATCH_ROWS);
-        while self.rows.len() < size && !self.is_at_end {
+        let mut bytes = 0;
+        while self.rows.len() < size && bytes < MAX_BATCH_BYTES && !self.is_at_end {
             let before = self.unused_command(machine)?;
             match source.next(machine) {
-                Ok(true) => self.rows.push_back(source.row().to_vec()),
+                Ok(true) => {
+                    bytes += source.row().iter().map(Datum::payload_bytes).sum::<usize>();
+                    self.rows.push_back(source.row().to_vec());
+                }
                 Ok(false) => self.is_at_end = true,
                 Err(error) => {
                     // What a failed call has written is undone only if its error is raised.
