@@ -106,8 +106,10 @@ impl PlanState {
     /// check of its own only in a loop that neither returns a row nor fetches one from a child.
     #[inline(always)]
     pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if self.watch.is_due() || x.meter.is_some() {
+        if self.watch.is_due() {
             self.next_checked(x)
+        } else if x.meter.is_some() {
+            self.next_measured(x)
         } else if self.is_bare {
             self.node.next(x)
         } else {
@@ -115,14 +117,13 @@ impl PlanState {
         }
     }
 
-    /// The slow path. EXPLAIN ANALYZE takes it for every row.
     #[cold]
     fn next_checked(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         self.watch.check(x.ctx)?;
         if x.meter.is_some() { self.next_measured(x) } else { self.next_row(x) }
     }
 
-    #[inline(never)]
+    #[cold]
     fn next_measured(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let started = x.meter.as_ref().map(|meter| meter.start());
         let found = self.next_row(x)?;
