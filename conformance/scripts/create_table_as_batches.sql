@@ -45,6 +45,6 @@ drop table growing;
 create table growing as select pg_relation_size(to_regclass('growing')) > 0 from generate_series(1, 2);
 table growing;
 -- A row that is too long fails before the next one is computed.
-select 'create table wide as select 1 / n, ' || string_agg('gen_random_uuid() c' || i, ', ') || ' from (values (1), (0)) v(n)' as wide
-from generate_series(1, 600) i \gset
+select 'create table wide as select 1 / n, ' || string_agg('random() c' || i, ', ') || ' from (values (1), (0)) v(n)' as wide
+from generate_series(1, 1100) i \gset
 :wide;

@@ -28,13 +28,13 @@ pub(crate) struct Inlined {
     /// The inlined functions that not everybody may call. The current user may, and each run must check that again.
     pub guarded_functions: Vec<Oid>,
     /// Set-returning functions were left as calls.
-    calls_sets: bool,
+    skips_set_functions: bool,
 }
 
 impl Inlined {
     /// Inlines the same calls in another copy of the query.
     pub(crate) fn repeat(&self, env: &StatementEnv<'_>, query: &mut Query) -> PgResult<()> {
-        inline_calls(env, query, self.calls_sets).map(drop)
+        inline_calls(env, query, self.skips_set_functions).map(drop)
     }
 }
 
@@ -50,8 +50,8 @@ pub(crate) fn plan_inlined(
     if !visit::any_in_query(&query, &mut |node, _| candidate(node).is_some()) {
         return plan(query, Inlined::default());
     }
-    let attempt = |mut query, calls_sets| {
-        let inlined = inline_calls(env, &mut query, calls_sets)?;
+    let attempt = |mut query, skips_set_functions| {
+        let inlined = inline_calls(env, &mut query, skips_set_functions)?;
         plan(query, inlined)
     };
     let has_set =
@@ -63,9 +63,9 @@ pub(crate) fn plan_inlined(
         .or_else(|first_error| unless_transient(attempt(query, true))?.map_err(|_| first_error))
 }
 
-fn inline_calls(env: &StatementEnv<'_>, query: &mut Query, calls_sets: bool) -> PgResult<Inlined> {
+fn inline_calls(env: &StatementEnv<'_>, query: &mut Query, skips_set_functions: bool) -> PgResult<Inlined> {
     let mut inliner = Inliner::new(env);
-    inliner.found.calls_sets = calls_sets;
+    inliner.found.skips_set_functions = skips_set_functions;
     inliner.query(query).map(|()| inliner.found)
 }
 
@@ -213,7 +213,7 @@ impl<'a, 'e> Inliner<'a, 'e> {
         let Some(call) = candidate(&function.call).filter(|call| call.returns_set && !call.strict) else {
             return Ok(());
         };
-        if self.found.calls_sets
+        if self.found.skips_set_functions
             || visit::any(&function.call, &mut |node, _| {
                 properties::calls_volatile(node)
                     || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
