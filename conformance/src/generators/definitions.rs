@@ -41,8 +41,10 @@ impl Definitions {
     ) -> Result<Answers, String> {
         let names = Vec::from_iter((1..=column_types(expected).len()).map(|number| format!("c{number}")));
         let names = if names.is_empty() { String::new() } else { format!("({})", names.join(", ")) };
+        // The settings may force DataFusion, which cannot print a definition.
         let shown = self.ask(&format!(
-            "BEGIN; {settings} CREATE TEMP VIEW generated_view {names} AS {query}; SELECT pg_get_viewdef('generated_view', {})",
+            "BEGIN; {settings} SET LOCAL redoubt.executor = row; CREATE TEMP VIEW generated_view {names} AS {query}; \
+             SELECT pg_get_viewdef('generated_view', {})",
             self.is_pretty
         ))?;
         match error_of(&shown) {
