@@ -178,3 +178,26 @@ fn a_session_that_leaves_a_cursor_open_still_drops_its_temporary_tables() {
         server.psql("SELECT count(*) FROM pg_class WHERE relname = 'passing'") == "0"
     });
 }
+
+#[test]
+fn analyze_keeps_the_portals_of_its_pipeline() {
+    let server = start("analyze-in-pipeline", &[]);
+    let client = &mut RawClient::session(server.port);
+    assert_eq!(ask(client, "CREATE TABLE t (id int)"), "");
+    for sql in ["SELECT 1", "INSERT INTO t VALUES (1) RETURNING id"] {
+        let messages =
+            [bind("p", sql), bind("", "ANALYZE t"), execute("", 0), execute("p", 0), message(b'S', b"")];
+        client.send_bytes(&messages.concat());
+        assert_eq!(gist(&client.until_ready()), "1", "{sql}");
+    }
+}
+
+#[test]
+fn deferred_checks_outlast_reindex() {
+    let server = start("reindex-before-checks", &[]);
+    let client = &mut RawClient::session(server.port);
+    let table = "CREATE TABLE t (id int PRIMARY KEY, parent int REFERENCES t INITIALLY DEFERRED)";
+    assert_eq!(ask(client, table), "");
+    assert_eq!(ask(client, "BEGIN; INSERT INTO t VALUES (1, 2); REINDEX TABLE t"), "");
+    assert_eq!(ask(client, "COMMIT"), "23503");
+}

@@ -39,10 +39,14 @@ impl Session {
             // A row version counts as dead only after a durable commit.
             self.txns().space().pool().wait_durable(self.facts.backend.last_temporary_commit())?;
         }
+        // ANALYZE of one table must not commit if that would close the portals that are bound in its pipeline.
+        let has_portals = || !self.portals.is_empty() || !self.cursors.borrow().is_empty();
         match utility {
             UtilityStatement::Vacuum(vacuum)
                 if vacuum.is_vacuum
-                    || self.block.state() == State::Idle && self.facts.backend.top_xid().is_none() =>
+                    || self.block.state() == State::Idle
+                        && self.facts.backend.top_xid().is_none()
+                        && !(vacuum.relations.len() == 1 && has_portals()) =>
             {
                 vacuum::vacuum(&mut self.steps(), vacuum)?;
                 return Ok(utility.tag());

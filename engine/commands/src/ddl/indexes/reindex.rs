@@ -117,7 +117,6 @@ fn reindex_table(tx: Transaction<'_>, options: &ReindexOptions, table: &Relation
     let scope = StatementScope::current(tx)?;
     // The trees that readers are in are about to go.
     tx.lock_relation(&scope, table.oid, lock_for(table.oid))?;
-    tx.check_no_pending_events(table, "REINDEX")?;
     let table = StatementScope::current(tx)?.relation(table.oid)?;
     if table.indexes.is_empty() {
         tx.note(code::SUCCESSFUL_COMPLETION, format!("table \"{}\" has no indexes to reindex", table.name));
