@@ -74,3 +74,9 @@ fetch all broken;
 rollback to s;
 commit;
 select count(*) from pg_cursors;
+-- A statement with INTO ends, and sets FOUND, before its rows are counted.
+create table linked (id int primary key, next int references linked);
+do $$ declare n int; begin insert into linked values (1, 9), (2, 9) returning id into n;
+exception when others then raise notice '%', sqlstate; end $$;
+do $$ declare n int; begin select g into strict n from generate_series(1, 3) g;
+exception when too_many_rows then raise notice 'found: %', found; end $$;

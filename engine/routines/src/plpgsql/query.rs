@@ -198,18 +198,25 @@ impl<'s> Machine<'s> {
                 if is_static && too_many.is_none() {
                     break;
                 }
-            } else if let (2, Some(severity)) = (fetched, too_many) {
-                let mut finding =
-                    PgError::report(severity, code::TOO_MANY_ROWS, "query returned more than one row");
-                if is_static {
-                    finding = finding.hint("Make sure the query returns a single row, or use LIMIT 1.");
-                }
-                report(self.caller.tx, self.with_params(finding, asked)?)?;
+            } else if too_many.is_some() {
                 break;
             }
         }
-        let is_first_only = is_static && matches!(rows, RowStream::Running(_)) && rows.is_select();
+        let sets_found = is_static && matches!(rows, RowStream::Running(_));
+        let is_first_only = sets_found && rows.is_select();
         let processed = rows.finish(self).map(|count| if is_first_only { count.min(1) } else { count })?;
+        // The statement ends before its rows are judged, so its own errors come first, and a handler sees its FOUND.
+        if sets_found {
+            self.set_found(processed > 0);
+        }
+        if let (2, Some(severity)) = (fetched, too_many) {
+            let mut finding =
+                PgError::report(severity, code::TOO_MANY_ROWS, "query returned more than one row");
+            if is_static {
+                finding = finding.hint("Make sure the query returns a single row, or use LIMIT 1.");
+            }
+            report(self.caller.tx, self.with_params(finding, asked)?)?;
+        }
         if first.is_none() && into.strict {
             let error = PgError::new(code::NO_DATA_FOUND, "query returned no rows");
             return Err(self.with_params(error, asked)?);
