@@ -17,8 +17,13 @@ pub(crate) fn unpack(name: &str) -> PathBuf {
 
 /// What pg_dump prints, without what depends on its version.
 fn dump(server: &Server) -> String {
+    dump_with(server, &[])
+}
+
+fn dump_with(server: &Server, options: &[&str]) -> String {
     let address = ["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres", "postgres"];
-    let output = Command::new("pg_dump").args(address).output().expect("pg_dump comes with psql");
+    let output =
+        Command::new("pg_dump").args(options).args(address).output().expect("pg_dump comes with psql");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let counts =
         |line: &&str| !["--", "\\restrict", "\\unrestrict", "\n"].iter().any(|start| line.starts_with(start));
@@ -74,6 +79,19 @@ fn format_3() {
 fn format_6() {
     check("format-6-embedded", &[]);
     check("format-6-processes", &["--processes"]);
+}
+
+#[test]
+fn views_of_format_6_keep_their_rows_when_they_are_restored() {
+    let server = Server::start(&unpack("format-6-views"));
+    let restored = Server::start(&scratch_dir("restored-views").join("data"));
+    restored.psql(&dump_with(&server, &["--inserts"]));
+    for server in [server, restored] {
+        assert_eq!(
+            server.psql("TABLE cast_to_length; TABLE aliased_join; TABLE sorted_by_side"),
+            "abc|1\n1\n2\n1"
+        );
+    }
 }
 
 pub(crate) fn kill_while_starting(command: impl Fn() -> Command) {
