@@ -185,11 +185,11 @@ fn a_waiter_goes_on_when_the_savepoint_that_inherited_the_lock_is_rolled_back() 
     server.psql(&format!("{TABLES}; INSERT INTO parent VALUES (2, 0)"));
     let [holder, waiter] = &mut [(); 2].map(|()| RawClient::session(server.port));
     let is_blocked = format!("SELECT pg_blocking_pids({}) <> '{{}}'", ask(waiter, "SELECT pg_backend_pid()"));
-    ask(holder, "BEGIN; SAVEPOINT a; SAVEPOINT b; SELECT FROM parent WHERE id = 1 FOR SHARE");
+    ask(holder, "BEGIN; SAVEPOINT a; SAVEPOINT b; SELECT id FROM parent WHERE id = 1 FOR SHARE");
     begin(waiter, "DELETE FROM parent WHERE id = 1 RETURNING id");
     for step in [
         "RELEASE b",
-        "SAVEPOINT c; SELECT FROM parent WHERE id = 2 FOR SHARE; RELEASE c",
+        "SAVEPOINT c; SELECT id FROM parent WHERE id = 2 FOR SHARE; RELEASE c",
         "SAVEPOINT d; UPDATE parent SET n = 1 WHERE id = 2; ROLLBACK TO d",
         "ROLLBACK TO a",
     ] {
@@ -204,7 +204,7 @@ fn a_key_share_lock_that_waits_for_a_later_version_does_not_queue_behind_a_delet
     let server = start("locks-later-version", SETTINGS);
     server.psql(TABLES);
     let [holder, deleter, inserter] = &mut [(); 3].map(|()| RawClient::session(server.port));
-    ask(holder, "BEGIN; UPDATE parent SET n = 1; SAVEPOINT s; SELECT FROM parent FOR UPDATE");
+    ask(holder, "BEGIN; UPDATE parent SET n = 1; SAVEPOINT s; SELECT id FROM parent FOR UPDATE");
     for (waiter, sql) in
         [(&mut *deleter, "DELETE FROM parent"), (&mut *inserter, "INSERT INTO child VALUES (1)")]
     {

@@ -46,7 +46,7 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     if !prep::constant_relations::has_lone_values(&mut query) && !prep::fold::rows::has_constant_row(&query) {
         return plan_statement(query, ctx);
     }
-    // With the values or fields in their places, folding may fail at an expression that no row reaches. Released statements rely on that
+    // With the values or fields in their places, folding may fail at an expression that no row reaches. Older SQL relies on that
     // not being computed.
     redoubt_error::unless_transient(plan_statement(query.clone(), ctx))?.or_else(|_| {
         let mut settings = ctx.settings.clone();

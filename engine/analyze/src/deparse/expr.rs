@@ -46,34 +46,8 @@ impl Printer<'_> {
                 self.close();
                 Ok(())
             }
-            Expr::IsNull { arg, negated, row } => {
-                self.open();
-                self.paren(arg, true, expr)?;
-                // For a composite value that is tested as a whole, IS NULL would ask something else.
-                let whole = !*row && self.is_composite(arg.ty().type_oid)?;
-                self.text(match (whole, negated) {
-                    (false, false) => " IS NULL",
-                    (false, true) => " IS NOT NULL",
-                    (true, false) => " IS NOT DISTINCT FROM NULL",
-                    (true, true) => " IS DISTINCT FROM NULL",
-                });
-                self.close();
-                Ok(())
-            }
-            Expr::BooleanTest { arg, value, negated } => {
-                self.open();
-                self.paren(arg, false, expr)?;
-                self.text(match (value, negated) {
-                    (Some(true), false) => " IS TRUE",
-                    (Some(true), true) => " IS NOT TRUE",
-                    (Some(false), false) => " IS FALSE",
-                    (Some(false), true) => " IS NOT FALSE",
-                    (None, false) => " IS UNKNOWN",
-                    (None, true) => " IS NOT UNKNOWN",
-                });
-                self.close();
-                Ok(())
-            }
+            Expr::IsNull { arg, negated, row } => self.null_test(arg, *negated, *row, expr),
+            Expr::BooleanTest { arg, value, negated } => self.boolean_test(arg, *value, *negated, expr),
             Expr::Distinct { equality, negated } => self.distinct(equality, *negated, expr),
             Expr::NullIf { equality, .. } => {
                 self.text("NULLIF(");
@@ -123,6 +97,36 @@ impl Printer<'_> {
                 Ok(())
             }
         }
+    }
+
+    fn null_test(&mut self, arg: &Expr, negated: bool, tests_fields: bool, test: &Expr) -> PgResult<()> {
+        self.open();
+        self.paren(arg, true, test)?;
+        // For a composite value that is tested as a whole, IS NULL would ask something else.
+        let whole = !tests_fields && self.is_composite(arg.ty().type_oid)?;
+        self.text(match (whole, negated) {
+            (false, false) => " IS NULL",
+            (false, true) => " IS NOT NULL",
+            (true, false) => " IS NOT DISTINCT FROM NULL",
+            (true, true) => " IS DISTINCT FROM NULL",
+        });
+        self.close();
+        Ok(())
+    }
+
+    fn boolean_test(&mut self, arg: &Expr, value: Option<bool>, negated: bool, test: &Expr) -> PgResult<()> {
+        self.open();
+        self.paren(arg, false, test)?;
+        self.text(match (value, negated) {
+            (Some(true), false) => " IS TRUE",
+            (Some(true), true) => " IS NOT TRUE",
+            (Some(false), false) => " IS FALSE",
+            (Some(false), true) => " IS NOT FALSE",
+            (None, false) => " IS UNKNOWN",
+            (None, true) => " IS NOT UNKNOWN",
+        });
+        self.close();
+        Ok(())
     }
 
     pub(super) fn is_composite(&self, type_oid: u32) -> PgResult<bool> {

@@ -9,7 +9,7 @@
 //! and the two sets of rules have disagreed about it.
 
 use crate::analyzer::Analyzer;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{ErrorClass, PgError, PgResult};
 use redoubt_version::Leniency;
 
 /// Which rules the analyzer applies to merged columns.
@@ -67,7 +67,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Whether the error is about the statement's text, unlike a cancel or a lock timeout.
+/// Whether the statement breaks a rule of syntax or access. A cancel or a lock timeout does not count.
 fn is_refusal(error: &PgError) -> bool {
-    error.code().as_str().starts_with("42")
+    error.class() == ErrorClass::SyntaxOrAccessRule
 }

@@ -14,7 +14,7 @@ use redoubt_functions::types;
 use std::collections::HashSet;
 
 /// The nodes that the levels below may add to a computed column before it is compared as a column, and not by its expression.
-const MAX_ADDED_NODES: usize = 1000;
+const MAX_COLUMN_GROWTH_NODES: usize = 1000;
 
 impl Layout<'_> {
     /// The columns that some expressions read, each once, in the order of their first use.
@@ -153,7 +153,7 @@ impl Layout<'_> {
         }
         let essence = (!matches!(value, Expr::Const { .. }))
             .then(|| self.essence(value))
-            .filter(|essence| copies::size(essence) <= copies::size(value) + MAX_ADDED_NODES);
+            .filter(|essence| copies::size(essence) <= copies::size(value) + MAX_COLUMN_GROWTH_NODES);
         self.essences.borrow_mut().insert(column, essence.clone());
         essence
     }

@@ -37,7 +37,7 @@ impl ColumnUses {
         ColumnUses { range, columns: Vec::new(), whole_rows: 0 }
     }
 
-    /// A visitor.
+    /// Counts the node if it refers to a column. Returns true, so that a walk over an expression goes on.
     pub(crate) fn count(&mut self, node: &Expr) -> bool {
         match node {
             Expr::Var(var) if var.rt == self.range => match var.kind() {
