@@ -116,6 +116,21 @@ fn a_lock_does_not_pass_to_the_next_row_in_its_slot() {
 }
 
 #[test]
+fn pruning_long_values_leaves_the_locks_of_rows() {
+    on_both_versions(
+        "locks-long-values",
+        &[&[
+            (0, "ALTER TABLE parent ADD note text, ALTER note SET STORAGE EXTERNAL", ""),
+            // The value's first piece gets the same block and slot number as the locked row.
+            (0, "BEGIN; INSERT INTO parent VALUES (2, 0, repeat('x', 9000)); ROLLBACK", ""),
+            (1, "BEGIN; SELECT id FROM parent FOR SHARE", "1"),
+            (0, "VACUUM parent", ""),
+            (0, LOCKED, "1"),
+        ]],
+    );
+}
+
+#[test]
 fn locks_end_with_their_subtransaction_and_outlast_a_rewrite_that_is_rolled_back() {
     on_both_versions(
         "locks-savepoints",

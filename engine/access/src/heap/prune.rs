@@ -149,8 +149,11 @@ impl Pruning {
 
     /// Carries it out on a block of `heap`, within [`PRUNING_BYTES`]. The row locks on the removed versions go with them.
     pub(super) fn apply(&self, heap: &Heap, block: BlockNo, mtr: &mut Mtr<'_>, page: Latched) {
-        let slots = self.redirects.iter().map(|(root, _)| root).chain(&self.dead).chain(&self.unused);
-        heap.txns.row_locks().forget(slots.map(|&slot| heap.row_key(Tid::new(block, slot))));
+        // Pieces of long values have no locks, and their blocks and slots are numbered like those of the table's rows.
+        if !heap.is_overflow {
+            let slots = self.redirects.iter().map(|(root, _)| root).chain(&self.dead).chain(&self.unused);
+            heap.txns.row_locks().forget(slots.map(|&slot| heap.row_key(Tid::new(block, slot))));
+        }
         for &(slot, target) in &self.redirects {
             mtr.change(page, &Op::ReplaceItem { slot: slot - 1, bytes: &redirect_item(target) });
         }
