@@ -157,7 +157,12 @@ impl Relations for StatementScope<'_> {
         run: &mut dyn FnMut(&mut Execution) -> PgResult<bool>,
     ) -> PgResult<bool> {
         let mut statement = self.start(plan, params, crate::in_use::Owner::Inner);
-        let found = statement.lend(run)?;
+        // In PostgreSQL a foreign key's action is a trigger, so it counts for `pg_trigger_depth()`.
+        let depth = &self.tx.state.triggers.depth;
+        let outer_depth = depth.replace(depth.get() + 1);
+        let found = statement.lend(run);
+        depth.set(outer_depth);
+        let found = found?;
         statement.finish(self).map(|_| found)
     }
 
