@@ -32,7 +32,7 @@ fn blockers(txn: &Txn, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
 }
 
 #[test]
-fn a_lock_takes_two_bytes_at_most_whatever_the_rows_width() {
+fn a_lock_takes_a_few_bytes_whatever_the_rows_width() {
     const ROWS: u32 = 1_000_000;
     let txns = open(&MemVolume::new());
     for (rows_per_page, has_subtransactions) in [(200, false), (5, false), (1, false), (1, true)] {
@@ -48,7 +48,12 @@ fn a_lock_takes_two_bytes_at_most_whatever_the_rows_width() {
             }
         }
         let bytes = txns.row_locks().bytes();
-        assert!(bytes < 2 * ROWS as usize, "{bytes} bytes with {rows_per_page} rows on a page");
+        // A tile that a subtransaction has shared with its parent keeps room for four holders.
+        let most_bytes = if has_subtransactions { 5 } else { 2 } * ROWS as usize;
+        assert!(
+            bytes < most_bytes,
+            "{bytes} bytes with {rows_per_page} rows on a page, {has_subtransactions}"
+        );
         assert!(txns.next_xid().get() <= first.get() + 2, "subtransactions that only lock share a number");
         txn.commit().unwrap();
         assert!(txns.row_locks().is_empty());
