@@ -270,7 +270,7 @@ impl RowLocks {
         match inner.table.state(owner.xid) {
             Some(XidState::Running(_)) => return true,
             Some(XidState::Committed(lsn)) => self.note_release(key, owner.mode, lsn),
-            // A transaction leaves the table only when it is durable.
+            // A transaction leaves the table of transactions only when it is durable.
             Some(XidState::Aborted) | None => (),
         }
         false

@@ -81,7 +81,7 @@ struct State {
 struct Level {
     sub: SubId,
     xid: Option<Xid>,
-    /// Whether its number may be stored somewhere, or has been used only for row locks.
+    /// True if its number may be stored somewhere. False if it has only locked rows.
     may_write: bool,
 }
 
