@@ -2,7 +2,8 @@
 //!
 //! The allocator counts what each thread allocates and frees. While a thread works for a session, that goes to the
 //! session's [`Account`], at every [`check`] after a megabyte has moved. Whenever a statement has grown by four, the
-//! kernel is asked what the process has. Beyond the limit, the statement that holds most fails (`budget.rs`).
+//! kernel is asked what the process has. Beyond the limit, sessions evict their caches (`caches.rs`), and then the
+//! statement that holds most fails (`budget.rs`).
 //!
 //! Code has two duties. It calls [`claim`] before it fills much memory without a check for interrupts. And what it hands to
 //! a shared cache or to storage, or frees for those, it does [`uncharged`] or reports by [`adjust`].
@@ -10,12 +11,15 @@
 mod account;
 mod allocator;
 mod budget;
+mod caches;
 mod headroom;
+mod interner;
 mod mappings;
 
 pub use account::{Account, AccountUsage, Owner};
 pub use budget::{out_of_memory, set_limit, set_wait_hook};
 pub use headroom::{pause, set_ceiling};
+pub use interner::Interner;
 pub use mappings::{has_room_for_call_stack, has_room_for_stack, set_mapping_limits};
 
 use allocator::Counters;
@@ -155,18 +159,18 @@ impl Account {
     /// The same for a client's statement or a job. Only such work can be told to fail for others.
     #[inline]
     pub fn run_statement<T>(self: &Arc<Self>, run: impl FnOnce() -> T) -> T {
-        struct End<'a>(Option<&'a Account>);
+        struct End<'a>(Option<&'a Arc<Account>>);
         impl Drop for End<'_> {
             #[inline]
             fn drop(&mut self) {
                 if let Some(account) = self.0 {
-                    account.end_statement();
+                    account.end_statement(METER.with(Meter::uncharged_bytes));
                 }
             }
         }
         self.charge(|| {
             let is_outermost = self.begin_statement(METER.with(Meter::uncharged_bytes));
-            let _end = End(is_outermost.then_some(&**self));
+            let _end = End(is_outermost.then_some(self));
             run()
         })
     }
@@ -205,6 +209,12 @@ fn switch_account(next: Option<Arc<Account>>) -> Option<Arc<Account>> {
         meter.take_uncharged_bytes()
     });
     ACCOUNT.replace(next).inspect(|last| last.add(bytes))
+}
+
+/// Brings the thread's account up to date, and returns what it holds.
+fn settle(account: &Account) -> i64 {
+    account.add(METER.with(Meter::take_uncharged_bytes));
+    account.kept_bytes()
 }
 
 /// Brings the account up to date, and measures the process if that is due. A claim makes it due.
@@ -247,6 +257,9 @@ mod tests {
         fn interrupt(&self) {}
         fn withdraw_interrupt(&self) {}
         fn terminate(&self) {}
+        fn wake(&self) -> bool {
+            false
+        }
         fn is_interrupted(&self) -> bool {
             false
         }

@@ -55,6 +55,10 @@ impl Owner for MemoryOwner {
         self.raise(Interrupt::KeepsTooMuchMemory);
     }
 
+    fn wake(&self) -> bool {
+        self.waker.lock().as_ref().inspect(|wake| wake()).is_some()
+    }
+
     fn is_interrupted(&self) -> bool {
         self.interrupts.is_pending()
     }

@@ -13,6 +13,7 @@ use crate::store::probe_list;
 use hashbrown::HashSet;
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
+use redoubt_functions::memory::Interner;
 use redoubt_functions::{Datum, Oid};
 use redoubt_page::Lsn;
 use rustc_hash::FxBuildHasher;
@@ -42,6 +43,12 @@ impl Dependencies {
     /// Whether they may be on what the own transaction has changed, and so end with it.
     pub fn include_own_changes(&self) -> bool {
         self.keys.is_none() && self.made_in.own_changes != 0
+    }
+
+    /// Shares the list of lookups with other sessions that have the same one.
+    pub fn intern(&mut self) {
+        static KEYS: Interner<[Key]> = Interner::empty();
+        self.keys.iter_mut().for_each(|keys| KEYS.intern(keys));
     }
 
     /// The last change of the catalogs before they were recorded.

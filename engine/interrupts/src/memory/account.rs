@@ -1,5 +1,6 @@
 //! What one session holds.
 
+use super::caches::{self, Caches};
 use super::{STEP_BYTES, budget, headroom};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -26,6 +27,8 @@ pub trait Owner: Send + Sync {
     fn withdraw_interrupt(&self);
     /// Ends the session for keeping too much.
     fn terminate(&self);
+    /// Has it call [`Account::evict_if_asked`] as soon as it is idle. False if nothing can wake it.
+    fn wake(&self) -> bool;
     /// Whether it has an interrupt of any kind to report.
     fn is_interrupted(&self) -> bool;
 }
@@ -46,6 +49,7 @@ pub struct Account {
     /// Whether it has an entry in the budget, or headroom.
     pub(super) is_listed: AtomicBool,
     verdict: AtomicU8,
+    pub(super) caches: Caches,
 }
 
 /// An account's figures.
@@ -72,6 +76,7 @@ impl Account {
             overrun: Mutex::new(None),
             is_listed: AtomicBool::new(false),
             verdict: AtomicU8::new(SPARED),
+            caches: Caches::default(),
         })
     }
 
@@ -91,6 +96,15 @@ impl Account {
 
     pub(super) fn statement_bytes(&self) -> usize {
         at_least_zero(self.held_bytes.load(Relaxed).saturating_sub(self.statement_base.load(Relaxed)))
+    }
+
+    /// What it holds apart from the running statement.
+    pub(super) fn kept_bytes(&self) -> i64 {
+        self.held_bytes.load(Relaxed).min(self.statement_base.load(Relaxed))
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.statement_base.load(Relaxed) == IDLE
     }
 
     #[inline]
@@ -114,11 +128,15 @@ impl Account {
     }
 
     #[inline]
-    pub(super) fn end_statement(&self) {
+    pub(super) fn end_statement(self: &Arc<Self>, uncharged_bytes: i64) {
         self.statement_base.store(IDLE, Relaxed);
         if self.is_listed.load(Relaxed) {
             headroom::release(self);
             budget::remove(self);
+        }
+        let held = self.held_bytes.load(Relaxed).wrapping_add(uncharged_bytes);
+        if self.caches.has_grown(held) {
+            caches::report_growth(self, held);
         }
     }
 
@@ -163,6 +181,7 @@ impl Account {
     /// Small statements never fail, but what they leave behind adds up: prepared statements, cursors, a transaction's locks.
     #[cold]
     fn review(&self, held: i64) {
+        self.caches.lower_to(held);
         let has_grown = self.reviewed_bytes.swap(held, Relaxed) < held;
         let resident = has_grown.then(|| super::uncharged(budget::resident_beyond_limit)).flatten();
         let mut overrun = self.overrun.lock();

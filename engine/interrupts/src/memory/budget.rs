@@ -2,7 +2,7 @@
 //!
 //! The limit is on resident memory, so caches and fragmentation count too. Accounts only say who holds most.
 
-use super::{Account, STEP_BYTES, allocator, mappings};
+use super::{Account, STEP_BYTES, allocator, caches, mappings};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_error::{PgError, code};
 use std::cell::Cell;
@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 const GRANT_LIFE: Duration = Duration::from_secs(2);
 /// A chosen statement that has not let go by then is passed over. Its client may not be reading.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a statement waits in all for sessions that evict their caches.
+const MAX_EVICTION_WAIT: Duration = Duration::from_secs(4);
 /// How often a statement that waits for room measures again.
 const RETRY_EVERY: Duration = Duration::from_millis(10);
 
@@ -111,7 +113,9 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
         // Grants may be resident already, so nobody fails for them alone unless they are renewed again and again.
         let demand = resident + if began.elapsed() < PATIENCE { 0 } else { granted };
         let contenders = Vec::from_iter(entries.iter().map(Entry::contender));
-        match if demand <= room { Decision::Wait } else { decide(&contenders, own, demand - room) } {
+        let is_room_coming = demand <= room
+            || began.elapsed() < MAX_EVICTION_WAIT && caches::make_room(account, demand - room);
+        match if is_room_coming { Decision::Wait } else { decide(&contenders, own, demand - room) } {
             Decision::Wait => {}
             Decision::Fail(place) if place == own => break,
             Decision::Fail(place) => {

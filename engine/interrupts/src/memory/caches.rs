@@ -1,0 +1,195 @@
+//! When sessions are asked to evict their caches: plans, and whatever else they can rebuild (decision 89).
+//!
+//! No cache reports its size. What a session has gained between statements since its last eviction counts as cached. All
+//! sessions together may cache as much as is still free below the limit. A session evicts on its own task, so its caches need no lock.
+
+use super::{Account, STEP_BYTES, budget, uncharged};
+use parking_lot::Mutex;
+use std::cmp::Reverse;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+/// A session reports its growth in steps of this size. One that caches less is not asked to evict.
+const REPORT_BYTES: i64 = 32 << 10;
+/// Sessions may cache the limit divided by this, however little is free.
+const MIN_SHARE_DIVISOR: usize = 32;
+/// How long a statement waits for an idle session to evict. That session may be writing to a client that does not read.
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The accounts that have reported growth.
+static ACCOUNTS: Mutex<Vec<Weak<Account>>> = Mutex::new(Vec::new());
+/// What they have reported since the total was last checked.
+static GROWTH_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// The part of an account that is about its caches.
+#[derive(Default)]
+pub(super) struct Caches {
+    /// What the session held after its last eviction, or the least that it has held since.
+    floor_bytes: AtomicI64,
+    /// What it held at its last report.
+    reported_bytes: AtomicI64,
+    is_listed: AtomicBool,
+    /// Set while it has been asked to evict: until when statements wait for that.
+    deadline: Mutex<Option<Instant>>,
+}
+
+impl Caches {
+    #[inline]
+    pub(super) fn has_grown(&self, held_bytes: i64) -> bool {
+        held_bytes.wrapping_sub(self.reported_bytes.load(Relaxed)) >= REPORT_BYTES
+    }
+
+    /// Takes note of memory that the session has freed unasked.
+    pub(super) fn lower_to(&self, held_bytes: i64) {
+        self.floor_bytes.fetch_min(held_bytes, Relaxed);
+        self.reported_bytes.fetch_min(held_bytes, Relaxed);
+    }
+}
+
+impl Account {
+    /// Runs `evict` if the session has been asked to evict its caches. No statement of the session may be running.
+    pub fn evict_if_asked(self: &Arc<Self>, evict: impl FnOnce()) {
+        if self.caches.deadline.lock().is_none() {
+            return;
+        }
+        let held_bytes = self.charge(|| {
+            evict();
+            super::settle(self)
+        });
+        self.caches.floor_bytes.store(held_bytes, Relaxed);
+        self.caches.reported_bytes.store(held_bytes, Relaxed);
+        *self.caches.deadline.lock() = None;
+    }
+}
+
+/// A statement has left its session with more than before. After each step of such growth, the total is checked.
+#[cold]
+pub(super) fn report_growth(account: &Arc<Account>, held_bytes: i64) {
+    let growth_bytes = (held_bytes - account.caches.reported_bytes.swap(held_bytes, Relaxed)).max(0) as usize;
+    let limit = budget::limit_bytes();
+    if limit == 0 {
+        return;
+    }
+    uncharged(|| {
+        if !account.caches.is_listed.swap(true, Relaxed) {
+            ACCOUNTS.lock().push(Arc::downgrade(account));
+        }
+        if GROWTH_BYTES.fetch_add(growth_bytes, Relaxed) + growth_bytes >= STEP_BYTES {
+            GROWTH_BYTES.store(0, Relaxed);
+            check_total(limit);
+        }
+    });
+}
+
+/// Asks sessions to evict for a statement that lacks so much. Returns whether it is worth waiting for them.
+pub(super) fn make_room(own: &Arc<Account>, lacking_bytes: usize) -> bool {
+    let (accounts, now) = (listed_accounts(), Instant::now());
+    let can_answer = |account: &Arc<Account>| !Arc::ptr_eq(account, own) && account.is_idle();
+    let is_awaited = |account: &Arc<Account>| {
+        can_answer(account) && account.caches.deadline.lock().is_some_and(|deadline| now < deadline)
+    };
+    if accounts.iter().any(is_awaited) {
+        return true;
+    }
+    // Plans share their pages with what stays, so not all that is freed returns to the system.
+    let (wanted_bytes, mut coming_bytes) = (lacking_bytes.saturating_mul(2), 0);
+    for (bytes, account) in candidates(&accounts) {
+        if ask(account) && can_answer(account) {
+            coming_bytes += bytes;
+        }
+        if coming_bytes >= wanted_bytes {
+            break;
+        }
+    }
+    coming_bytes > 0
+}
+
+fn check_total(limit: usize) {
+    let accounts = listed_accounts();
+    let candidates = candidates(&accounts);
+    let cached_bytes: usize = candidates.iter().map(|(bytes, _)| bytes).sum();
+    if cached_bytes <= limit / MIN_SHARE_DIVISOR {
+        return;
+    }
+    let Some(resident) = budget::resident_bytes_within(limit.saturating_sub(cached_bytes)) else { return };
+    let mut excess = excess_bytes(cached_bytes, resident, limit);
+    for (bytes, account) in candidates {
+        if excess == 0 {
+            break;
+        }
+        ask(account);
+        excess = excess.saturating_sub(bytes);
+    }
+}
+
+/// How much is to be evicted. It is a quarter more than is needed, so that the next check finds room.
+fn excess_bytes(cached_bytes: usize, resident_bytes: usize, limit: usize) -> usize {
+    let allowed = limit.saturating_sub(resident_bytes).max(limit / MIN_SHARE_DIVISOR);
+    if cached_bytes <= allowed { 0 } else { cached_bytes - allowed / 4 * 3 }
+}
+
+fn listed_accounts() -> Vec<Arc<Account>> {
+    let mut accounts = ACCOUNTS.lock();
+    accounts.retain(|account| account.strong_count() > 0);
+    accounts.iter().filter_map(Weak::upgrade).collect()
+}
+
+/// The sessions that can be asked, with what they cache, the largest first. Those that have not answered are woken again.
+fn candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)> {
+    let mut candidates = Vec::new();
+    for account in accounts {
+        let cached_bytes = account.kept_bytes() - account.caches.floor_bytes.load(Relaxed);
+        let is_asked = account.caches.deadline.lock().is_some();
+        if is_asked {
+            account.owner().wake();
+        } else if cached_bytes >= REPORT_BYTES {
+            candidates.push((cached_bytes as usize, account));
+        }
+    }
+    candidates.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
+    candidates
+}
+
+/// Returns false if the session cannot be woken, and so evicts only before its next statement.
+fn ask(account: &Account) -> bool {
+    let now = Instant::now();
+    *account.caches.deadline.lock() = Some(now + EVICTION_TIMEOUT);
+    let is_woken = account.owner().wake();
+    if !is_woken && let Some(deadline) = &mut *account.caches.deadline.lock() {
+        *deadline = now;
+    }
+    is_woken
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::Nobody;
+    use super::*;
+    use std::hint::black_box;
+
+    #[test]
+    fn sessions_cache_as_much_as_is_free() {
+        assert_eq!(excess_bytes(120, 200, 320), 0);
+        assert_eq!(excess_bytes(121, 200, 320), 31);
+        assert_eq!(excess_bytes(10, 400, 320), 0);
+        assert_eq!(excess_bytes(50, 400, 320), 44);
+    }
+
+    #[test]
+    fn what_an_eviction_leaves_does_not_count_as_cached() {
+        let accounts = [Account::new(Box::new(Nobody))];
+        let [account] = &accounts;
+        let cached_mb = || Vec::from_iter(candidates(&accounts).iter().map(|(bytes, _)| bytes >> 20));
+        let block = || account.run_statement(|| black_box(vec![0_u8; (2 << 20) + (64 << 10)]));
+        let (plans, _cursor) = (block(), block());
+        assert_eq!(cached_mb(), [4]);
+        account.evict_if_asked(|| panic!("it was not asked"));
+        ask(account);
+        account.evict_if_asked(|| drop(plans));
+        assert!(cached_mb().is_empty());
+        let _plans = block();
+        assert_eq!(cached_mb(), [2]);
+    }
+}

@@ -1,0 +1,64 @@
+//! One copy of a value that many sessions keep.
+
+use parking_lot::Mutex;
+use std::collections::HashSet;
+use std::hash::Hash;
+use std::sync::Arc;
+
+/// The table starts anew at this size, so that it keeps little that nobody uses. Values that are shared stay so.
+const MAX_BYTES: usize = 4 << 20;
+/// What an entry is taken to need besides its value.
+const ENTRY_BYTES: usize = 64;
+
+/// The values that were interned lately.
+pub struct Interner<T: ?Sized>(Mutex<Option<Table<T>>>);
+
+struct Table<T: ?Sized> {
+    values: HashSet<Arc<T>>,
+    bytes: usize,
+}
+
+impl<T: ?Sized + Eq + Hash> Interner<T> {
+    /// One without values.
+    pub const fn empty() -> Self {
+        Interner(Mutex::new(None))
+    }
+
+    /// Replaces a value by an equal one that others use, or offers it to them.
+    pub fn intern(&self, value: &mut Arc<T>) {
+        let bytes = size_of_val(&**value) + ENTRY_BYTES;
+        if bytes > MAX_BYTES {
+            return;
+        }
+        let shared = super::uncharged(|| {
+            let mut table = self.0.lock();
+            if let Some(known) = table.as_ref().and_then(|table| table.values.get(&**value)) {
+                return known.clone();
+            }
+            table.take_if(|table| table.bytes + bytes > MAX_BYTES);
+            let table = table.get_or_insert_with(|| Table { values: HashSet::new(), bytes: 0 });
+            table.values.insert(value.clone());
+            table.bytes += bytes;
+            value.clone()
+        });
+        *value = shared;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_values_are_shared_and_unused_ones_go() {
+        let interner = Interner::<str>::empty();
+        let [mut first, mut second] = ["same", "same"].map(Arc::from);
+        interner.intern(&mut first);
+        interner.intern(&mut second);
+        assert!(Arc::ptr_eq(&first, &second));
+        for number in 0..MAX_BYTES / 1000 {
+            interner.intern(&mut format!("{number:1000}").into());
+        }
+        assert_eq!(Arc::strong_count(&first), 2);
+    }
+}
