@@ -30,6 +30,7 @@ mod round_trips;
 mod small_log;
 mod soak;
 mod starting;
+mod stored_rows;
 mod survival;
 mod sweep;
 mod tasks;

@@ -131,6 +131,7 @@ fn a_session_is_charged_for_what_it_keeps_and_not_for_caches() {
         assert_ne!(session.ask(statement), "53200", "{statement}");
         assert!(session.megabytes(&server, "session_bytes") < 6, "{statement}");
     }
+    session.ask("SET work_mem = '64MB'");
     session
         .ask("DECLARE c CURSOR WITH HOLD FOR SELECT repeat('x', 100000) || i FROM generate_series(1, 300) i");
     assert!((28..42).contains(&session.megabytes(&server, "session_bytes")));

@@ -51,6 +51,42 @@ fn a_loop_may_index_and_extend_the_table_that_it_reads() {
 }
 
 #[test]
+fn a_loop_that_may_commit_may_drop_the_table_that_it_reads() {
+    let server = Server::start(&scratch_dir("leniency").join("data"));
+    server.psql(
+        "CREATE ROLE other SUPERUSER; CREATE TABLE seen (a int, who name);
+         CREATE PROCEDURE drops() LANGUAGE sql AS 'DROP TABLE IF EXISTS t';
+         CREATE PROCEDURE as_other() SECURITY DEFINER LANGUAGE plpgsql AS 'BEGIN TRUNCATE t; END';
+         ALTER PROCEDURE as_other OWNER TO other;
+         CREATE FUNCTION noted(a int) RETURNS int LANGUAGE sql AS 'INSERT INTO seen VALUES (a, current_user) RETURNING a'",
+    );
+    for body in [
+        "TRUNCATE t; COMMIT",
+        "CALL drops()",
+        "CALL as_other()",
+        "BEGIN CALL drops(); RAISE 'undo'; EXCEPTION WHEN raise_exception THEN END",
+    ] {
+        for begin in ["", "SELECT; "] {
+            server.psql(
+                "TRUNCATE seen; DROP TABLE IF EXISTS t; CREATE TABLE t AS SELECT generate_series(1, 30) AS a",
+            );
+            server.psql(&format!(
+                "{begin}DO $$ DECLARE n int; total int := 0; BEGIN
+                     FOR n IN SELECT noted(a) FROM t LOOP total := total + n; {}; END LOOP; ASSERT total = 465;
+                 END $$",
+                // Behind another statement, the block cannot commit.
+                if begin.is_empty() { body.into() } else { body.replace("COMMIT", "CALL drops()") }
+            ));
+            assert_eq!(
+                server.psql("SELECT count(*) FROM seen WHERE who = 'postgres'"),
+                "30",
+                "{begin}{body}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_loop_does_not_fail_at_a_row_that_it_never_reaches() {
     let sql = "CREATE TABLE t AS SELECT generate_series(1, 5) AS a;
                CREATE FUNCTION inverse(a int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 2 / (3 - a); END';
@@ -108,6 +144,7 @@ fn only_the_last_statement_returns_rows_if_an_earlier_one_does_not_fit() {
         ("SELECT 8; SELECT 9", "{0,8,9,2}"),
         ("RESET work_mem; SELECT 8; SELECT 9", "{0,9,1}"),
         ("SELECT 8; RESET work_mem; SELECT 9", "{0,9,1}"),
+        ("SELECT generate_series(1, 200000); SELECT true; SELECT 9", "{0,9,1}"),
         ("SELECT 7; SELECT true; SELECT 8; SELECT 9", "{0,9,1}"),
     ] {
         assert_eq!(server.psql(&format!("SELECT ARRAY(SELECT counted('{text}'))")), expected, "{text}");

@@ -49,7 +49,7 @@ const GREEDY: &[&str] = &[
     "SELECT cardinality(array_agg(pad)) FROM wide",
     "SELECT jsonb_typeof(jsonb_agg(pad)) FROM wide",
     "SELECT json_typeof(('[' || repeat('1,', 12000000) || '1]')::json)",
-    "DECLARE c CURSOR WITH HOLD FOR TABLE wide",
+    "SET work_mem = '2GB'; DECLARE c CURSOR WITH HOLD FOR TABLE wide",
 ];
 
 #[test]

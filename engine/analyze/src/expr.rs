@@ -53,6 +53,7 @@ impl Analyzer<'_> {
             ast::Expr::Column(column) => self.resolve_column(column),
             ast::Expr::Param { number, pos } => {
                 let number = *number as usize;
+                self.params.check_not_table(number, *pos)?;
                 let oid = self.params.refer(number, *pos)?;
                 Ok(Expr::Param { number, ty: self.plain_type(oid)?.under(self.params.collation(number)) })
             }

@@ -12,7 +12,7 @@ pub struct Params {
     types: Vec<Oid>,
     /// Types may still be found out; otherwise a number beyond the list is an error.
     variable: bool,
-    names: Option<Arc<VariableNames>>,
+    pub(crate) names: Option<Arc<VariableNames>>,
     pub(crate) values: ParamValues,
 }
 
@@ -85,8 +85,7 @@ impl Params {
             || number > MAX_PARAMS
             || (!self.variable && self.types.get(number - 1).is_none_or(|oid| *oid == 0));
         if missing {
-            let message = format!("there is no parameter ${number}");
-            return Err(PgError::new(code::UNDEFINED_PARAMETER, message).at(Some(position)));
+            return Err(no_parameter(number, position));
         }
         if self.types.len() < number {
             self.types.resize(number, 0);
@@ -96,6 +95,16 @@ impl Params {
             *entry = types::UNKNOWN;
         }
         Ok(*entry)
+    }
+
+    /// Refuses `$number` if it holds a transition table, which SQL can only name in FROM.
+    pub(crate) fn check_not_table(&self, number: usize, position: usize) -> PgResult<()> {
+        let mut tables = self.names.iter().flat_map(|names| &names.tables);
+        if tables.any(|(_, own)| *own as usize == number) {
+            Err(no_parameter(number, position))
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether the parameter's type is still to be found out.
@@ -125,4 +134,8 @@ impl Params {
             None => Ok(()),
         }
     }
+}
+
+fn no_parameter(number: usize, position: usize) -> PgError {
+    PgError::new(code::UNDEFINED_PARAMETER, format!("there is no parameter ${number}")).at(Some(position))
 }

@@ -77,7 +77,7 @@ pub enum RecordFields {
 const TRANSITION_TABLE: &str = "";
 
 impl Expr {
-    /// The array of rows, if this is the call that stands for a transition table in FROM.
+    /// The parameter with the rows, if this is the call that stands for a transition table in FROM.
     pub fn transition_rows(&self) -> Option<&Expr> {
         match self {
             Expr::Call(call) if call.returns_set && &*call.name == TRANSITION_TABLE => call.args.first(),
@@ -89,7 +89,11 @@ impl Expr {
 impl Analyzer<'_> {
     /// A transition table has the columns and the estimates of `unnest`, and a scan of its own.
     pub(crate) fn range_transition_table(&mut self, rows: &ast::TableFunction) -> PgResult<NsItem> {
-        let item = self.range_function(rows)?;
+        // Without their names, the table's parameter is one like any other, and may be referred to by number.
+        let names = self.params.names.take();
+        let item = self.range_function(rows);
+        self.params.names = names;
+        let item = item?;
         if let RteKind::Function { functions, .. } = &mut self.level().rtable[item.rt].kind
             && let Expr::Call(call) = &mut functions[0].call
         {

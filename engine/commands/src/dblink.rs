@@ -6,9 +6,10 @@ pub mod statements;
 pub use link::validate_options;
 
 use crate::postgres_fdw::Connections;
-use crate::remote::{Outcome, Remote};
+use crate::remote::Outcome;
 use link::{Link, is_lost};
 use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_exec::{StoreWriter, TupleStore};
 use redoubt_functions::{Datum, TupleDesc, io};
 use redoubt_statement::env::StatementEnv;
 use std::cell::RefCell;
@@ -159,7 +160,7 @@ impl<'a> Call<'a> {
     /// Waits for the next statement of the query that was sent.
     pub fn get_result(&self) -> PgResult<Fetched> {
         self.with_link(|link| {
-            let outcome = link.attempt(Remote::next_outcome)?;
+            let outcome = link.attempt(|remote| remote.next_outcome(&self.env.tx.work()))?;
             Ok(Fetched::new(self.checked(link, outcome, "executing query")?, link))
         })
     }
@@ -206,7 +207,7 @@ impl<'a> Call<'a> {
     }
 
     fn run(&self, link: &mut Link, sql: &str, doing: &str) -> PgResult<Option<Outcome>> {
-        let outcome = link.run(sql)?;
+        let outcome = link.run(sql, &self.env.tx.work())?;
         link.cursors = link.cursors.filter(|_| link.remote.reported.is_in_transaction);
         self.checked(link, Some(outcome), doing)
     }
@@ -241,11 +242,15 @@ impl Fetched {
     }
 
     /// The rows, with the types of the call's column definitions. A command tag is a row too.
-    pub fn rows(self, env: &StatementEnv<'_>, desc: &TupleDesc) -> PgResult<Vec<Vec<Datum>>> {
-        let (columns, mut rows) = match self.outcome {
-            Some(Outcome::Rows { columns, rows }) => (columns, rows),
-            Some(Outcome::Command(tag)) => (1, vec![vec![Datum::text(tag)]]),
-            _ => return Ok(Vec::new()),
+    pub fn rows(self, env: &StatementEnv<'_>, desc: &TupleDesc) -> PgResult<TupleStore> {
+        let (columns, mut texts) = match self.outcome {
+            Some(Outcome::Rows { columns, rows }) => (columns, *rows),
+            Some(Outcome::Command(tag)) => {
+                let mut only = StoreWriter::new(env.tx.work());
+                only.push([Datum::text(tag)])?;
+                (1, only.store)
+            }
+            _ => return Ok(TupleStore::default()),
         };
         if columns != desc.len() {
             let message = "remote query result rowtype does not match the specified FROM clause rowtype";
@@ -256,16 +261,17 @@ impl Fetched {
             !value.is_empty() && env.tx.settings.show(name).is_ok_and(|own| own != *value)
         };
         env.tx.settings.during(&Vec::from_iter(styles.filter(differs)), || {
-            for row in &mut rows {
+            let mut rows = StoreWriter::new(env.tx.work());
+            for at in 0..texts.len() {
                 env.facts.backend.check_for_interrupts()?;
-                for (value, column) in row.iter_mut().zip(desc.attrs.iter()) {
-                    *value = match &*value {
-                        Datum::Text(text) => io::input(column.type_oid, column.typmod, text, env)?,
-                        _ => io::null_input(column.type_oid, env)?,
-                    };
-                }
+                let values =
+                    texts.row(at)?.iter().zip(desc.attrs.iter()).map(|(value, column)| match value {
+                        Datum::Text(text) => io::input(column.type_oid, column.typmod, text, env),
+                        _ => io::null_input(column.type_oid, env),
+                    });
+                rows.push(values.collect::<PgResult<Vec<_>>>()?)?;
             }
-            Ok(rows)
+            Ok(rows.store)
         })
     }
 }

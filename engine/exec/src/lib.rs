@@ -38,6 +38,7 @@ mod spill;
 mod subplan;
 mod table;
 mod tally;
+mod transition_table;
 mod triggers;
 
 pub use bloom::is_bloom_key_of;
@@ -59,6 +60,7 @@ pub use referential::{DeferredEvents, Event};
 pub use removed_scans::removed_scans;
 pub use row_evaluator::{LinkedProgram, RowEvaluator};
 pub use sent_texts::SentTexts;
-pub use spill::{Account, ExternalSort, Sortable, TempFile, TupleStore, Work, WorkSpace};
+pub use spill::{Account, ExternalSort, Sortable, StoreWriter, TempFile, TupleStore, Work, WorkSpace};
 pub use tally::{Changes, Scanned, TransactionScans};
+pub use transition_table::TransitionTable;
 pub use triggers::{ChangedRows, Fired, RowPlaces, system_columns_at};

@@ -180,7 +180,7 @@ impl Exec<'_> {
         }
         let mut firing =
             Firing { ctx: self.ctx, events: std::mem::take(&mut self.events), touched: Vec::new() };
-        firing.absorb(std::mem::take(&mut self.touched));
+        firing.absorb(std::mem::take(&mut self.touched))?;
         firing.finish()
     }
 }

@@ -14,6 +14,6 @@ pub(crate) mod tuple_store;
 mod work;
 
 pub use external_sort::{ExternalSort, Sortable};
-pub use tuple_store::TupleStore;
+pub use tuple_store::{StoreWriter, TupleStore};
 pub use work::{Account, TempFile, Work, WorkSpace};
 pub(crate) use work::{Reservation, row_bytes};

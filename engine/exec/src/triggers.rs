@@ -1,13 +1,14 @@
 //! Triggers: before, during and after what a statement does to a table's rows (PostgreSQL's
 //! src/backend/commands/trigger.c). The executor says when; the session runs the functions.
 
-use crate::context::Relations;
+use crate::context::{ExecContext, Relations};
 use crate::exec::Exec;
 use crate::referential::Firing;
+use crate::transition_table::TransitionTable;
 use redoubt_access::{FetchBuf, Tid};
 use redoubt_analyze::query::{CommandType, MergeCommand};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Attribute, Datum, Oid, TupleDesc};
+use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc};
 use redoubt_plan::facts::{PgTrigger, TableRules, TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::{ConflictUpdate, ModifyTable};
 use redoubt_version::Behavior;
@@ -84,9 +85,16 @@ impl<'a> Fired<'a> {
 #[derive(Debug, Default)]
 pub struct ChangedRows {
     /// Deleted ones, and updated ones as they were.
-    pub old: Vec<Vec<Datum>>,
+    pub old: TransitionTable,
     /// Inserted ones, and updated ones as they are.
-    pub new: Vec<Vec<Datum>>,
+    pub new: TransitionTable,
+}
+
+impl ChangedRows {
+    fn append(&mut self, ctx: &ExecContext<'_>, other: &mut ChangedRows) -> PgResult<()> {
+        self.old.append(ctx, &mut other.old)?;
+        self.new.append(ctx, &mut other.new)
+    }
 }
 
 /// What a statement has to remember of one table for the triggers at its end.
@@ -380,13 +388,16 @@ impl<'a> Exec<'a> {
         if !wants_old && !wants_new {
             return Ok(());
         }
-        let shown = |row: Cow<'_, [Datum]>| row_as(&row, &node.rules.desc, &named.desc);
+        let shown = |row: Cow<'_, [Datum]>| {
+            let (type_oid, desc) = (named.relation.class.reltype, named.relation.desc.clone());
+            let fields = row_as(&row, &node.rules.desc, &named.desc).into();
+            Datum::Record(Arc::new(RecordValue { type_oid, desc, fields }))
+        };
         let (old, new) = self.rows_of(node, event)?;
         let (old, new) = (old.filter(|_| wants_old).map(shown), new.filter(|_| wants_new).map(shown));
-        let changed = &mut self.touched[table].done[at].changed;
-        changed.old.extend(old);
-        changed.new.extend(new);
-        Ok(())
+        let (changed, work) = (&mut self.touched[table].done[at].changed, &self.ctx.storage.work);
+        old.map_or(Ok(()), |row| changed.old.push(work, row))?;
+        new.map_or(Ok(()), |row| changed.new.push(work, row))
     }
 }
 
@@ -416,7 +427,8 @@ impl Firing<'_> {
     }
 
     /// Takes over what a part of the statement has done: AFTER STATEMENT triggers fire once for a table and an event.
-    pub(crate) fn absorb(&mut self, tables: Vec<Touched>) {
+    pub(crate) fn absorb(&mut self, tables: Vec<Touched>) -> PgResult<()> {
+        let ctx = self.ctx;
         for mut touched in tables.into_iter().filter(|touched| touched.is_named) {
             let is_repeated =
                 |done: &Done| !done.is_closed && touched.done.iter().any(|later| later.event == done.event);
@@ -432,18 +444,22 @@ impl Firing<'_> {
             self.touched.sort_by_key(|earlier| {
                 earlier.rules.relid == touched.rules.relid && earlier.done.iter().any(is_repeated)
             });
+            let mut moved = Ok(());
             touched.done.retain_mut(|done| {
                 let Some(known) = self.done_in(touched.rules.relid, done.event) else { return true };
-                known.changed.old.append(&mut done.changed.old);
-                known.changed.new.append(&mut done.changed.new);
+                if moved.is_ok() {
+                    moved = known.changed.append(ctx, &mut done.changed);
+                }
                 let more = done.assigned.iter().filter(|attno| !known.assigned.contains(attno));
                 known.assigned = known.assigned.iter().chain(more).copied().collect();
                 false
             });
+            moved?;
             if !touched.done.is_empty() {
                 self.touched.push(touched);
             }
         }
+        Ok(())
     }
 
     /// AFTER ... FOR EACH ROW.

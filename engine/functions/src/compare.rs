@@ -211,7 +211,7 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
     match datum {
         Datum::Null => state.write_u8(0xFF),
         Datum::Void => {}
-        Datum::Unread(_) => panic!("an unread value has no hash"),
+        Datum::Unread(_) | Datum::Table(_) => panic!("a value of kind {} has no hash", datum.kind()),
         Datum::Bool(value) => state.write_u8(u8::from(*value)),
         Datum::Char(value) => state.write_u8(*value),
         Datum::Int2(value) => state.write_i64(i64::from(*value)),

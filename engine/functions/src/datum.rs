@@ -98,6 +98,8 @@ pub enum Datum {
     /// A long value of any type that is still in its table. It is not NULL, and nothing else can be said of it: the executor
     /// only carries it in its slots, and reads it before any function or client sees it.
     Unread(UnreadValue),
+    /// A trigger's transition table, as the parameter of a query. Only the executor's scan of it looks inside.
+    Table(Arc<dyn std::any::Any + Send + Sync>),
 }
 
 /// Where a long value is stored.
@@ -248,7 +250,7 @@ impl Datum {
         /// Reference counts and what the allocator needs.
         const SHARED: usize = 24;
         match self {
-            Datum::Numeric(_) => SHARED + size_of::<Numeric>(),
+            Datum::Numeric(value) => SHARED + size_of::<Numeric>() + value.heap_bytes(),
             Datum::Text(value) => SHARED + value.len(),
             Datum::Bytea(value) | Datum::Extension { bytes: value, .. } => SHARED + value.len(),
             Datum::Bit(value) => SHARED + size_of::<BitString>() + value.bytes.len(),
@@ -258,8 +260,10 @@ impl Datum {
                 SHARED + size_of::<RangeValue>() + value.payload_bytes()
             }
             Datum::Jsonb(value) => SHARED + value.held_bytes(),
-            // Short ones, as they come; a polygon of many points is rare.
-            Datum::Geometry(_) => SHARED + size_of::<Geometry>(),
+            Datum::Geometry(value) => SHARED + geometry_bytes(value),
+            Datum::TsVector(value) => SHARED + vector_bytes(value),
+            // These two count as short ones, which nearly all are.
+            Datum::TsQuery(_) => SHARED + size_of::<TsQuery>(),
             Datum::JsonPath(_) => SHARED + size_of::<JsonPath>(),
             _ => 0,
         }
@@ -271,6 +275,7 @@ impl Datum {
             Datum::Null => "null",
             Datum::Void => "void",
             Datum::Unread(_) => "unread",
+            Datum::Table(_) => "table",
             Datum::Bool(_) => "bool",
             Datum::Char(_) => "\"char\"",
             Datum::Int2(_) => "int2",
@@ -315,6 +320,24 @@ impl Datum {
     pub fn mismatch(&self, expected: &'static str) -> PgError {
         PgError::internal(format!("expected a datum of kind {expected}, found {}", self.kind()))
     }
+}
+
+#[inline(never)]
+fn geometry_bytes(value: &Geometry) -> usize {
+    match value {
+        Geometry::Path { points, .. } | Geometry::Polygon(points) => {
+            size_of::<Geometry>() + size_of_val(&points[..])
+        }
+        _ => size_of::<Geometry>(),
+    }
+}
+
+#[inline(never)]
+fn vector_bytes(value: &TsVector) -> usize {
+    let lexemes = value.lexemes.iter();
+    let bytes =
+        lexemes.map(|lexeme| size_of_val(lexeme) + lexeme.text.len() + size_of_val(&lexeme.positions[..]));
+    size_of::<TsVector>() + bytes.sum::<usize>()
 }
 
 fn nested_bytes(values: &[Datum]) -> usize {

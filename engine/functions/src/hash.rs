@@ -306,6 +306,7 @@ fn hash_value(type_oid: Oid, datum: &Datum, parts: Parts<'_>, width: Width) -> P
         | Datum::Bit(_)
         | Datum::Null
         | Datum::Unread(_)
+        | Datum::Table(_)
         | Datum::Void => {
             return Err(datum.mismatch("a value with a hash"));
         }

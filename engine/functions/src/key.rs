@@ -111,7 +111,9 @@ pub(crate) fn encode_value(type_oid: Oid, datum: &Datum, out: &mut Vec<u8>) -> P
         }
         Datum::Range(value) | Datum::Multirange(value) => value.encode_key(out)?,
         Datum::JsonPath(_) | Datum::Geometry(_) => return Err(no_order(type_oid)),
-        Datum::Null | Datum::Void | Datum::Unread(_) => panic!("a {} has no key", datum.kind()),
+        Datum::Null | Datum::Void | Datum::Unread(_) | Datum::Table(_) => {
+            panic!("a {} has no key", datum.kind())
+        }
     }
     Ok(())
 }

@@ -71,6 +71,12 @@ pub(crate) fn format_overflow() -> PgError {
 }
 
 impl Numeric {
+    /// Bytes of its digits, if they are too many to lie within it.
+    #[inline]
+    pub(crate) fn heap_bytes(&self) -> usize {
+        if self.digits.spilled() { size_of_val(&self.digits[..]) } else { 0 }
+    }
+
     /// Zero without decimals.
     pub fn zero() -> Self {
         Numeric { kind: Kind::Positive, dscale: 0, weight: 0, digits: Digits::new() }

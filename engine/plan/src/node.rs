@@ -78,6 +78,8 @@ pub struct Plan {
     pub has_pages: bool,
     /// One of its casts may run a domain's constraints, whose calls are not among its call sites.
     pub checks_domains: bool,
+    /// Whether its calls may change something or see changes. The first PL/pgSQL loop over it works that out.
+    pub has_effects: std::sync::OnceLock<bool>,
     /// Policies hide rows of its tables.
     pub has_policies: bool,
     /// What the SQL functions that it calls read. These are locked with its own tables, before its snapshot is taken.

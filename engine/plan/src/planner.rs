@@ -178,6 +178,7 @@ impl<'a> Builder<'a> {
             guesses_values: self.guesses_values,
             has_pages: self.has_pages.get(),
             checks_domains: self.checks_domains,
+            has_effects: Default::default(),
             has_policies: false,
             tables_of_functions: Vec::new(),
             row_types: Vec::new(),

@@ -85,6 +85,7 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         guesses_values: false,
         has_pages: false,
         checks_domains: builder.checks_domains,
+        has_effects: Default::default(),
         has_policies: false,
         tables_of_functions: Vec::new(),
         row_types: Vec::new(),

@@ -253,7 +253,7 @@ pub enum ScanCall {
 pub struct TuplestoreScan {
     /// The range-table entry.
     pub range: usize,
-    /// Its rows, as an array.
+    /// The parameter that holds its rows.
     pub rows: Value,
     /// Columns that are read: column index and slot.
     pub columns: Box<[(usize, Slot)]>,

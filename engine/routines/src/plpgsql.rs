@@ -10,6 +10,7 @@ mod extra_checks;
 mod for_query;
 mod holds;
 mod linked;
+mod loop_queries;
 mod machine;
 mod program;
 mod query;
@@ -19,6 +20,7 @@ mod run;
 mod trigger;
 
 pub(crate) use cast::Casts;
+pub(crate) use loop_queries::LoopQueries;
 pub(crate) use machine::Frame;
 pub(crate) use program::Function;
 pub use trigger::{call_event_trigger, call_trigger};
@@ -72,9 +74,11 @@ pub fn call_set(
     let shape = CallShape { function: row.oid, arguments, result, collation: context.collation, table: 0 };
     let call =
         Call { row: &row, shape, callers: callers(env, &row), expected: context.result_desc, atomic: true };
-    let rows = call
-        .run(caller, Some(&env.scope.env()), args, |machine, _| Ok(std::mem::take(&mut machine.results)))?;
-    Ok(Box::new(rows.into_iter().map(Ok)))
+    let rows = call.run(caller, Some(&env.scope.env()), args, |machine, _| Ok(machine.results.take()))?;
+    Ok(match rows {
+        Some(rows) => rows.store.into_values(),
+        None => Box::new(std::iter::empty()),
+    })
 }
 
 /// What a function sees that changes nothing: the same as its caller.
@@ -99,6 +103,7 @@ impl Call<'_> {
         args: &[Datum],
         finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
     ) -> PgResult<T> {
+        caller.before_call(self.row)?;
         deeper(caller.tx, self.row, || {
             let function = compiled(caller, env, self.row, self.shape)?;
             let mut machine = Machine::new(caller, &function, self.callers, self.atomic);

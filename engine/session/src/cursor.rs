@@ -7,11 +7,14 @@
 pub(crate) mod current_of;
 mod declaration;
 mod in_routines;
+mod kept_rows;
 
 use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
 use crate::session::Session;
 use declaration::{check_declaration, runs_backward};
+use kept_rows::KeptRows;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::StoreWriter;
 use redoubt_functions::{CallContext, Datum, Env, Oid, Rows, types};
 use redoubt_plan::Plan;
 use redoubt_routines::caller::{CursorQuery, Sink};
@@ -26,6 +29,7 @@ use redoubt_statement::running::RunningStatement;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::Snapshot;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// How a cursor goes back.
@@ -64,11 +68,7 @@ pub(crate) struct Cursor {
     definitions: Option<TableDefinitions>,
     /// Rows that the statement has delivered.
     delivered: u64,
-    rows: Vec<Vec<Datum>>,
-    /// Where each of them was read.
-    places: Vec<Option<(Oid, redoubt_access::Tid)>>,
-    /// Rows before the first one kept.
-    dropped: u64,
+    rows: KeptRows,
     /// The row that it stands on, from 1; 0 before the first, one more than there are after the last.
     at: u64,
     /// How many rows there are, once that is known.
@@ -170,9 +170,7 @@ impl Session {
             failed: false,
             level: self.tx().subtransactions(),
             delivered: 0,
-            rows: Vec::new(),
-            places: Vec::new(),
-            dropped: 0,
+            rows: if scroll == Scroll::Kept { KeptRows::with_places() } else { KeptRows::default() },
             at: 0,
             count: None,
         })
@@ -184,7 +182,7 @@ impl Session {
         let mut cursor = found.ok_or_else(|| no_cursor(name))?;
         let result = if cursor.failed { Err(cannot_be_run(name)) } else { f(&mut cursor) };
         if result.is_err() {
-            cursor.failed = true;
+            (cursor.failed, cursor.rows) = (true, KeptRows::default());
             cursor.statement.take().into_iter().for_each(RunningStatement::abort);
         }
         self.put_back(name.to_string(), cursor);
@@ -339,6 +337,21 @@ fn forward_only() -> PgError {
         .hint("Declare it with SCROLL option to enable backward scan.")
 }
 
+/// Delivers kept rows, the last first, and says how many.
+fn pass_backward(
+    session: &Session,
+    kept: &mut KeptRows,
+    rows: RangeInclusive<u64>,
+    sink: Sink<'_>,
+) -> PgResult<u64> {
+    let scope = StatementScope::current(session.tx())?;
+    let env = scope.env();
+    rows.rev().try_fold(0, |count, row| {
+        session.check_for_interrupts()?;
+        sink(kept.values(row)?, &env).map(|()| count + 1)
+    })
+}
+
 impl Cursor {
     /// The plan that it is running.
     fn plan(&self) -> Option<&Arc<Plan>> {
@@ -413,14 +426,12 @@ impl Cursor {
         if low > high {
             return Ok(0);
         }
-        let mut rows = Vec::new();
-        self.pass(session, low, high, &mut |row, _| redoubt_functions::memory::keep_row(&mut rows, row))?;
-        let scope = StatementScope::current(session.tx())?;
-        let env = scope.env();
-        rows.iter()
-            .rev()
-            .try_for_each(|row| session.check_for_interrupts().and_then(|()| sink(row, &env)))?;
-        Ok(high - low + 1)
+        if self.rows.has(low) && self.rows.has(high) {
+            return pass_backward(session, &mut self.rows, low..=high, sink);
+        }
+        let mut read = StoreWriter::new(session.tx().work());
+        let count = self.pass(session, low, high, &mut |row, _| read.push(row.iter().cloned()))?;
+        pass_backward(session, &mut KeptRows::of(read.store), 1..=count, sink).map(|_| high - low + 1)
     }
 
     /// Goes to one row, which is delivered if there is one.
@@ -461,10 +472,9 @@ impl Cursor {
         }
         let (mut passed, mut next) = (0, first);
         while next <= last {
-            let kept = next.checked_sub(self.dropped + 1).and_then(|index| self.rows.get(index as usize));
-            if let Some(row) = kept {
+            if self.rows.has(next) {
                 session.check_for_interrupts()?;
-                sink(row, &env)?;
+                sink(self.rows.values(next)?, &env)?;
             } else if self.scroll != Scroll::Kept && self.count.is_none() && next == self.delivered + 1 {
                 return Ok(passed + self.stream(&scope, &env, last - self.delivered, sink)?);
             } else if self.count.is_some_and(|count| next > count) || !self.step_to(&scope, next)? {
@@ -499,15 +509,15 @@ impl Cursor {
     /// Runs the statement until it has delivered a row; false at the end.
     fn step_to(&mut self, scope: &StatementScope<'_>, row: u64) -> PgResult<bool> {
         let Some(statement) = &mut self.statement else { return Ok(false) };
+        let work = (self.scroll == Scroll::Kept).then(|| scope.tx.work());
         while self.delivered < row {
             if !statement.next_row(scope)? {
                 self.count = Some(self.delivered);
                 return Ok(false);
             }
             self.delivered += 1;
-            if self.scroll == Scroll::Kept {
-                redoubt_functions::memory::keep_row(&mut self.rows, statement.row())?;
-                self.places.push(statement.execution().scanned_row());
+            if let Some(work) = &work {
+                self.rows.push(work, statement)?;
             }
         }
         Ok(true)
@@ -522,7 +532,9 @@ impl Cursor {
         }
         match self.scroll {
             Scroll::Kept => {}
-            Scroll::Never => self.dropped = self.delivered,
+            // A utility statement has no `statement`, and keeps all its rows when it runs.
+            Scroll::Never if self.statement.is_none() => {}
+            Scroll::Never => self.rows = KeptRows::after(self.delivered),
             Scroll::Again => self.go_back(0),
         }
         let scroll = std::mem::replace(&mut self.scroll, Scroll::Kept);

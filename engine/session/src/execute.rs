@@ -111,7 +111,8 @@ impl Session {
         let began = self.begin_counting();
         let text = &*portal.prepared.text;
         let is_limited = limit != ALL_ROWS && self.columns_of(&portal.prepared)?.is_some();
-        let mut captured = Captured::default();
+        let mut captured =
+            if is_limited { Captured::keeping_rows(self.tx().work()) } else { Captured::default() };
         self.portal_formats = Some(portal.formats.clone());
         let receiver: &mut dyn Client = if is_limited { &mut captured } else { &mut *client };
         self.block.take_needs_commit();

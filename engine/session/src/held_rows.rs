@@ -2,20 +2,22 @@
 
 use crate::session::Session;
 use redoubt_error::PgResult;
-use redoubt_functions::Datum;
+use redoubt_exec::TupleStore;
 use redoubt_statement::captured::Captured;
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::scope::StatementScope;
 
 pub(crate) struct HeldRows {
     columns: Vec<OutputColumn>,
-    rows: std::vec::IntoIter<Vec<Datum>>,
+    rows: TupleStore,
+    /// How many of them have been sent.
+    sent: usize,
     tag: String,
 }
 
 impl HeldRows {
-    pub(crate) fn new(captured: Captured, tag: String) -> Self {
-        Self { columns: captured.columns, rows: captured.rows.into_iter(), tag }
+    pub(crate) fn new(mut captured: Captured, tag: String) -> Self {
+        Self { rows: captured.take_rows(), columns: captured.columns, sent: 0, tag }
     }
 
     /// Sends up to `limit` rows. A count in the command tag is of this call's rows alone.
@@ -29,11 +31,12 @@ impl HeldRows {
         session.block.begin_pipeline();
         session.tx().ensure_transaction()?;
         let scope = StatementScope::latest(session.tx())?;
-        let (env, count) = (scope.env(), limit.min(self.rows.len() as u64));
-        self.rows
-            .by_ref()
-            .take(count as usize)
-            .try_for_each(|row| client.data_row(&self.columns, &row, &env))?;
+        let (env, count) = (scope.env(), limit.min((self.rows.len() - self.sent) as u64));
+        for _ in 0..count {
+            session.check_for_interrupts()?;
+            client.data_row(&self.columns, self.rows.row(self.sent)?, &env)?;
+            self.sent += 1;
+        }
         match self.tag.rsplit_once(' ') {
             _ if count == limit => client.portal_suspended(),
             Some((words, _)) => session.complete(&format!("{words} {count}"), client),

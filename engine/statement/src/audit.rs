@@ -16,7 +16,7 @@ use class::Class;
 use redoubt_analyze::query::CommandType;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_functions::{Oid, io, types};
+use redoubt_functions::{Datum, Oid, io, types};
 use redoubt_plan::Plan;
 use redoubt_sql::tree::{CopySource, UtilityStatement};
 use std::borrow::Cow;
@@ -272,7 +272,7 @@ impl<'s> Transaction<'s> {
         );
         let mut fields = Vec::new();
         for (value, type_oid) in bound.values.iter().zip(bound.types) {
-            let text = if value.is_null() {
+            let text = if matches!(value, Datum::Null | Datum::Table(_)) {
                 String::new()
             } else {
                 io::output_string(value, *type_oid, &scope.env())?

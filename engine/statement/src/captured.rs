@@ -2,15 +2,16 @@
 
 use crate::client::{Client, CopyData, Format, OutputColumn};
 use redoubt_error::{PgError, PgResult};
+use redoubt_exec::{StoreWriter, TupleStore, Work};
 use redoubt_functions::{Datum, Env, Oid};
 
-/// The rows of a statement.
+/// The output of a statement. The default one discards rows.
 #[derive(Default)]
 pub struct Captured {
     /// Its columns.
     pub columns: Vec<OutputColumn>,
-    /// Its rows.
-    pub rows: Vec<Vec<Datum>>,
+    /// Its rows, if they are kept.
+    pub rows: Option<StoreWriter>,
     /// What COPY FROM STDIN reads.
     pub copy_source: Option<CopySource>,
     /// Where COPY TO STDOUT writes.
@@ -23,6 +24,18 @@ pub type CopySource = Box<dyn FnMut() -> PgResult<Option<Vec<u8>>>>;
 /// Takes piece after piece.
 pub type CopySink = Box<dyn FnMut(&[u8]) -> PgResult<()>>;
 
+impl Captured {
+    /// One that keeps rows.
+    pub fn keeping_rows(work: Work) -> Captured {
+        Captured { rows: Some(StoreWriter::new(work)), ..Captured::default() }
+    }
+
+    /// Takes the rows out.
+    pub fn take_rows(&mut self) -> TupleStore {
+        self.rows.take().map(|rows| rows.store).unwrap_or_default()
+    }
+}
+
 impl Client for Captured {
     fn row_description(&mut self, columns: &[OutputColumn]) {
         self.columns = columns.to_vec();
@@ -32,7 +45,7 @@ impl Client for Captured {
         if self.columns.is_empty() {
             self.columns = columns.to_vec();
         }
-        redoubt_functions::memory::keep_row(&mut self.rows, values)
+        self.rows.as_mut().map_or(Ok(()), |rows| rows.push(values.iter().cloned()))
     }
 
     fn copy_in(&mut self, _: Format, _: usize) -> PgResult<()> {

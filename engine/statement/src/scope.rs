@@ -296,6 +296,11 @@ impl<'a> StatementScope<'a> {
         }
     }
 
+    /// Exchanges the noted calls, for a statement that is fetched in one scope after another.
+    pub fn swap_calls(&self, calls: &mut Vec<(Oid, Oid)>) {
+        std::mem::swap(&mut *self.called.borrow_mut(), calls);
+    }
+
     /// Whether the statement has called a function, and the role has changed since, as the body of a FOR loop may do.
     pub fn has_called_as_another_role(&self, function: Oid) -> bool {
         self.called

@@ -16,7 +16,7 @@ use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{DeferredEvents, Fired, Relations, RowEvaluator, RowPlaces};
 use redoubt_functions::types::RECORD;
-use redoubt_functions::{ArrayValue, Attribute, Datum, Oid, RecordValue, TupleDesc};
+use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc};
 use redoubt_sql::tree as ast;
 use rustc_hash::FxHashMap;
 use std::cell::{Cell, RefCell};
@@ -57,7 +57,7 @@ pub struct Occasion<'a> {
     pub new: Datum,
     /// Where the two are stored.
     pub places: RowPlaces,
-    /// The transition tables that the trigger has named: arrays of rows.
+    /// The transition tables that the trigger has named. Each has the type of an array of the table's rows.
     pub tables: Vec<(Arc<str>, ColumnType, Datum)>,
 }
 
@@ -98,9 +98,11 @@ impl Transaction<'_> {
                 let Some(name) = name else { continue };
                 let array = scope.catalog().array_type(table.class.reltype)?;
                 let type_oid = array.ok_or_else(|| PgError::internal("a table's rows have an array type"))?;
-                let rows = rows.iter().map(|values| row(Some(values))).collect();
-                let rows = Datum::Array(Arc::new(ArrayValue::from_elems(table.class.reltype, rows)));
-                tables.push((name.clone(), ColumnType { type_oid, typmod: -1, collation: 0 }, rows));
+                tables.push((
+                    name.clone(),
+                    ColumnType { type_oid, typmod: -1, collation: 0 },
+                    rows.to_datum(),
+                ));
             }
         }
         let occasion = Occasion {

@@ -116,13 +116,16 @@ leniencies! {
         /// An enum's operators on VALUE, in the check of a domain over a domain over that enum.
         NestedEnumDomainOperators,
         /// DDL on a table that a function's query or loop is reading, unless it rewrites, empties or drops the table.
+        /// A loop with COMMIT, ROLLBACK, CALL or DO in its body may do that too. It stores its remaining rows before the first utility
+        /// statement, block with EXCEPTION, or routine with SECURITY DEFINER or SET.
         DdlUnderInnerQuery,
         /// DDL on a table of the unnamed portal's query, before its first Execute or after its last. The query is planned again.
         DdlUnderIdlePortal,
         /// An error in a row that a function's FOR loop is left before, unless computing the row has written something.
         /// PostgreSQL computes 10 rows before the first round, and then 50 at a time.
         UnreachedLoopErrors,
-        /// COMMIT or ROLLBACK in a loop over a data-modifying WITH, or over a cursor that changes rows. All changes are made first.
+        /// COMMIT or ROLLBACK in a loop over a data-modifying WITH, or over a cursor that changes rows, or in a procedure that a
+        /// loop over a change calls. All changes are made first.
         CommitInChangingLoop,
         /// Temporary tables, PREPARE, held cursors and LISTEN in the functions of an index or materialized view, if the table's owner
         /// runs the command. Other roles always get `42501`.

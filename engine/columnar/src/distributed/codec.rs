@@ -138,7 +138,11 @@ impl PhysicalExtensionCodec for TaskCodec {
         let head = Head {
             snapshot: (task.snapshot().lsn().get(), task.snapshot().xmin()),
             code: Cow::Borrowed(&around.code),
-            frame: around.frame.iter().cloned().map(Value).collect(),
+            frame: Vec::from_iter(around.frame.iter().map(|value| match value {
+                // Only the session's own executor reads a transition table.
+                Datum::Table(_) => Value(Datum::Null),
+                value => Value(value.clone()),
+            })),
             settings: (*around.env.settings).clone(),
             now_us: around.env.now_us,
             answers: answers.collect(),

@@ -7,6 +7,7 @@ use crate::remote::{ConnectionInfo, KEYWORDS, Outcome, Remote};
 use redoubt_catalog::ddl::class;
 use redoubt_catalog::rows::PgForeignServer;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Work;
 use redoubt_functions::Oid;
 use redoubt_sql::tree::Ident;
 use redoubt_statement::scope::StatementScope;
@@ -54,13 +55,13 @@ impl Link {
     }
 
     /// Runs statements and gives the last outcome. What an earlier query has left unread is dropped.
-    pub(super) fn run(&mut self, sql: &str) -> PgResult<Outcome> {
+    pub(super) fn run(&mut self, sql: &str, work: &Work) -> PgResult<Outcome> {
         let outcome = self.attempt(|remote| {
-            while remote.next_outcome()?.is_some() {}
+            while remote.next_outcome(work)?.is_some() {}
             remote.send_query(sql)?;
             let mut last = None;
             loop {
-                match remote.next_outcome() {
+                match remote.next_outcome(work) {
                     Ok(None) => return Ok(last),
                     // A server that ends the session has said why.
                     Err(lost) if is_lost(&lost) && matches!(last, Some(Outcome::Failed(_))) => {

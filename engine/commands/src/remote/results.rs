@@ -4,6 +4,7 @@ use super::{Fields, Remote, failure, reported, text, transport, violation};
 use pgwire::messages::copy::CopyFail;
 use pgwire::messages::simplequery::Query;
 use redoubt_error::{PgError, PgResult};
+use redoubt_exec::{TupleStore, Work};
 use redoubt_functions::{Datum, memory};
 
 /// What came of one statement.
@@ -11,7 +12,7 @@ pub(crate) enum Outcome {
     /// Texts and NULLs.
     Rows {
         columns: usize,
-        rows: Vec<Vec<Datum>>,
+        rows: Box<TupleStore>,
     },
     /// The tag of one without rows.
     Command(String),
@@ -63,14 +64,14 @@ impl Remote {
     }
 
     /// Waits for the next statement's outcome; nothing after the last.
-    pub(crate) fn next_outcome(&mut self) -> PgResult<Option<Outcome>> {
+    pub(crate) fn next_outcome(&mut self, work: &Work) -> PgResult<Option<Outcome>> {
         let mut outcome = None;
         while self.is_busy {
             let (kind, body) = self.receive()?;
             let mut fields = Fields(&body);
             match (kind, &mut outcome) {
                 (b'T', _) => {
-                    outcome = Some(Outcome::Rows { columns: fields.u16()?.into(), rows: Vec::new() })
+                    outcome = Some(Outcome::Rows { columns: fields.u16()?.into(), rows: Box::default() })
                 }
                 (b'D', Some(Outcome::Rows { columns, rows })) => {
                     let values = (0..fields.u16()?).map(|_| {
@@ -80,7 +81,7 @@ impl Remote {
                     if row.len() != *columns {
                         return Err(violation());
                     }
-                    memory::keep_row(rows, &row)?;
+                    rows.push_row(work, row)?;
                 }
                 (b'D', None) => {
                     outcome = Some(Outcome::Failed(failure("an earlier call has read a part of the result")))

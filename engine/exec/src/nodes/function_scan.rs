@@ -6,7 +6,7 @@ use crate::spill::tuple_store::TupleStore;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, RecordValue, Rows};
 use redoubt_plan::scan::{ScanCall, ScanFunction};
-use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 pub(crate) struct FunctionScanState {
     id: NodeId,
@@ -21,6 +21,7 @@ struct CallState {
     source: Option<Source>,
     /// The rows so far, of a volatile function: it runs once, however often it is scanned with the same arguments.
     kept: TupleStore,
+    keeps_rows: bool,
     slots: Vec<redoubt_plan::Slot>,
 }
 
@@ -57,6 +58,8 @@ impl Node for FunctionScanState {
         for (call, function) in self.calls.iter_mut().zip(&scan.functions) {
             if !function.volatile || function.correlated && node.external.intersects(changed) {
                 *call = CallState::default();
+            } else if call.started && !call.keeps_rows {
+                return Err(PgError::internal("a function is scanned again, but its rows were not kept"));
             }
         }
         self.row = 0;
@@ -75,9 +78,9 @@ impl CallState {
                 ScanCall::Set(call) => Source::Set(x.start_set(call)?),
                 ScanCall::Scalar(value) => Source::Value(x.value(value)?.clone()),
             });
-            if function.volatile {
+            self.keeps_rows = function.volatile && may_rescan(x.plan);
+            if self.keeps_rows {
                 self.slots = function.columns.iter().flatten().copied().collect();
-                self.kept = TupleStore::new(&x.ctx.storage.work, self.slots.len());
             }
         }
         let value = match self.source.take() {
@@ -91,11 +94,19 @@ impl CallState {
         };
         let found = value.is_some();
         deliver(x, function, value)?;
-        if found && function.volatile {
+        if found && self.keeps_rows {
             self.kept.push(x, &self.slots)?;
         }
         Ok(found)
     }
+}
+
+/// Whether a plan has anything that scans its input more than once. If not, a function's rows need no second store.
+fn may_rescan(plan: &Plan) -> bool {
+    let repeats = |kind: &NodeKind| {
+        matches!(kind, NodeKind::NestedLoop(_) | NodeKind::Memoize { .. } | NodeKind::RecursiveUnion(_))
+    };
+    !plan.subplans.is_empty() || plan.nodes.iter().any(|node| repeats(&node.kind))
 }
 
 /// Writes a function's value into its columns.

@@ -35,9 +35,6 @@ impl Node for MaterialState {
             self.complete = true;
             return Ok(false);
         }
-        if self.store.len() == 0 {
-            self.store = TupleStore::new(&x.ctx.storage.work, slots.len());
-        }
         self.store.push(x, slots)?;
         self.next += 1;
         Ok(true)

@@ -114,7 +114,7 @@ impl MergeJoinState {
             self.outer_row = RowStore::new(slots.len());
             self.outer_row.push(x, slots);
         }
-        let same = self.group.len() > 0
+        let same = !self.group.is_empty()
             && !self.outer_keys.iter().any(Datum::is_null)
             && compare_keys(x, &node.keys, &self.outer_keys, &self.group_keys)?.is_eq();
         self.at = 0;

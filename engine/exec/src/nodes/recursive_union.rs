@@ -91,7 +91,7 @@ impl Node for RecursiveUnionState {
                 continue;
             }
             // The recursive term runs at least once: it may make rows of an empty working table.
-            if self.recursing && self.next_table.len() == 0 {
+            if self.recursing && self.next_table.is_empty() {
                 return Ok(false);
             }
             let fresh = TupleStore::new(&x.ctx.storage.work, node.columns.len());

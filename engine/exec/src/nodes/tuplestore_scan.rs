@@ -3,6 +3,7 @@
 use crate::exec::Exec;
 use crate::interpret::row::check_not_dropped;
 use crate::node::Node;
+use crate::transition_table::TransitionTable;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
@@ -21,8 +22,9 @@ impl TuplestoreScanState {
 impl Node for TuplestoreScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::TuplestoreScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        let Datum::Array(rows) = x.value(&node.rows)? else { return Ok(false) };
-        let Some(mut row) = rows.elems.get(self.next).cloned() else { return Ok(false) };
+        let Some(mut row) = TransitionTable::row_of(x.value(&node.rows)?, self.next)? else {
+            return Ok(false);
+        };
         self.next += 1;
         // The trigger may have altered a type in the row since it was saved.
         if let Datum::Record(saved) = &row {

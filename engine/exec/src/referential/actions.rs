@@ -187,7 +187,7 @@ impl Firing<'_> {
                 (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
                 let found = root.next(x)?;
                 self.events = std::mem::take(&mut x.events);
-                self.absorb(std::mem::take(&mut x.touched));
+                self.absorb(std::mem::take(&mut x.touched))?;
                 Ok(found)
             })
         })

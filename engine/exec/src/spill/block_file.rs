@@ -75,7 +75,7 @@ impl Stream {
         self.bytes
     }
 
-    /// Appends a record.
+    /// Appends a record. A failure may leave a part of it, which only a cursor that starts behind it can pass.
     ///
     /// # Errors
     /// `53400`, `53100`; those of the file system.
@@ -89,11 +89,11 @@ impl Stream {
     }
 
     fn append(&mut self, file: &mut BlockFile, mut bytes: &[u8]) -> PgResult<()> {
-        self.bytes += bytes.len() as u64;
         while !bytes.is_empty() {
             let room = BLOCK_BYTES - self.tail.len();
             let (now, rest) = bytes.split_at(room.min(bytes.len()));
             self.tail.extend_from_slice(now);
+            self.bytes += now.len() as u64;
             bytes = rest;
             if self.tail.len() == BLOCK_BYTES {
                 self.blocks.push(file.write(&self.tail)?);

@@ -7,7 +7,7 @@
 //! ```text
 //! 70          void
 //! 71          record: type u32, its columns' number among the format's descriptors u32, then the fields
-//! 72          array that contains records: element type u32, dimensions u8,
+//! 72          array that contains records, arrays or void: element type u32, dimensions u8,
 //!             each length i32 and lower bound i32, then the elements
 //! other       as in tables
 //! ```
@@ -57,7 +57,7 @@ impl RowFormat {
                 out.extend(desc.to_le_bytes());
                 self.write(&record.fields[..], out)?;
             }
-            Datum::Array(array) if array.elems.iter().any(|elem| matches!(elem, Datum::Record(_))) => {
+            Datum::Array(array) if array.elems.iter().any(needs_own_format) => {
                 out.push(ARRAY);
                 out.extend(array.elem_type.to_le_bytes());
                 out.push(array.dims.len() as u8);
@@ -148,8 +148,14 @@ impl RowFormat {
     }
 }
 
+/// Whether a table's format may lose something of an array's element.
+fn needs_own_format(element: &Datum) -> bool {
+    matches!(element, Datum::Record(_) | Datum::Array(_) | Datum::Void)
+}
+
 fn same_column(a: &Attribute, b: &Attribute) -> bool {
-    a.name == b.name && a.type_oid == b.type_oid && a.typmod == b.typmod && a.dropped == b.dropped
+    a.name == b.name
+        && (a.type_oid, a.typmod, a.collation, a.dropped) == (b.type_oid, b.typmod, b.collation, b.dropped)
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> PgResult<[u8; N]> {

@@ -2,22 +2,27 @@
 //! tuplestore.c).
 //!
 //! Beyond its memory a store writes its rows to a file, many of them as one record: a run. Reading a
-//! row brings its run back; a few runs are kept, for readers in several places.
+//! row brings its run back; a few runs are kept, for readers in several places. A reader is just a row number, so it
+//! may go in either direction.
+//!
+//! A store borrows nothing and may outlive its transaction. Its memory and its file go when it is dropped.
 
 use super::block_file::{BlockFile, Cursor, Stream};
 use super::row_format::RowFormat;
 use super::work::{Reservation, Work, row_bytes};
 use crate::exec::Exec;
 use redoubt_error::PgResult;
-use redoubt_functions::Datum;
+use redoubt_functions::{Datum, Rows};
 use redoubt_plan::Slot;
 
 /// Bytes of rows in memory that make a run.
 const RUN_BYTES: usize = 32 << 10;
 /// Runs kept in memory for reading.
 const KEPT_RUNS: usize = 4;
+/// A run of more bytes, which is a single row, is kept only until another is read.
+const LARGE_RUN_BYTES: usize = 1 << 20;
 
-/// A store of rows of one width.
+/// A store of rows of one width. The default one takes its width and its limit when the first row comes.
 #[derive(Debug, Default)]
 pub struct TupleStore {
     width: usize,
@@ -28,6 +33,30 @@ pub struct TupleStore {
     held: Option<Reservation>,
     limit: usize,
     spilled: Option<Box<Spilled>>,
+}
+
+/// A store that is being filled outside the executor, with the limits that it obeys.
+#[derive(Debug)]
+pub struct StoreWriter {
+    work: Work,
+    /// The rows so far.
+    pub store: TupleStore,
+}
+
+impl StoreWriter {
+    /// Begins an empty store.
+    pub fn new(work: Work) -> Self {
+        StoreWriter { work, store: TupleStore::default() }
+    }
+
+    /// Keeps a row.
+    ///
+    /// # Errors
+    /// As [`TupleStore::push_row`].
+    #[inline]
+    pub fn push(&mut self, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
+        self.store.push_row(&self.work, row)
+    }
 }
 
 /// The part in a file.
@@ -47,6 +76,7 @@ struct Spilled {
 struct Kept {
     run: usize,
     used: u64,
+    is_large: bool,
     values: Vec<Datum>,
 }
 
@@ -57,8 +87,13 @@ impl TupleStore {
     }
 
     /// How many rows there are.
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.rows
+    }
+
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.rows == 0
     }
 
     /// Values per row.
@@ -69,7 +104,7 @@ impl TupleStore {
     /// Keeps the current values of these slots as a row.
     ///
     /// # Errors
-    /// `53200`, `53400`, `53100`; those of the file system.
+    /// As [`TupleStore::push_row`].
     pub(crate) fn push(&mut self, x: &Exec<'_>, slots: &[Slot]) -> PgResult<()> {
         self.push_row(&x.ctx.storage.work, slots.iter().map(|slot| x.frame[slot.index()].clone()))
     }
@@ -77,42 +112,47 @@ impl TupleStore {
     /// Keeps a row.
     ///
     /// # Errors
-    /// As [`TupleStore::push`].
+    /// `53200`, `53400`, `53100`; those of the file system. The store is then as it was, because a routine may catch the
+    /// error and go on.
     pub fn push_row(&mut self, work: &Work, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
         let before = self.values.len();
         self.values.extend(row);
+        let held = self.held.get_or_insert_with(|| {
+            (self.width, self.limit) = (self.values.len(), work.sort_bytes);
+            work.reserve()
+        });
         assert_eq!(self.values.len() - before, self.width);
         self.rows += 1;
-        let bytes = row_bytes(&self.values[before..]);
-        let held = self.held.get_or_insert_with(|| work.reserve());
-        held.add(bytes)?;
         let limit = if self.spilled.is_some() { RUN_BYTES } else { self.limit };
-        if held.bytes() > limit { self.write_out(work) } else { Ok(()) }
+        let result = match held.add_spillable(row_bytes(&self.values[before..])) {
+            Ok(false) if held.bytes() <= limit => return Ok(()),
+            added => added.and_then(|_| self.write_out(work)),
+        };
+        result.inspect_err(|_| self.take_back_row())
     }
 
-    /// Writes the rows in memory to the file, as runs.
+    #[cold]
+    fn take_back_row(&mut self) {
+        let start = self.values.len() - self.width;
+        self.held.as_mut().expect("rows were counted").release(row_bytes(&self.values[start..]));
+        self.values.truncate(start);
+        self.rows -= 1;
+    }
+
+    /// Writes the rows in memory to the file. If that fails, they all stay in memory.
     fn write_out(&mut self, work: &Work) -> PgResult<()> {
         let spilled = match &mut self.spilled {
             Some(spilled) => spilled,
             None => self.spilled.insert(Box::new(Spilled::new(work)?)),
         };
-        let mut row = self.first_held;
-        while row < self.rows {
-            spilled.scratch.clear();
-            let (first, mut bytes) = (row, 0);
-            while row < self.rows && bytes < RUN_BYTES {
-                let at = (row - self.first_held) * self.width;
-                let values = &self.values[at..at + self.width];
-                spilled.format.write(values, &mut spilled.scratch)?;
-                bytes += row_bytes(values).max(1);
-                row += 1;
-            }
-            spilled.runs.push((first, spilled.stream.bytes()));
-            spilled.stream.put(&mut spilled.file, &spilled.scratch)?;
-        }
+        let runs = spilled.runs.len();
+        let written = spilled.write(self.first_held, self.rows - self.first_held, self.width, &self.values);
+        written.inspect_err(|_| spilled.runs.truncate(runs))?;
         self.values.clear();
+        self.values.shrink_to(2 * RUN_BYTES / size_of::<Datum>());
         self.first_held = self.rows;
-        self.held.as_mut().expect("rows were counted").set(0)
+        self.held.as_mut().expect("rows were counted").clear();
+        Ok(())
     }
 
     /// A row's values.
@@ -140,6 +180,40 @@ impl TupleStore {
         Ok(())
     }
 
+    /// Forgets the rows after the first `rows`.
+    ///
+    /// # Errors
+    /// As [`TupleStore::row`].
+    pub fn truncate(&mut self, rows: usize) -> PgResult<()> {
+        if rows >= self.rows {
+            return Ok(());
+        }
+        if let Some(spilled) = self.spilled.as_mut().filter(|_| rows < self.first_held) {
+            // The run that is cut comes back into memory.
+            let run = spilled.run_of(rows);
+            let at = spilled.bring(run, self.width, self.first_held)?;
+            (self.values, self.first_held) = (spilled.kept.swap_remove(at).values, spilled.runs[run].0);
+            spilled.runs.truncate(run);
+            spilled.kept.clear();
+        }
+        self.values.truncate((rows - self.first_held) * self.width);
+        self.rows = rows;
+        self.held.as_mut().map_or(Ok(()), |held| held.set(row_bytes(&self.values)))
+    }
+
+    /// The rows as the result of a set-returning function. `value` makes one value of each.
+    pub fn into_set(mut self, mut value: impl FnMut(&[Datum]) -> Datum + Send + 'static) -> Rows {
+        Box::new((0..self.rows).map(move |row| self.row(row).map(&mut value)))
+    }
+
+    /// The same for rows of one value.
+    pub fn into_values(self) -> Rows {
+        match self.spilled {
+            None => Box::new(self.values.into_iter().map(Ok)),
+            Some(_) => self.into_set(|row| row[0].clone()),
+        }
+    }
+
     /// Forgets all rows.
     pub(crate) fn clear(&mut self) {
         self.values.clear();
@@ -163,8 +237,36 @@ impl Spilled {
         })
     }
 
+    /// Appends `count` rows as runs. The first has the number `first`.
+    fn write(&mut self, first: usize, count: usize, width: usize, values: &[Datum]) -> PgResult<()> {
+        let mut rows = (0..count).map(|at| (first + at, &values[at * width..][..width])).peekable();
+        while let Some(&(first, _)) = rows.peek() {
+            self.scratch.clear();
+            let mut bytes = 0;
+            while let Some(&(_, row)) = rows.peek() {
+                let more = row_bytes(row).max(1);
+                // A large row gets a run of its own.
+                if bytes > 0 && (bytes >= RUN_BYTES || more > RUN_BYTES) {
+                    break;
+                }
+                self.format.write(row, &mut self.scratch)?;
+                bytes += more;
+                rows.next();
+            }
+            self.runs.push((first, self.stream.bytes()));
+            self.stream.put(&mut self.file, &self.scratch)?;
+        }
+        self.scratch.clear();
+        self.scratch.shrink_to(2 * RUN_BYTES);
+        Ok(())
+    }
+
+    fn run_of(&self, row: usize) -> usize {
+        self.runs.partition_point(|(first, _)| *first <= row) - 1
+    }
+
     fn row(&mut self, row: usize, width: usize, end: usize) -> PgResult<&[Datum]> {
-        let run = self.runs.partition_point(|(first, _)| *first <= row) - 1;
+        let run = self.run_of(row);
         let first = self.runs[run].0;
         self.clock += 1;
         let at = match self.kept.iter().position(|kept| kept.run == run) {
@@ -181,19 +283,75 @@ impl Spilled {
     fn bring(&mut self, run: usize, width: usize, end: usize) -> PgResult<usize> {
         let (first, start) = self.runs[run];
         let after = self.runs.get(run + 1).map_or(end, |(first, _)| *first);
-        let at = if self.kept.len() < KEPT_RUNS {
-            self.kept.push(Kept { run, used: 0, values: Vec::new() });
-            self.kept.len() - 1
-        } else {
-            let oldest = self.kept.iter().enumerate().min_by_key(|(_, kept)| kept.used);
-            oldest.expect("several runs are kept").0
-        };
-        let kept = &mut self.kept[at];
-        kept.run = run;
-        kept.values.clear();
+        self.kept.retain(|kept| !kept.is_large);
+        let oldest = self.kept.iter().enumerate().min_by_key(|(_, kept)| kept.used).map(|(at, _)| at);
+        let replaced = oldest.filter(|_| self.kept.len() == KEPT_RUNS);
+        let mut values = replaced.map_or_else(Vec::new, |at| self.kept.swap_remove(at).values);
+        values.clear();
         let mut cursor = Cursor::at(start);
         let bytes = cursor.next(&mut self.file, &self.stream, false)?.unwrap_or_default();
-        self.format.read(bytes, (after - first) * width, &mut kept.values)?;
-        Ok(at)
+        self.format.read(bytes, (after - first) * width, &mut values)?;
+        self.kept.push(Kept { run, used: 0, is_large: bytes.len() > LARGE_RUN_BYTES, values });
+        Ok(self.kept.len() - 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spill::WorkSpace;
+    use redoubt_error::code;
+
+    fn work() -> Work {
+        let space = WorkSpace::new(std::env::temp_dir(), std::process::id().cast_signed());
+        Work { sort_bytes: 64 << 10, ..Work::standard(&space) }
+    }
+
+    fn row(number: usize) -> [Datum; 2] {
+        let bytes = if number % 1000 == 700 { 2 * LARGE_RUN_BYTES } else { 100 };
+        [Datum::Int8(number as i64), Datum::text("x".repeat(bytes))]
+    }
+
+    #[track_caller]
+    fn assert_has(store: &mut TupleStore, count: usize) {
+        assert_eq!(store.len(), count);
+        for number in (0..count).chain((0..count).rev()) {
+            let (found, wanted) = (store.row(number).unwrap(), row(number));
+            assert!(matches!(found[0], Datum::Int8(own) if own == number as i64));
+            assert_eq!(found[1].as_str().unwrap(), wanted[1].as_str().unwrap());
+        }
+    }
+
+    /// One test, because its files have their process's number in their names.
+    #[test]
+    fn rows_outlast_spilling_cuts_and_failed_writes() {
+        let (work, mut store) = (work(), TupleStore::default());
+        for (count, kept) in [(3000, 2999), (3000, 1701), (2500, 100), (900, 0), (800, 800)] {
+            (store.len()..count).for_each(|number| store.push_row(&work, row(number)).unwrap());
+            assert!(work.space.file_bytes() > 0);
+            assert_has(&mut store, count);
+            store.truncate(kept).unwrap();
+            assert_has(&mut store, kept);
+        }
+
+        // The first store has used up the session's limit on files.
+        let limited = Work { file_bytes: Some(work.space.file_bytes() + (16 << 10)), ..work.clone() };
+        let mut second = TupleStore::default();
+        let error = (0..).find_map(|number| second.push_row(&limited, row(number)).err()).unwrap();
+        assert_eq!(error.code(), code::CONFIGURATION_LIMIT_EXCEEDED);
+        let count = second.len();
+        assert!(second.push_row(&limited, row(count)).is_err());
+        assert_has(&mut second, count);
+        drop(store);
+        (count..690).for_each(|number| second.push_row(&limited, row(number)).unwrap());
+        assert_has(&mut second, 690);
+        drop(second);
+        assert_eq!((work.space.file_bytes(), work.space.account().held_bytes()), (0, 0));
+
+        // It spills before `work_mem` is reached, and does not fail, if the session may hold less than that.
+        let scarce = Work { sort_bytes: 1 << 30, statement_bytes: 256 << 10, ..work };
+        let mut third = TupleStore::default();
+        (0..2000).for_each(|number| third.push_row(&scarce, row(number)).unwrap());
+        assert_has(&mut third, 2000);
     }
 }

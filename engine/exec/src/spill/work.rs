@@ -158,6 +158,25 @@ impl Reservation {
         if self.bytes >= self.reported + STEP_BYTES { self.report() } else { Ok(()) }
     }
 
+    /// Takes so many more for a holder that can write them to a file, and says whether it should: it leaves half of the
+    /// session's limit to those that cannot.
+    ///
+    /// # Errors
+    /// `53200` at the server's memory limit.
+    #[inline]
+    pub(crate) fn add_spillable(&mut self, bytes: usize) -> PgResult<bool> {
+        self.bytes += bytes;
+        if self.bytes < self.reported + STEP_BYTES {
+            return Ok(false);
+        }
+        self.tell_account().map(|held| held > self.limit / 2)
+    }
+
+    /// Gives so many back. The account is told with the next report.
+    pub(crate) fn release(&mut self, bytes: usize) {
+        self.bytes = self.bytes.saturating_sub(bytes);
+    }
+
     /// Says how many are taken in all.
     ///
     /// # Errors
@@ -173,8 +192,9 @@ impl Reservation {
         (self.bytes, self.reported) = (0, 0);
     }
 
+    /// Returns what the session holds.
     #[cold]
-    fn report(&mut self) -> PgResult<()> {
+    fn tell_account(&mut self) -> PgResult<u64> {
         let change = self.bytes as i64 - self.reported as i64;
         let held = self.account.held.fetch_add(change, Ordering::Relaxed) + change;
         self.account.peak.fetch_max(held, Ordering::Relaxed);
@@ -182,7 +202,12 @@ impl Reservation {
         if change > 0 {
             redoubt_functions::memory::check()?;
         }
-        if held.max(0) as u64 > self.limit {
+        Ok(held.max(0) as u64)
+    }
+
+    #[cold]
+    fn report(&mut self) -> PgResult<()> {
+        if self.tell_account()? > self.limit {
             let detail = format!(
                 "The statement would hold more than {} kB that cannot be written to temporary files.",
                 self.limit >> 10
@@ -247,14 +272,13 @@ impl TempFile {
     /// `53400` when the session's files are larger than they may be.
     pub fn extend(&mut self, bytes: u64) -> PgResult<()> {
         let all = self.files.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        self.bytes += bytes;
-        match self.limit {
-            Some(limit) if all > limit => {
-                let message = format!("temporary file size exceeds temp_file_limit ({}kB)", limit >> 10);
-                Err(PgError::new(code::CONFIGURATION_LIMIT_EXCEEDED, message))
-            }
-            _ => Ok(()),
+        if let Some(limit) = self.limit.filter(|limit| all > *limit) {
+            self.files.bytes.fetch_sub(bytes, Ordering::Relaxed);
+            let message = format!("temporary file size exceeds temp_file_limit ({}kB)", limit >> 10);
+            return Err(PgError::new(code::CONFIGURATION_LIMIT_EXCEEDED, message));
         }
+        self.bytes += bytes;
+        Ok(())
     }
 }
 

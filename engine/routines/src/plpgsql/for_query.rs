@@ -3,6 +3,7 @@
 //! Where no transaction can end, PostgreSQL fetches a loop's rows in batches before the body runs for them. A query that locks
 //! rows or calls functions with effects can tell, so it is fetched in the same batches here.
 
+use super::loop_queries::LoopQuery;
 use super::machine::Machine;
 use super::program::{Loop, Rows, Target};
 use super::query::{RowStream, cannot_open};
@@ -21,6 +22,31 @@ const FIRST_BATCH_ROWS: usize = 10;
 const LATER_BATCH_ROWS: usize = 50;
 /// A batch ends early at this size, so that a loop over large values stays within the memory limit.
 const MAX_BATCH_BYTES: usize = 16 << 20;
+
+/// Where a loop's rows come from.
+enum Source<'s> {
+    Own(RowStream<'s>),
+    /// The body may have to end the query, to commit or to run DDL.
+    Shared(LoopQuery<'s>),
+}
+
+impl Source<'_> {
+    #[inline]
+    fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
+        match self {
+            Source::Own(rows) => rows.next(machine),
+            Source::Shared(query) => query.next(machine),
+        }
+    }
+
+    #[inline]
+    fn row(&self) -> &[Datum] {
+        match self {
+            Source::Own(rows) => rows.row(),
+            Source::Shared(query) => &query.row,
+        }
+    }
+}
 
 /// The rows that have been fetched before their turn.
 struct Batches {
@@ -52,7 +78,7 @@ impl Batches {
         }))
     }
 
-    fn next(&mut self, machine: &Machine<'_>, source: &mut RowStream<'_>) -> PgResult<Option<Vec<Datum>>> {
+    fn next(&mut self, machine: &Machine<'_>, source: &mut Source<'_>) -> PgResult<Option<Vec<Datum>>> {
         if self.rows.is_empty() && !self.is_at_end {
             self.fetch(machine, source)?;
         }
@@ -62,7 +88,7 @@ impl Batches {
         }
     }
 
-    fn fetch(&mut self, machine: &Machine<'_>, source: &mut RowStream<'_>) -> PgResult<()> {
+    fn fetch(&mut self, machine: &Machine<'_>, source: &mut Source<'_>) -> PgResult<()> {
         let size = std::mem::replace(&mut self.next_size, LATER_BATCH_ROWS);
         let mut bytes = 0;
         while self.rows.len() < size && bytes < MAX_BATCH_BYTES && !self.is_at_end {
@@ -100,6 +126,14 @@ impl Batches {
 
 /// Whether computing a row of the plan may change something, or see what the loop's body has changed.
 fn has_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
+    if let Some(known) = plan.has_effects.get() {
+        return Ok(*known);
+    }
+    let found = find_effects(scope, plan)?;
+    Ok(*plan.has_effects.get_or_init(|| found))
+}
+
+fn find_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
     for site in plan.call_sites.iter().filter(|site| site.proc_oid != 0) {
         let function = scope.function_properties(site.proc_oid)?;
         if function.is_none_or(|function| function.is_volatile() || function.effect == Effect::RunsQueries) {
@@ -119,11 +153,11 @@ impl Machine<'_> {
                 running.statement.changes_rows() && self.caller.tx.refuses(Leniency::CommitInChangingLoop);
             running.begin_loop(self)?;
         }
-        if body.commits {
-            // The end of a transaction would take the query along.
-            rows = rows.keep(self)?;
-        }
         let (columns, mut batches) = (rows.columns(), Batches::for_loop(self, &rows)?);
+        let mut rows = match rows {
+            RowStream::Running(running) if body.commits => Source::Shared(LoopQuery::new(self, running)),
+            rows => Source::Own(rows),
+        };
         let (mut found, mut flow) = (false, Flow::Next);
         self.writing_loops += u32::from(forbids_commit);
         loop {
@@ -143,10 +177,13 @@ impl Machine<'_> {
         }
         self.writing_loops -= u32::from(forbids_commit);
         match rows {
-            RowStream::Running(running) if batches.is_some_and(|batches| batches.error.is_some()) => {
+            Source::Own(RowStream::Running(running))
+                if batches.is_some_and(|batches| batches.error.is_some()) =>
+            {
                 running.abort(self);
             }
-            rows => _ = rows.finish(self)?,
+            Source::Own(rows) => _ = rows.finish(self)?,
+            Source::Shared(query) => query.finish(self)?,
         }
         if !found {
             self.assign_row(targets, None, &columns)?;

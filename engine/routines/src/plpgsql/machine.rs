@@ -8,6 +8,7 @@ use crate::caller::Caller;
 use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_catalog::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::StoreWriter;
 use redoubt_functions::{Datum, Oid, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_statement::audit::AuditedPlan;
@@ -53,7 +54,7 @@ pub(super) struct Machine<'s> {
     tested: Vec<(Slot, ColumnType)>,
     /// Of a trigger for rows: the type and the columns of its table.
     pub table_row: Option<(Oid, TupleDesc)>,
-    /// Tables that only this call has: the transition tables of a trigger, as arrays of rows.
+    /// Tables that only this call has: the transition tables of a trigger.
     pub tables: Vec<(Arc<str>, ColumnType, Datum)>,
     /// The system columns of a trigger's OLD and NEW, if the function names any.
     pub system_rows: Vec<Datum>,
@@ -63,8 +64,8 @@ pub(super) struct Machine<'s> {
     pub scope: Option<Rc<StatementScope<'s>>>,
     /// It may not end transactions: a query waits for it.
     pub atomic: bool,
-    /// The rows of a function that returns a set.
-    pub results: Vec<Datum>,
+    /// The rows of a function that returns a set, once it has returned any.
+    pub results: Option<Box<StoreWriter>>,
     /// What RETURN has given.
     pub returned: Option<Value>,
     /// [`Expression::untyped_fields`] of that. They are texts here, but an error calls them what the author wrote.
@@ -115,7 +116,7 @@ impl<'s> Machine<'s> {
             callers,
             scope: None,
             atomic,
-            results: Vec::new(),
+            results: None,
             returned: None,
             returned_untyped: 0,
             expected: None,
@@ -347,8 +348,8 @@ pub(super) struct Running<'s> {
     pub statement: RunningStatement,
     pub columns: Columns,
     pub origin: Origin,
-    meter: NestedMeter,
-    audit: AuditedPlan<'s>,
+    pub meter: NestedMeter,
+    pub audit: AuditedPlan<'s>,
     /// A FOR loop reads it as it would a cursor: errors do not name the statement.
     is_looped_over: bool,
 }
@@ -371,11 +372,7 @@ impl Running<'_> {
 
     #[cold]
     fn blame(&self, error: PgError) -> PgError {
-        if self.is_looped_over && error.fields().position.is_none() {
-            error
-        } else {
-            self.origin.blame(error)
-        }
+        if self.is_looped_over { blame_in_loop(&self.origin, error) } else { self.origin.blame(error) }
     }
 
     /// Hands all remaining rows to `each`, and says how many they were.
@@ -416,12 +413,17 @@ impl Running<'_> {
     }
 }
 
+/// An error of a loop's query names the query only if it points into its text.
+pub(super) fn blame_in_loop(origin: &Origin, error: PgError) -> PgError {
+    if error.fields().position.is_none() { error } else { origin.blame(error) }
+}
+
 /// An expression that reads no table is no statement.
-fn is_statement(origin: &Origin, plan: &Plan) -> bool {
+pub(super) fn is_statement(origin: &Origin, plan: &Plan) -> bool {
     matches!(origin.form, Form::Statement | Form::Perform) || !plan.ranges.is_empty()
 }
 
-fn statement_text(Origin { text, form }: &Origin) -> String {
+pub(super) fn statement_text(Origin { text, form }: &Origin) -> String {
     match form {
         Form::Statement => text.to_string(),
         Form::Assignment(value_at) => format!("SELECT {}", text[*value_at..].trim_start()),

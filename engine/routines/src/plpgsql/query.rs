@@ -10,6 +10,7 @@ use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_analyze::{AnalyzeContext, Params, VariableNames, analyze_statement};
 use redoubt_error::Severity;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::TupleStore;
 use redoubt_functions::{Datum, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, UtilityStatement};
 use redoubt_statement::captured::Captured;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 /// The rows of a statement: of a query that runs, or all there already.
 pub(super) enum RowStream<'s> {
     Running(Running<'s>),
-    Kept { columns: Columns, rows: std::vec::IntoIter<Vec<Datum>>, current: Vec<Datum>, processed: u64 },
+    Kept { columns: Columns, rows: Box<StoredRows>, current: Vec<Datum>, processed: u64 },
 }
 
 impl<'s> RowStream<'s> {
@@ -36,13 +37,7 @@ impl<'s> RowStream<'s> {
     pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
         match self {
             RowStream::Running(running) => running.next(machine),
-            RowStream::Kept { rows, current, .. } => Ok(match rows.next() {
-                Some(row) => {
-                    *current = row;
-                    true
-                }
-                None => false,
-            }),
+            RowStream::Kept { rows, current, .. } => rows.read_into(current),
         }
     }
 
@@ -54,7 +49,15 @@ impl<'s> RowStream<'s> {
     ) -> PgResult<u64> {
         match self {
             RowStream::Running(running) => running.fetch_all(machine, each),
-            RowStream::Kept { rows, .. } => rows.try_fold(0, |count, row| each(&row).map(|()| count + 1)),
+            RowStream::Kept { rows, current, .. } => {
+                let mut count = 0;
+                while rows.read_into(current)? {
+                    machine.caller.tx.facts.backend.check_for_interrupts()?;
+                    each(current)?;
+                    count += 1;
+                }
+                Ok(count)
+            }
         }
     }
 
@@ -88,18 +91,27 @@ impl<'s> RowStream<'s> {
             RowStream::Kept { processed, .. } => Ok(processed),
         }
     }
+}
 
-    /// The same with all its rows read.
-    pub fn keep(mut self, machine: &mut Machine<'_>) -> PgResult<RowStream<'s>> {
-        if let RowStream::Kept { .. } = self {
-            return Ok(self);
+/// Stored rows that are read once, from first to last.
+pub(super) struct StoredRows {
+    store: TupleStore,
+    next: usize,
+}
+
+impl StoredRows {
+    pub fn new(store: TupleStore) -> Self {
+        StoredRows { store, next: 0 }
+    }
+
+    /// Copies the next row into `row`; false at the end.
+    pub fn read_into(&mut self, row: &mut Vec<Datum>) -> PgResult<bool> {
+        if self.next == self.store.len() {
+            return Ok(false);
         }
-        let (columns, mut rows) = (self.columns(), Vec::new());
-        while self.next(machine)? {
-            redoubt_functions::memory::keep_row(&mut rows, self.row())?;
-        }
-        let processed = self.finish(machine)?;
-        Ok(RowStream::Kept { columns, rows: rows.into_iter(), current: Vec::new(), processed })
+        self.store.row(self.next)?.clone_into(row);
+        self.next += 1;
+        Ok(true)
     }
 }
 
@@ -425,6 +437,7 @@ impl<'s> Machine<'s> {
             UtilityStatement::Show { .. } | UtilityStatement::Explain(_) => {}
             other => self.check_volatile(&other.tag())?,
         }
+        self.store_loop_queries_early()?;
         self.begin_statement()?;
         self.caller.routines.utilities_run.update(|count| count + 1);
         let columns = self
@@ -433,7 +446,7 @@ impl<'s> Machine<'s> {
             .describe_utility(utility, &bound.params())
             .map_err(|error| origin.blame(error))?;
         self.publish_statement(Some(origin));
-        let mut client = Captured::default();
+        let mut client = Captured::keeping_rows(self.caller.tx.work());
         let mut meter = NestedMeter::new(self.caller.tx, None);
         let tag = meter.around(|| self.caller.host.run_utility(utility, &origin.text, bound, &mut client));
         self.forget_scope();
@@ -441,11 +454,12 @@ impl<'s> Machine<'s> {
         // The tag of what copies or makes rows ends in their number.
         let is_counted = matches!(utility, UtilityStatement::Copy(_) | UtilityStatement::CreateTableAs(_));
         let counted = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).filter(|_| is_counted);
-        let processed = counted.unwrap_or(client.rows.len() as u64);
+        let rows = client.take_rows();
+        let processed = counted.unwrap_or(rows.len() as u64);
         meter.finish(self.caller.tx, processed, || origin.text.to_string());
         self.row_count = processed;
         let Some(columns) = columns else { return Ok(None) };
-        let rows = client.rows.into_iter();
+        let rows = Box::new(StoredRows::new(rows));
         Ok(Some(RowStream::Kept { columns, rows, current: Vec::new(), processed }))
     }
 

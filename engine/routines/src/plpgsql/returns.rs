@@ -7,7 +7,7 @@ use super::program::Rows;
 use super::query::{Dynamic, RowStream};
 use crate::routine::Shape;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::memory::keep_value;
+use redoubt_exec::StoreWriter;
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc, types};
 use redoubt_version::{Behavior, Leniency};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ impl<'s> Machine<'s> {
                 (Datum::Null, Shape::Row { type_oid, desc }) => null_row(*type_oid, desc),
                 (row, _) => row,
             };
-            return keep_value(&mut self.results, row);
+            return self.result_rows().push([row]);
         };
         let (expression, value) = (value, self.value(value)?);
         let function = self.function;
@@ -51,7 +51,11 @@ impl<'s> Machine<'s> {
                 _ => return Err(not_composite()),
             },
         };
-        keep_value(&mut self.results, result)
+        self.result_rows().push([result])
+    }
+
+    fn result_rows(&mut self) -> &mut StoreWriter {
+        self.results.get_or_insert_with(|| Box::new(StoreWriter::new(self.caller.tx.work())))
     }
 
     /// A row that the caller describes, if it does.
@@ -82,7 +86,7 @@ impl<'s> Machine<'s> {
     /// If one of them does not fit, PostgreSQL refuses the text. Then none returns rows.
     fn return_all_but_last(&mut self, dynamic: &mut Dynamic) -> PgResult<u64> {
         let earlier = dynamic.statements.len().saturating_sub(1);
-        let (rows_before, mut all_fit) = (self.results.len(), true);
+        let (rows_before, mut all_fit) = (self.result_rows().store.len(), true);
         for statement in Vec::from_iter(dynamic.statements.drain(..earlier)) {
             let is_strict = self.caller.tx.refuses(Leniency::DiscardedReturnQueries);
             let Some(rows) = self.start_part(dynamic, &statement)? else {
@@ -100,9 +104,9 @@ impl<'s> Machine<'s> {
             }
         }
         if !all_fit {
-            self.results.truncate(rows_before);
+            self.result_rows().store.truncate(rows_before)?;
         }
-        Ok((self.results.len() - rows_before) as u64)
+        Ok((self.result_rows().store.len() - rows_before) as u64)
     }
 
     /// Whether PostgreSQL takes these columns for the function's.
@@ -137,7 +141,8 @@ impl<'s> Machine<'s> {
     fn return_stream(&mut self, mut rows: RowStream<'s>) -> PgResult<u64> {
         let (function, given) = (self.function, described(&rows.columns()));
         let wanted = self.returned_row(&given).map_err(|error| rows.blame(error))?;
-        let mut results = std::mem::take(&mut self.results);
+        let mut results =
+            self.results.take().unwrap_or_else(|| Box::new(StoreWriter::new(self.caller.tx.work())));
         let fetched = rows.fetch_all(self, &mut |row| {
             let result = match (&function.shape, &wanted) {
                 (Shape::Scalar(_), _) => row[0].clone(),
@@ -156,9 +161,9 @@ impl<'s> Machine<'s> {
                     fields: row.into(),
                 })),
             };
-            keep_value(&mut results, result)
+            results.push([result])
         });
-        self.results = results;
+        self.results = Some(results);
         let fetched = fetched?;
         rows.finish(self)?;
         Ok(fetched)

@@ -238,6 +238,7 @@ impl Machine<'_> {
     /// Statements whose errors are caught: they are a part of the transaction that can be undone alone.
     fn guarded(&mut self, body: &[Statement], handlers: &Handlers) -> PgResult<Flow> {
         let before = (self.line, self.doing);
+        self.store_loop_queries_early()?;
         self.caller.tx.host.begin_subtransaction()?;
         self.forget_scope();
         let (level, writing_loops) = (self.caller.tx.subtransactions(), self.writing_loops);
@@ -478,6 +479,7 @@ impl Machine<'_> {
             return Err(crate::routine::commit_in_changing_loop());
         }
         self.forget_scope();
+        self.caller.store_loop_queries()?;
         let cursors = self.caller.routines.loop_cursors.borrow().clone();
         cursors.iter().try_for_each(|name| self.caller.host.hold_cursor(name))?;
         self.caller.tx.host.end_in_procedure(commit, chain)

@@ -30,6 +30,7 @@ pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Dat
         return Err(PgError::unsupported(message));
     }
     let env = scope.env();
+    caller.before_call(&row)?;
     deeper(caller.tx, &row, || {
         let shape = CallShape {
             function: row.oid,

@@ -1,7 +1,7 @@
 //! The bodies of functions that a session has called, ready to run.
 
 use super::sql::SqlFunction;
-use crate::plpgsql::{Casts, Function};
+use crate::plpgsql::{Casts, Function, LoopQueries};
 use redoubt_catalog::rows::PgProc;
 use redoubt_functions::Oid;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -44,6 +44,8 @@ pub struct Routines {
     pub(crate) utilities_run: Cell<u64>,
     /// The cursors that FOR loops are reading.
     pub(crate) loop_cursors: RefCell<Vec<String>>,
+    /// The queries of FOR loops whose bodies may end the transaction.
+    pub(crate) loop_queries: LoopQueries,
     /// Whether `set_ttdummy` has turned the keeping of history off.
     pub history_off: Cell<bool>,
     /// For `check_foreign_key`'s triggers, by table and name: whether the first event was a DELETE.

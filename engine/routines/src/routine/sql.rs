@@ -18,6 +18,7 @@ use redoubt_analyze::{
 };
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::StoreWriter;
 use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, types};
 use redoubt_plan::Plan;
 use redoubt_sql::tree::DmlStatement;
@@ -140,10 +141,10 @@ pub fn call_set(
     context: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Rows> {
-    let mut rows = Vec::new();
+    let mut rows = StoreWriter::new(env.tx.work());
     let function = prepare(caller, env, context, args)?;
-    run(caller, env, &function, args, &mut |row| redoubt_functions::memory::keep_value(&mut rows, row))?;
-    Ok(Box::new(rows.into_iter().map(Ok)))
+    run(caller, env, &function, args, &mut |row| rows.push([row]))?;
+    Ok(rows.store.into_values())
 }
 
 /// The function as it is now.
@@ -404,6 +405,7 @@ fn run(
     args: &[Datum],
     each: &mut dyn FnMut(Datum) -> PgResult<()>,
 ) -> PgResult<()> {
+    caller.before_call(&function.row)?;
     deeper(env.tx, &function.row, || {
         let Some(last) = function.statements.len().checked_sub(1) else {
             return match function.shape {
@@ -455,6 +457,7 @@ fn run_utility(
             refuse(format!("{} is not allowed in a non-volatile function", utility.tag()))
         }
         _ => {
+            caller.store_loop_queries_early()?;
             let bound = Bound::named(&function.params, args);
             caller.host.run_utility(utility, &function.row.prosrc, bound, &mut Captured::default()).map(drop)
         }

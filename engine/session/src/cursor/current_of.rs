@@ -63,7 +63,7 @@ impl Cursor {
                 return refuse("is not a simply updatable scan of");
             }
             Updatable::ByLocks(locks) => execution.locked_row(locks[0]),
-            Updatable::ByScan if self.scroll == Scroll::Kept => self.places[self.at as usize - 1],
+            Updatable::ByScan if self.scroll == Scroll::Kept => self.rows.place(self.at)?,
             Updatable::ByScan => execution.scanned_row(),
         };
         Ok(Ok(place.filter(|(of, _)| *of == relid).map(|(_, tid)| tid)))

@@ -2,6 +2,7 @@
 //! transactions that the loop's body ends.
 
 use super::declaration::how_to_scroll;
+use super::kept_rows::KeptRows;
 use super::{Cursor, Scroll};
 use crate::session::Session;
 use redoubt_analyze::query::ColumnType;
@@ -189,12 +190,14 @@ impl Cursor {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "cached plan must not change result type"));
         }
         session.tx().txn().advance_command()?;
-        let (mut captured, bound) = (Captured::default(), Bound::named(params, &self.params));
+        let (mut captured, bound) =
+            (Captured::keeping_rows(session.tx().work()), Bound::named(params, &self.params));
         // Whoever fetches, it is a routine's statement and may not end the transaction.
         redoubt_routines::routine::on_stack(session.tx(), || {
             session.run_bound_utility(utility, &self.text, bound, &mut captured)
         })?;
-        (self.count, self.rows) = (Some(captured.rows.len() as u64), captured.rows);
+        self.rows = KeptRows::of(captured.take_rows());
+        self.count = Some(self.rows.end());
         Ok(())
     }
 }

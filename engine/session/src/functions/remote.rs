@@ -63,7 +63,7 @@ fn remote_rows(
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
     };
-    Ok(Box::new(fetched.rows(env, &desc)?.into_iter().map(move |fields| Ok(row(&desc, fields)))))
+    Ok(fetched.rows(env, &desc)?.into_set(move |fields| row(&desc, fields.to_vec())))
 }
 
 fn primary_key(env: &Env<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {

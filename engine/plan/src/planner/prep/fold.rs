@@ -126,6 +126,7 @@ impl Builder<'_> {
             Expr::Call(call) => self.simplify_call(call)?,
             Expr::Param { number, ty } => {
                 let value = self.ctx.params.and_then(|params| params.get(*number - 1));
+                let value = value.filter(|value| !matches!(value, Datum::Table(_)));
                 value.map(|value| Expr::Const { value: value.clone(), ty: *ty })
             }
             Expr::Relabel { arg, ty, .. } => match &**arg {

@@ -445,7 +445,7 @@ impl Compiler<'_> {
 
 const INT4: ColumnType = ColumnType { type_oid: types::INT4, typmod: -1, collation: 0 };
 
-/// Whether statements may end the transaction: what is read while they run must be read before.
+/// Whether statements may end the transaction, themselves or in what they call.
 fn ends_transactions(statements: &[ast::Statement]) -> bool {
     let in_branches =
         |branches: &[ast::Branch]| branches.iter().any(|branch| ends_transactions(&branch.body));

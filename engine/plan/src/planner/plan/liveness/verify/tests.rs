@@ -61,6 +61,7 @@ fn verdict(above: Vec<NodeKind>) -> String {
         guesses_values: false,
         has_pages: false,
         checks_domains: false,
+        has_effects: Default::default(),
         has_policies: false,
         tables_of_functions: Vec::new(),
         row_types: Vec::new(),

@@ -1,0 +1,53 @@
+//! Transition tables: the rows that a statement has changed, for its AFTER triggers.
+
+use crate::context::ExecContext;
+use crate::spill::{TupleStore, Work};
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The old or the new rows of one table, each as a record. A trigger's queries get it as a parameter, and so keep it alive:
+/// a cursor may outlive the trigger that opened it.
+#[derive(Debug, Default)]
+pub struct TransitionTable(Option<Arc<Mutex<TupleStore>>>);
+
+impl TransitionTable {
+    /// The value of that parameter.
+    pub fn to_datum(&self) -> Datum {
+        Datum::Table(self.0.clone().unwrap_or_default())
+    }
+
+    /// Adds a row.
+    pub(crate) fn push(&mut self, work: &Work, record: Datum) -> PgResult<()> {
+        lock(self.0.get_or_insert_default()).push_row(work, [record])
+    }
+
+    /// Moves the rows of another table to the end of this one.
+    pub(crate) fn append(&mut self, ctx: &ExecContext<'_>, other: &mut TransitionTable) -> PgResult<()> {
+        let Some(more) = other.0.take() else { return Ok(()) };
+        let Some(own) = &self.0 else {
+            self.0 = Some(more);
+            return Ok(());
+        };
+        let (mut own, mut more) = (lock(own), lock(&more));
+        (0..more.len()).try_for_each(|row| {
+            ctx.check_for_interrupts()?;
+            own.push_row(&ctx.storage.work, more.row(row)?.iter().cloned())
+        })
+    }
+
+    /// A row of the table that a parameter holds, counted from 0; nothing behind the last.
+    pub(crate) fn row_of(parameter: &Datum, row: usize) -> PgResult<Option<Datum>> {
+        let store = match parameter {
+            Datum::Table(table) => table.downcast_ref::<Mutex<TupleStore>>(),
+            _ => None,
+        };
+        let mut store = lock(store.ok_or_else(|| parameter.mismatch("table"))?);
+        if row < store.len() { Ok(Some(store.row(row)?[0].clone())) } else { Ok(None) }
+    }
+}
+
+/// Only the session's own thread takes the lock, so after a panic nobody goes on reading.
+fn lock(store: &Mutex<TupleStore>) -> MutexGuard<'_, TupleStore> {
+    store.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,236 @@
+//! The queries of FOR loops whose bodies may end the transaction.
+//!
+//! Such a query is fetched as the loop goes. The first COMMIT or ROLLBACK, which may be in a procedure that the body calls,
+//! stores the remaining rows and ends the query. So the session keeps these queries, and not the calls that loop over them.
+
+use super::expression::Origin;
+use super::machine::{Machine, Running, blame_in_loop, is_statement, statement_text};
+use super::query::StoredRows;
+use crate::caller::Caller;
+use crate::routine::commit_in_changing_loop;
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::PgResult;
+use redoubt_exec::StoreWriter;
+use redoubt_functions::{Datum, Oid};
+use redoubt_statement::audit::AuditedPlan;
+use redoubt_statement::nested::NestedMeter;
+use redoubt_statement::running::{ALL_ROWS, RunningStatement};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::Snapshot;
+use redoubt_version::Leniency;
+use std::cell::RefCell;
+
+/// One entry for each loop, the outermost first.
+#[derive(Default)]
+pub(crate) struct LoopQueries(RefCell<Vec<Entry>>);
+
+enum Entry {
+    Running(Box<Query>),
+    /// The remaining rows, and how many the statement has returned or changed.
+    Stored(Box<StoredRows>, u64),
+    /// It has been taken out to run, or has failed.
+    Absent,
+}
+
+struct Query {
+    statement: RunningStatement,
+    snapshot: Snapshot,
+    origin: Origin,
+    meter: NestedMeter,
+    /// See [`StatementScope::swap_calls`].
+    calls: Vec<(Oid, Oid)>,
+    /// The current user and the depth of subtransactions when the loop began.
+    began_under: (Oid, usize),
+}
+
+/// A loop's handle on its entry, which goes when this is dropped.
+pub(super) struct LoopQuery<'s> {
+    caller: Caller<'s>,
+    at: usize,
+    audit: AuditedPlan<'s>,
+    /// The row that was fetched last.
+    pub row: Vec<Datum>,
+}
+
+impl<'s> LoopQuery<'s> {
+    /// Hands a query to the session. Its changes must be complete.
+    pub fn new(machine: &mut Machine<'s>, running: Running<'s>) -> Self {
+        let Running { scope, statement, origin, meter, audit, .. } = running;
+        let (caller, snapshot) = (machine.caller, scope.snapshot.clone());
+        let query = Query {
+            statement,
+            snapshot,
+            origin,
+            meter,
+            calls: Vec::new(),
+            began_under: circumstances(caller.tx),
+        };
+        let mut entries = caller.routines.loop_queries.0.borrow_mut();
+        entries.push(Entry::Running(Box::new(query)));
+        machine.forget_scope();
+        LoopQuery { caller, at: entries.len() - 1, audit, row: Vec::new() }
+    }
+
+    /// Fetches the next row; false at the end.
+    pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
+        machine.publish_statement(None);
+        let queries = &self.caller.routines.loop_queries;
+        let mut entry = queries.take(self.at);
+        let has_row = match &mut entry {
+            Entry::Running(query) => query.read_into(self.caller.tx, &mut self.row),
+            Entry::Stored(rows, _) => rows.read_into(&mut self.row),
+            Entry::Absent => {
+                Err(redoubt_error::PgError::internal("a loop goes on after its query has failed"))
+            }
+        };
+        queries.put(self.at, entry);
+        has_row
+    }
+
+    /// Ends the query, unless that has happened.
+    pub fn finish(mut self, machine: &mut Machine<'_>) -> PgResult<()> {
+        let rows = match self.caller.routines.loop_queries.take(self.at) {
+            Entry::Running(query) if !query.statement.is_aborted() => query.finish(self.caller.tx)?,
+            Entry::Stored(_, rows) => rows,
+            Entry::Running(_) | Entry::Absent => 0,
+        };
+        self.audit.finish(rows);
+        machine.forget_scope();
+        Ok(())
+    }
+}
+
+impl Drop for LoopQuery<'_> {
+    fn drop(&mut self) {
+        self.caller.routines.loop_queries.0.borrow_mut().truncate(self.at);
+    }
+}
+
+impl Caller<'_> {
+    /// Before a COMMIT or ROLLBACK: stores the remaining rows of all loops.
+    pub(crate) fn store_loop_queries(self) -> PgResult<()> {
+        self.store_chosen(|query| match query.statement.changes_rows() {
+            true if self.tx.refuses(Leniency::CommitInChangingLoop) => Err(commit_in_changing_loop()),
+            _ => Ok(true),
+        })
+    }
+
+    /// Unless `redoubt.strict` is on, the body of such a loop may drop or rewrite what the query reads. So the rows are stored
+    /// before any utility statement. They must be computed as the loop's user, under its settings and in its subtransaction,
+    /// so they are also stored before one of these changes.
+    #[inline]
+    pub(crate) fn store_loop_queries_early(self) -> PgResult<()> {
+        if self.routines.loop_queries.is_empty() || self.tx.refuses(Leniency::DdlUnderInnerQuery) {
+            return Ok(());
+        }
+        let now = circumstances(self.tx);
+        self.store_chosen(|query| {
+            Ok(query.began_under == now && !query.statement.changes_rows() && !query.statement.is_aborted())
+        })
+    }
+
+    /// The same before a call of a routine that has its own user or settings.
+    #[inline]
+    pub(crate) fn before_call(self, routine: &PgProc) -> PgResult<()> {
+        if routine.prosecdef || routine.proconfig.is_some() {
+            self.store_loop_queries_early()
+        } else {
+            Ok(())
+        }
+    }
+
+    fn store_chosen(self, is_chosen: impl Fn(&Query) -> PgResult<bool>) -> PgResult<()> {
+        let queries = &self.routines.loop_queries;
+        let count = queries.0.borrow().len();
+        for at in 0..count {
+            let entry = match queries.take(at) {
+                Entry::Running(query) => match is_chosen(&query) {
+                    Ok(true) => query.store(self.tx)?,
+                    chosen => {
+                        queries.put(at, Entry::Running(query));
+                        chosen?;
+                        continue;
+                    }
+                },
+                other => other,
+            };
+            queries.put(at, entry);
+        }
+        Ok(())
+    }
+}
+
+impl Machine<'_> {
+    /// See [`Caller::store_loop_queries_early`].
+    #[inline]
+    pub fn store_loop_queries_early(&mut self) -> PgResult<()> {
+        if self.caller.routines.loop_queries.is_empty() {
+            return Ok(());
+        }
+        self.forget_scope();
+        self.caller.store_loop_queries_early()
+    }
+}
+
+impl LoopQueries {
+    #[inline]
+    fn is_empty(&self) -> bool {
+        self.0.borrow().is_empty()
+    }
+
+    /// An entry is taken out while its query runs, because that may call functions with loops of their own.
+    fn take(&self, at: usize) -> Entry {
+        std::mem::replace(&mut self.0.borrow_mut()[at], Entry::Absent)
+    }
+
+    fn put(&self, at: usize, entry: Entry) {
+        self.0.borrow_mut()[at] = entry;
+    }
+}
+
+impl Query {
+    fn read_into(&mut self, tx: Transaction<'_>, row: &mut Vec<Datum>) -> PgResult<bool> {
+        let has_row = self.run(tx, |statement, scope| statement.next_row(scope))?;
+        if has_row {
+            self.statement.row().clone_into(row);
+        }
+        Ok(has_row)
+    }
+
+    fn store(mut self, tx: Transaction<'_>) -> PgResult<Entry> {
+        let mut rows = StoreWriter::new(tx.work());
+        self.run(tx, |statement, scope| {
+            statement.fetch(scope, ALL_ROWS, &mut |row| rows.push(row.iter().cloned()))
+        })?;
+        Ok(Entry::Stored(Box::new(StoredRows::new(rows.store)), self.finish(tx)?))
+    }
+
+    fn run<T>(
+        &mut self,
+        tx: Transaction<'_>,
+        fetch: impl FnOnce(&mut RunningStatement, &StatementScope<'_>) -> PgResult<T>,
+    ) -> PgResult<T> {
+        let scope = StatementScope::new(tx, self.snapshot.clone())?;
+        scope.swap_calls(&mut self.calls);
+        let fetched = self.meter.around(|| fetch(&mut self.statement, &scope));
+        scope.swap_calls(&mut self.calls);
+        fetched.map_err(|error| blame_in_loop(&self.origin, error))
+    }
+
+    fn finish(self, tx: Transaction<'_>) -> PgResult<u64> {
+        let Query { statement, snapshot, origin, mut meter, .. } = self;
+        let (scope, is_counted) =
+            (StatementScope::new(tx, snapshot)?, is_statement(&origin, statement.plan()));
+        let rows = meter.around(|| statement.finish_as(&scope, Some(&origin.text)));
+        let rows = rows.map_err(|error| origin.blame(error))?;
+        if is_counted {
+            meter.finish(tx, rows, || statement_text(&origin));
+        }
+        Ok(rows)
+    }
+}
+
+fn circumstances(tx: Transaction<'_>) -> (Oid, usize) {
+    (tx.facts.user_oid(), tx.subtransactions())
+}
