@@ -382,6 +382,10 @@ create table t (a int primary key, b int);
 do $$ begin for i in 1..{n} loop begin insert into t values (i / 2, 0); exception when unique_violation then null;
  end; end loop; end $$;
 
+-- job: transactions: set_config in exception blocks, n = 10000
+do $$ begin for i in 1..{n} loop begin perform set_config('app.round', i::text, true); exception when others then null;
+ end; end loop; end $$;
+
 -- job: transactions: row locks, n = 10000
 create table t (a int primary key, b int);
 insert into t select i, i from generate_series(1, {n}) i; analyze t;

@@ -6,6 +6,7 @@
 //! the next statement, and for the admission of a transaction.
 
 mod leaving;
+mod notifications;
 
 use crate::encode::{Drain, Output};
 use crate::frame::{Message, function_call, next_frame, read_message, violation};
@@ -372,9 +373,12 @@ impl<S: Transport> Connection<S> {
                 Event::Interrupt if self.has_to_move() => return Ok(()),
                 Event::Interrupt => self.session.check_while_idle()?,
             }
+            self.session.evict_caches_if_asked();
             // Behind half a message there is a client that is about to say more.
-            if self.output.input().bytes.is_empty() && self.session.deliver_notifications(&mut self.output) {
-                Box::pin(self.flush()).await?;
+            if self.output.input().bytes.is_empty()
+                && let Some(end) = self.session.pending_notifications()
+            {
+                Box::pin(self.send_notifications(end)).await?;
             }
         }
     }
@@ -411,7 +415,9 @@ impl<S: Transport> Connection<S> {
     fn ready_for_query(&mut self) {
         self.is_mid_pipeline = false;
         self.output.set_encoding(self.session.client_encoding());
-        self.session.deliver_notifications(&mut self.output);
+        if let Some(end) = self.session.pending_notifications() {
+            self.append_notifications(end);
+        }
         if self.session.settings().has_reports() {
             for (name, value) in self.session.take_reports() {
                 self.output.parameter_status(name, &value);

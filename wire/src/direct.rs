@@ -134,6 +134,7 @@ impl DirectSession {
         run: impl FnOnce(&mut Session, &mut dyn Client) -> PgResult<()>,
     ) -> PgResult<Completed> {
         let mut answers = Answers { rows, completed: Completed::default(), error: None };
+        self.session.evict_caches_if_asked();
         self.session.lifeline().attend(|| run(&mut self.session, &mut answers))?;
         answers.error.map_or(Ok(answers.completed), Err)
     }

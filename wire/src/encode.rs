@@ -112,6 +112,16 @@ impl<D: Drain, R: Receive> Output<D, R> {
         pending.drain = Some(drain);
     }
 
+    /// Writes what is pending, and blocks until the client has taken it.
+    pub fn drain(&self) -> PgResult<()> {
+        self.pending.lock().drain()
+    }
+
+    /// How much has not been written yet.
+    pub fn pending_bytes(&self) -> usize {
+        self.pending.lock().buffer.len()
+    }
+
     /// The ways out and in, once the session has ended.
     pub fn into_parts(self) -> (D, R) {
         (self.pending.lock().drain.take().expect("no answers are being written"), self.receive)

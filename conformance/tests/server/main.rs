@@ -22,6 +22,7 @@ mod memory_limit;
 mod opening;
 mod package;
 mod pgbench;
+mod pools;
 mod postgres_versions;
 mod processes_wiped;
 mod readme;

@@ -20,6 +20,7 @@ mod run;
 mod trigger;
 
 pub(crate) use cast::Casts;
+pub(crate) use expression::KeptPlans;
 pub(crate) use loop_queries::LoopQueries;
 pub(crate) use machine::Frame;
 pub(crate) use program::Function;

@@ -107,7 +107,7 @@ impl Session {
         });
         let ready = ready.and_then(|()| self.stop_transaction_timer());
         if let Err(error) =
-            ready.and_then(|()| self.check_room_to_speak()).and_then(|()| self.foreign.commit())
+            ready.and_then(|()| self.check_notify_queue()).and_then(|()| self.foreign.commit())
         {
             self.undo(0);
             return Err(error);
@@ -128,8 +128,8 @@ impl Session {
             let _commits_go_on_waiting = self.instance.logged_ahead.add(self.txns().space(), sequence);
         }
         // Notifications arrive in the order of their commits.
-        let instance = self.speaks().then(|| self.instance.clone());
-        let order = instance.as_ref().map(|instance| instance.notifications.take_turn());
+        let instance = self.has_notified().then(|| self.instance.clone());
+        let order = instance.as_ref().map(|instance| instance.notifications.lock_commit_order());
         match self.tx().txn().commit() {
             Ok(lsn) => {
                 match synchronous {
@@ -139,7 +139,7 @@ impl Session {
                         self.facts.backend.acknowledge(lsn)
                     }
                 }
-                self.speak(lsn);
+                self.apply_notify_actions(lsn);
                 drop(order);
                 if has_written && self.facts.backend.last_temporary_commit() > lsn {
                     self.count_temporary_commit();

@@ -5,7 +5,7 @@ use crate::held_rows::HeldRows;
 use crate::portals::{Portal, PortalState};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult};
-use redoubt_sql::tree::{StatementKind, TransactionStatement, UtilityStatement};
+use redoubt_sql::tree::{Statement, StatementKind, TransactionStatement, UtilityStatement};
 use redoubt_statement::audit::AuditedPlan;
 use redoubt_statement::captured::Captured;
 use redoubt_statement::client::Client;
@@ -85,7 +85,7 @@ impl Session {
     /// Whether a portal's own statement has ended the transaction or subtransaction that the portal belongs to.
     #[inline]
     fn has_ended_itself(&self, portal: &Portal) -> bool {
-        let Some(StatementKind::Utility(utility)) = portal.prepared.statement.as_ref().map(|own| &own.kind)
+        let Some(StatementKind::Utility(utility)) = portal.prepared.utility.as_ref().map(|own| &own.kind)
         else {
             return false;
         };
@@ -101,12 +101,14 @@ impl Session {
     }
 
     fn run_portal(&mut self, portal: &mut Portal, limit: u64, client: &mut dyn Client) -> PgResult<()> {
-        let Some(statement) = &portal.prepared.statement else {
+        if portal.prepared.dml.is_some() {
+            return self.run_portal_plan(portal, limit, client);
+        }
+        let Some(statement @ Statement { kind: StatementKind::Utility(utility), .. }) =
+            portal.prepared.utility.as_deref()
+        else {
             client.empty_query();
             return Ok(());
-        };
-        let StatementKind::Utility(utility) = &statement.kind else {
-            return self.run_portal_plan(portal, limit, client);
         };
         let began = self.begin_counting();
         let text = &*portal.prepared.text;

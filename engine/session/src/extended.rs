@@ -1,32 +1,40 @@
 //! The extended query protocol: prepared statements and portals.
 
+use crate::eviction::SyntaxTree;
 use crate::portal::{check_counts, check_types_known, have_formats, with_formats};
 use crate::portals::{Portal, PortalState};
 use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_sql::tree::{DmlStatement, Statement, StatementKind, TransactionStatement, UtilityStatement};
+use redoubt_sql::tree::{Statement, StatementKind, TransactionStatement, UtilityStatement};
 use redoubt_statement::analyzed::KeptAnalysis;
 use redoubt_statement::block::State;
 use redoubt_statement::client::{Client, OutputColumn};
-use redoubt_statement::plan_cache::CachedPlan;
+use redoubt_statement::plan_cache::{CachedPlan, EvictedPlan};
 use redoubt_statement::run::Planned;
 use redoubt_statement::running::changes_rows;
 use redoubt_statement::scope::StatementScope;
+use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 /// A prepared statement.
 pub(crate) struct Prepared {
     pub(crate) text: Arc<str>,
-    /// `None` for an empty text.
-    pub(crate) statement: Option<Statement>,
-    pub(crate) dml: Option<DmlStatement>,
+    /// Where in the text the statement is; `None` for an empty text.
+    pub(crate) range: Option<Range<usize>>,
+    /// The statement, if it is not planned.
+    pub(crate) utility: Option<Box<Statement>>,
+    /// The statement, if it is planned.
+    pub(crate) dml: Option<SyntaxTree>,
     /// Types that the client declared; 0 leaves one to be found out.
     pub(crate) declared: Vec<Oid>,
     /// The plan, and when it is good.
-    pub(crate) planned: parking_lot::Mutex<Option<CachedPlan>>,
+    pub(crate) planned: parking_lot::Mutex<Option<Box<CachedPlan>>>,
+    pub(crate) evicted_plan: parking_lot::Mutex<Option<EvictedPlan>>,
+    /// Saves each Bind that lock.
+    pub(crate) has_evicted_plan: AtomicBool,
     /// What Describe tells: fixed when the statement is prepared.
     pub(crate) param_types: Arc<[Oid]>,
     pub(crate) columns: Arc<[OutputColumn]>,
@@ -45,6 +53,29 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
+    /// A statement that has not been described or planned yet. `is_in_text`: whether parsing `text` gives it again.
+    pub(crate) fn new(name: &str, text: &str, statement: Option<Statement>, is_in_text: bool) -> Prepared {
+        let dml = statement.as_ref().and_then(|statement| statement.kind.as_dml());
+        Prepared {
+            text: text.into(),
+            range: statement.as_ref().map(|statement| statement.text_range.clone()),
+            utility: statement.filter(|_| dml.is_none()).map(Box::new),
+            dml: dml.map(|dml| SyntaxTree::new(dml, is_in_text)),
+            declared: Vec::new(),
+            planned: parking_lot::Mutex::default(),
+            evicted_plan: parking_lot::Mutex::default(),
+            has_evicted_plan: false.into(),
+            param_types: Arc::from([]),
+            columns: Arc::from([]),
+            formatted: parking_lot::Mutex::default(),
+            prepared_us: 0,
+            analysis: (!name.is_empty()).then(KeptAnalysis::default),
+            from_sql: false,
+            generic_plans: 0.into(),
+            custom_plans: 0.into(),
+        }
+    }
+
     fn columns_in(&self, formats: &[i16]) -> PgResult<Arc<[OutputColumn]>> {
         if formats.is_empty() {
             return Ok(self.columns.clone());
@@ -157,30 +188,22 @@ impl Session {
             let message = format!("prepared statement \"{name}\" already exists");
             return Err(PgError::new(code::DUPLICATE_PSTATEMENT, message));
         }
-        let dml = statement.as_ref().and_then(|statement| statement.kind.as_dml());
+        // A routine's PREPARE may come with another text than the one that was parsed.
+        let is_in_text = self.state.call_depth.get() == 0;
         let mut prepared = Prepared {
-            text: text.into(),
-            statement,
-            dml,
             declared: types.to_vec(),
-            planned: parking_lot::Mutex::default(),
-            param_types: Arc::from([]),
-            columns: Arc::from([]),
-            formatted: parking_lot::Mutex::default(),
             prepared_us: self.facts.statement_timestamp_us,
-            analysis: (!name.is_empty()).then(KeptAnalysis::default),
             from_sql,
-            generic_plans: 0.into(),
-            custom_plans: 0.into(),
+            ..Prepared::new(name, text, statement, is_in_text)
         };
-        if let Some(dml) = &prepared.dml {
+        if prepared.dml.is_some() {
             self.block.check_not_failed()?;
             self.tx().ensure_transaction()?;
             let params = Params::variable(prepared.declared.clone());
             (prepared.param_types, prepared.columns) =
                 match self.tx().plan_to_keep(|| self.plan_prepared(&prepared, &params, &[])) {
                     Ok((planned, cached)) => {
-                        prepared.planned = parking_lot::Mutex::new(cached);
+                        prepared.planned = parking_lot::Mutex::new(cached.map(Box::new));
                         (planned.param_types, planned.columns)
                     }
                     // These are errors of running it.
@@ -195,11 +218,11 @@ impl Session {
                         ]
                         .contains(&error.code()) =>
                     {
-                        self.describe_unplanned(dml, params.only_described())?
+                        self.describe_unplanned(prepared.syntax_tree()?, params.only_described())?
                     }
                     Err(error) => return Err(error),
                 };
-        } else if let Some(statement) = &prepared.statement
+        } else if let Some(statement) = &prepared.utility
             && (!types.is_empty() || text.contains('$'))
         {
             prepared.param_types = self.parameters_of_utility(&statement.kind, types)?;
@@ -229,7 +252,7 @@ impl Session {
         let params = Params::fixed(prepared.param_types.to_vec());
         let (planned, cached) = self.tx().plan_to_keep(|| self.plan_prepared(prepared, &params, &[]))?;
         prepared.check_columns(&planned)?;
-        *prepared.planned.lock() = cached;
+        *prepared.planned.lock() = cached.map(Box::new);
         Ok(planned)
     }
 
@@ -308,7 +331,9 @@ impl Session {
             for_log: None,
             prepared: prepared.clone(),
         });
-        if self.is_failed() && !prepared.statement.as_ref().is_none_or(may_end_failed_block) {
+        if self.is_failed()
+            && !prepared.utility.as_deref().map_or(prepared.dml.is_none(), may_end_failed_block)
+        {
             self.block.check_not_failed()?;
         }
         let has_params = !prepared.param_types.is_empty();

@@ -292,9 +292,7 @@ impl Session {
             U::Execute(execute) => {
                 let prepared =
                     self.find_prepared(execute.name.as_str()).ok().filter(|prepared| prepared.dml.is_some());
-                prepared
-                    .and_then(|prepared| Some(self.logged_from(prepared.statement.as_ref()?)))
-                    .unwrap_or(Logged::All)
+                if prepared.is_some_and(|prepared| !prepared.is_query()) { Logged::Mod } else { Logged::All }
             }
             U::AlterSystem(_) | U::Cluster { .. } => Logged::Ddl,
             other if crate::utility::defines_nothing(other) => Logged::All,

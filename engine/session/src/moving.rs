@@ -2,6 +2,7 @@
 
 use crate::activity::Activity;
 use crate::advisory::MovedLock;
+use crate::eviction::find_statement;
 use crate::extended::Prepared;
 use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
@@ -9,7 +10,6 @@ use crate::{CancelSecret, EncryptionFacts};
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
-use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
 use redoubt_statement::block::State;
 use redoubt_statement::client::{Format, OutputColumn};
 use redoubt_statement::settings::{Context, Flag, Parameter, Source};
@@ -115,7 +115,7 @@ impl MovedStatement {
         Self {
             name: name.to_owned(),
             text: prepared.text.to_string(),
-            range: prepared.statement.as_ref().map(|statement| statement.text_range.clone()),
+            range: prepared.range.clone(),
             param_types: prepared.param_types.to_vec(),
             columns: prepared.columns.iter().map(column).collect(),
             prepared_us: prepared.prepared_us,
@@ -124,15 +124,7 @@ impl MovedStatement {
     }
 
     fn parse(self) -> PgResult<(String, Arc<Prepared>)> {
-        let inner = |outer: Statement| match &outer.kind {
-            StatementKind::Utility(utility) if self.from_sql => match &**utility {
-                UtilityStatement::Prepare { statement, .. } => Statement::clone(statement),
-                _ => outer,
-            },
-            _ => outer,
-        };
-        let mut statements = redoubt_sql::parse(&self.text)?.into_iter().map(inner);
-        let statement = statements.find(|statement| Some(&statement.text_range) == self.range.as_ref());
+        let statement = find_statement(&self.text, self.range.as_ref(), self.from_sql)?;
         if statement.is_some() != self.range.is_some() {
             return Err(PgError::unsupported(format!("moving prepared statement \"{}\"", self.name)));
         }
@@ -149,19 +141,12 @@ impl MovedStatement {
                 }
             });
         let prepared = Prepared {
-            formatted: parking_lot::Mutex::default(),
-            text: self.text.into(),
-            dml: statement.as_ref().and_then(|statement| statement.kind.as_dml()),
-            statement,
             declared: self.param_types.clone(),
-            planned: parking_lot::Mutex::default(),
             param_types: self.param_types.into(),
             columns: columns.collect(),
             prepared_us: self.prepared_us,
-            analysis: (!self.name.is_empty()).then(Default::default),
             from_sql: self.from_sql,
-            generic_plans: 0.into(),
-            custom_plans: 0.into(),
+            ..Prepared::new(&self.name, &self.text, statement, true)
         };
         Ok((self.name, Arc::new(prepared)))
     }

@@ -4,17 +4,23 @@
 //! A notification carries the place of its commit in the log: it reaches a client only when that is
 //! durable, so that whoever asks because of it sees what was committed.
 
+mod queue;
+
+pub(crate) use NotifyActions as Said;
+pub use queue::QueuePosition;
+
 use crate::functions::{Family, SetFamily, all_rows, session_functions, session_sets};
 use crate::session::Session;
 use parking_lot::{Mutex, MutexGuard};
+use queue::Queue;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{CallContext, Datum, Oid, Rows};
+use redoubt_functions::{CallContext, Datum, Rows, memory};
 use redoubt_page::Lsn;
 use redoubt_statement::client::Client;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
-use rustc_hash::{FxHashMap, FxHashSet};
-use std::collections::{BTreeSet, VecDeque};
+use rustc_hash::FxHashSet;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -22,44 +28,25 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 const CHANNEL_MAX_BYTES: usize = 63;
 /// Longest payload, in bytes.
 const PAYLOAD_MAX_BYTES: usize = 7999;
-/// What all notifications that wait may take, in bytes, before senders fail.
+/// The queue is full at this size, or at a quarter of the memory limit.
 const QUEUE_MAX_BYTES: usize = 256 << 20;
+/// A listener takes about so much out of the queue before it writes to its client.
+const BATCH_BYTES: usize = 32 << 10;
 
-/// One notification on its way.
-#[derive(Clone, Debug)]
-struct Notification {
-    sender: i32,
-    channel: Arc<str>,
-    payload: Arc<str>,
-    commit: Lsn,
-}
-
-impl Notification {
-    fn bytes(&self) -> usize {
-        size_of::<Notification>() + self.channel.len() + self.payload.len()
-    }
-}
-
-/// Who listens, and what waits for whom.
+/// The notification queue of a server.
 #[derive(Default)]
 pub(crate) struct Notifications {
     /// Held from before a commit until its notifications are queued, so that they queue in the order of the
-    /// commits. Taken before `state`.
-    turn: Mutex<()>,
-    state: Mutex<State>,
-    /// What all that waits takes. Changed under `state`, read without it.
-    waiting_bytes: AtomicUsize,
+    /// commits. Taken before `queue`.
+    commit_order: Mutex<()>,
+    queue: Mutex<Queue>,
+    /// [`Queue::bytes`], to be read without the lock.
+    queued_bytes: AtomicUsize,
 }
 
+/// A transaction's LISTEN, UNLISTEN and NOTIFY, which take effect when it commits.
 #[derive(Default)]
-struct State {
-    listeners: FxHashMap<(Oid, Arc<str>), BTreeSet<i32>>,
-    waiting: FxHashMap<i32, VecDeque<Notification>>,
-}
-
-/// What a transaction has said so far.
-#[derive(Default)]
-pub(crate) struct Said {
+pub(crate) struct NotifyActions {
     actions: Vec<Action>,
     /// The notifications among them.
     notified: FxHashSet<(Arc<str>, Arc<str>)>,
@@ -67,7 +54,6 @@ pub(crate) struct Said {
     marks: Vec<usize>,
 }
 
-/// One thing said.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Action {
     Listen(Arc<str>),
@@ -76,7 +62,7 @@ enum Action {
     Notify(Arc<str>, Arc<str>),
 }
 
-impl Said {
+impl NotifyActions {
     pub(crate) fn is_empty(&self) -> bool {
         self.actions.is_empty()
     }
@@ -91,7 +77,7 @@ impl Said {
         self.marks.truncate(level - 1);
     }
 
-    /// What was said since the savepoint of this level is taken back; the savepoint stays.
+    /// The actions since the savepoint of this level are dropped; the savepoint stays.
     pub(crate) fn roll_back(&mut self, level: usize) {
         if let Some(mark) = self.marks.get(level - 1) {
             self.truncate(*mark);
@@ -106,7 +92,7 @@ impl Said {
         self.marks.clear();
     }
 
-    /// NOTIFY. The same twice in a transaction is said once.
+    /// NOTIFY. The same twice in a transaction is sent once.
     ///
     /// # Errors
     /// `22023` for names and payloads that are too long.
@@ -160,149 +146,128 @@ impl Session {
         self.said.borrow_mut().notify(channel, payload)
     }
 
-    /// Whether the transaction has notified anybody.
-    pub(crate) fn speaks(&self) -> bool {
+    /// Whether the transaction has run NOTIFY.
+    pub(crate) fn has_notified(&self) -> bool {
         !self.said.borrow().notified.is_empty()
     }
 
-    fn queue_bytes(&self) -> usize {
-        QUEUE_MAX_BYTES
-            .min(self.settings.int(Parameter::MaxNotifyQueuePages) as usize * redoubt_page::PAGE_BYTES)
+    /// The share of the queue that is in use.
+    fn notify_queue_usage(&self) -> f64 {
+        let pages = self.settings.int(Parameter::MaxNotifyQueuePages) as usize;
+        let mut max_bytes = QUEUE_MAX_BYTES.min(pages * redoubt_page::PAGE_BYTES);
+        if let limit_kb @ 1.. = self.settings.int(Parameter::MemoryLimit) {
+            max_bytes = max_bytes.min(limit_kb as usize * 1024 / 4);
+        }
+        (self.instance.notifications.queued_bytes() as f64 / max_bytes as f64).min(1.0)
     }
 
-    /// Before a commit: whether what the transaction has said can be queued.
+    /// Before a commit: whether the transaction's notifications can be queued.
     ///
     /// # Errors
-    /// `54000` when listeners that do not take their notifications fill the queue.
-    pub(crate) fn check_room_to_speak(&self) -> PgResult<()> {
-        if self.speaks() && self.instance.notifications.waiting_bytes() >= self.queue_bytes() {
+    /// `54000` when listeners that do not read their notifications have filled the queue.
+    pub(crate) fn check_notify_queue(&self) -> PgResult<()> {
+        if self.has_notified() && self.notify_queue_usage() >= 1.0 {
             let message = "too many notifications in the NOTIFY queue";
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
         Ok(())
     }
 
-    /// After a commit: what the transaction has said becomes true.
-    pub(crate) fn speak(&self, commit: Lsn) {
-        let mut said = self.said.borrow_mut();
-        if said.actions.is_empty() {
-            return said.marks.clear();
+    /// After a commit: carries out the transaction's actions, and wakes the listeners.
+    pub(crate) fn apply_notify_actions(&self, commit: Lsn) {
+        let mut pending = self.said.borrow_mut();
+        if pending.actions.is_empty() {
+            return pending.marks.clear();
         }
-        let mut actions = std::mem::take(&mut said.actions);
-        // A transaction hears its own notifications on the channels that it listens to at its end.
-        actions.sort_by_key(|action| matches!(action, Action::Notify(..)));
-        said.clear();
-        drop(said);
-        let (instance, database) = (self.instance.clone(), self.facts.database);
-        let process_id = self.registration.process_id;
-        let mut receivers = BTreeSet::new();
-        let mut state = instance.notifications.state.lock();
-        for action in actions {
-            match action {
-                Action::Listen(channel) => {
-                    state.listeners.entry((database, channel)).or_default().insert(process_id);
-                    // A commit whose notification it has missed must show in its next query.
-                    self.facts.backend.depend_on(self.facts.shared.engine.txns().last_commit());
-                }
-                Action::Unlisten(channel) => state.forget(database, &channel, process_id),
-                Action::UnlistenAll => state.forget_all(process_id),
-                Action::Notify(channel, payload) => {
-                    let Some(listeners) = state.listeners.get(&(database, channel.clone())) else { continue };
-                    let listeners: Vec<i32> = listeners.iter().copied().collect();
-                    let notification = Notification { sender: process_id, channel, payload, commit };
-                    for listener in listeners {
-                        instance
-                            .notifications
-                            .waiting_bytes
-                            .fetch_add(notification.bytes(), Ordering::Relaxed);
-                        state.waiting.entry(listener).or_default().push_back(notification.clone());
-                        receivers.insert(listener);
+        let NotifyActions { actions, .. } = std::mem::take(&mut *pending);
+        drop(pending);
+        let (process_id, database) = (self.process_id(), self.facts.database);
+        let listeners = self.instance.notifications.change(|queue| {
+            // A transaction gets its own notifications on the channels that it listens to at its end.
+            for action in &actions {
+                match action {
+                    Action::Listen(channel) => {
+                        queue.listen(process_id, (database, Arc::from(&**channel)));
+                        // A commit whose notification it has missed must show in its next query.
+                        self.facts.backend.depend_on(self.facts.shared.engine.txns().last_commit());
                     }
+                    Action::Unlisten(channel) => queue.unlisten(process_id, &(database, channel.clone())),
+                    Action::UnlistenAll => queue.unlisten_all(process_id),
+                    Action::Notify(..) => {}
                 }
             }
-        }
-        drop(state);
-        receivers.remove(&process_id);
-        for receiver in receivers {
-            instance.wake(receiver);
-        }
+            let (mut channels, mut listeners) = (FxHashSet::default(), BTreeSet::new());
+            for action in &actions {
+                let Action::Notify(channel, payload) = action else { continue };
+                let key = (database, channel.clone());
+                queue.push(&key, process_id, payload, commit);
+                if channels.insert(channel) {
+                    listeners.extend(queue.listeners_of(&key));
+                }
+            }
+            listeners
+        });
+        memory::uncharged(|| {
+            let others = listeners.into_iter().filter(|listener| *listener != process_id);
+            others.for_each(|listener| self.instance.wake(listener));
+        });
     }
 
-    /// Tells the client what has arrived, unless a transaction runs; says whether there was anything.
-    pub fn deliver_notifications(&mut self, client: &mut dyn Client) -> bool {
-        if self.txn.get().is_some() || self.block.status() != b'I' {
-            return false;
+    /// The end of the notifications that the client is to get now. Nothing if there are none, or a transaction runs. What is
+    /// queued later wakes the session.
+    #[inline]
+    pub fn pending_notifications(&self) -> Option<QueuePosition> {
+        let notifications = &self.instance.notifications;
+        // The usual answer, after every statement of every session.
+        if notifications.queued_bytes() == 0 || self.txn.get().is_some() || self.block.status() != b'I' {
+            return None;
         }
-        let process_id = self.registration.process_id;
-        let Some(waiting) = self.instance.notifications.take(process_id) else { return false };
-        for Notification { sender, channel, payload, commit } in waiting {
-            self.facts.backend.depend_on(commit);
-            client.notification(sender, &channel, &payload);
+        notifications.queue.lock().end_of_unread(self.process_id())
+    }
+
+    /// Gives the client the next batch of the notifications before `end`. Returns false if there were none left. The caller writes
+    /// each batch before it asks for the next, so that no listener has a copy of all.
+    pub fn deliver_notifications(&self, end: QueuePosition, client: &mut dyn Client) -> bool {
+        let batch =
+            self.instance.notifications.change(|queue| queue.read(self.process_id(), end, BATCH_BYTES));
+        for (channel, notification) in &batch {
+            self.facts.backend.depend_on(notification.commit);
+            client.notification(notification.sender, channel, &notification.payload);
         }
-        true
+        let has_delivered = !batch.is_empty();
+        memory::uncharged(|| drop(batch));
+        has_delivered
     }
 }
 
 impl Notifications {
     /// Waits until no other transaction is between its commit and its notifications.
-    pub(crate) fn take_turn(&self) -> MutexGuard<'_, ()> {
-        self.turn.try_lock().unwrap_or_else(|| redoubt_buffer::blocking(|| self.turn.lock()))
-    }
-
-    fn take(&self, process_id: i32) -> Option<VecDeque<Notification>> {
-        // The usual answer, after every statement of every session. What arrives later comes with a wake.
-        if self.waiting_bytes() == 0 {
-            return None;
-        }
-        self.take_from(&mut self.state.lock(), process_id)
-    }
-
-    fn take_from(&self, state: &mut State, process_id: i32) -> Option<VecDeque<Notification>> {
-        let taken = state.waiting.remove(&process_id)?;
-        let bytes = taken.iter().map(Notification::bytes).sum();
-        self.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        Some(taken)
-    }
-
-    fn waiting_bytes(&self) -> usize {
-        self.waiting_bytes.load(Ordering::Relaxed)
+    pub(crate) fn lock_commit_order(&self) -> MutexGuard<'_, ()> {
+        self.commit_order.try_lock().unwrap_or_else(|| redoubt_buffer::blocking(|| self.commit_order.lock()))
     }
 
     /// A session is over.
     pub(crate) fn forget(&self, process_id: i32) {
-        let mut state = self.state.lock();
-        if !state.listeners.is_empty() {
-            state.forget_all(process_id);
-        }
-        self.take_from(&mut state, process_id);
+        self.change(|queue| queue.unlisten_all(process_id));
     }
 
     /// The channels that a session listens to.
     pub(crate) fn channels(&self, process_id: i32) -> Vec<Arc<str>> {
-        let state = self.state.lock();
-        let listened = state.listeners.iter().filter(|(_, listeners)| listeners.contains(&process_id));
-        let mut names: Vec<Arc<str>> = listened.map(|((_, channel), _)| channel.clone()).collect();
-        names.sort_unstable();
-        names
-    }
-}
-
-impl State {
-    fn forget(&mut self, database: Oid, channel: &Arc<str>, process_id: i32) {
-        let key = (database, channel.clone());
-        if let Some(listeners) = self.listeners.get_mut(&key) {
-            listeners.remove(&process_id);
-            if listeners.is_empty() {
-                self.listeners.remove(&key);
-            }
-        }
+        self.queue.lock().channels_of(process_id).into_iter().map(|(_, name)| name).collect()
     }
 
-    fn forget_all(&mut self, process_id: i32) {
-        self.listeners.retain(|_, listeners| {
-            listeners.remove(&process_id);
-            !listeners.is_empty()
-        });
+    /// The queue's memory is no session's: one allocates it and another frees it.
+    fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
+        memory::uncharged(|| {
+            let mut queue = self.queue.lock();
+            let result = change(&mut queue);
+            self.queued_bytes.store(queue.bytes(), Ordering::Relaxed);
+            result
+        })
+    }
+
+    fn queued_bytes(&self) -> usize {
+        self.queued_bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -328,8 +293,7 @@ fn pg_notify(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgR
 }
 
 fn queue_usage(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let session = Session::of(env.tx);
-    Ok(Datum::Float8(session.instance.notifications.waiting_bytes() as f64 / session.queue_bytes() as f64))
+    Ok(Datum::Float8(Session::of(env.tx).notify_queue_usage()))
 }
 
 fn listening_channels(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
@@ -342,20 +306,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn savepoints_take_back_what_was_said() {
-        let mut said = Said::default();
-        said.notify("a", "1").expect("said");
-        said.notify("a", "1").expect("said");
-        said.push();
-        said.notify("b", "").expect("said");
-        said.push();
-        said.notify("c", "").expect("said");
-        said.roll_back(2);
-        assert_eq!((said.actions.len(), said.marks.len()), (2, 2));
-        said.release(2);
-        said.roll_back(1);
-        assert_eq!((said.actions.len(), said.marks.len()), (1, 1));
-        let error = said.notify("", "x").expect_err("empty");
+    fn a_rollback_to_a_savepoint_drops_later_actions() {
+        let mut pending = NotifyActions::default();
+        pending.notify("a", "1").expect("it is valid");
+        pending.notify("a", "1").expect("it is valid");
+        pending.push();
+        pending.notify("b", "").expect("it is valid");
+        pending.push();
+        pending.notify("c", "").expect("it is valid");
+        pending.roll_back(2);
+        assert_eq!((pending.actions.len(), pending.marks.len()), (2, 2));
+        pending.release(2);
+        pending.roll_back(1);
+        assert_eq!((pending.actions.len(), pending.marks.len()), (1, 1));
+        let error = pending.notify("", "x").expect_err("empty");
         assert_eq!(error.message(), "channel name cannot be empty");
     }
 }

@@ -83,7 +83,8 @@ impl Session {
 
     /// The columns of a statement, if it returns rows. Those of one that runs another are known only now.
     pub(crate) fn columns_of(&self, prepared: &Prepared) -> PgResult<Option<Arc<[OutputColumn]>>> {
-        let Some(Statement { kind: StatementKind::Utility(utility), .. }) = &prepared.statement else {
+        let Some(Statement { kind: StatementKind::Utility(utility), .. }) = prepared.utility.as_deref()
+        else {
             return Ok(prepared.returns_rows().then(|| prepared.columns.clone()));
         };
         match &**utility {

@@ -9,7 +9,7 @@ use redoubt_analyze::{
 };
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Attribute, CallContext, Datum, Env, Oid, Rows, types};
-use redoubt_sql::tree::{self as ast, Execute, Ident, Statement, StatementKind, TypeName};
+use redoubt_sql::tree::{self as ast, Execute, Ident, Statement, TypeName};
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::executor::Origin;
@@ -200,7 +200,7 @@ impl Session {
         params: &redoubt_analyze::Params,
         values: &[Datum],
     ) -> PgResult<Planned> {
-        let dml = prepared.dml.as_ref().expect("only planned statements have plans");
+        let dml = prepared.syntax_tree()?;
         self.tx().plan_locked(
             || StatementScope::current(self.tx()),
             |scope| match &prepared.analysis {
@@ -218,10 +218,13 @@ impl Session {
         prepared: &Prepared,
         values: &[Datum],
     ) -> PgResult<Planned> {
+        if prepared.has_evicted_plan.load(Ordering::Relaxed) {
+            prepared.rebuild_plan(scope)?;
+        }
         self.generic_or_custom_plan(scope, prepared, values).or_else(|error| match &prepared.dml {
             // The predicate of ON CONFLICT has parameters: even the analysis depends on their values.
-            Some(dml) if error.code() == code::INVALID_COLUMN_REFERENCE && !values.is_empty() => {
-                let bound = Bound::numbered(&prepared.param_types, values);
+            Some(_) if error.code() == code::INVALID_COLUMN_REFERENCE && !values.is_empty() => {
+                let (dml, bound) = (prepared.syntax_tree()?, Bound::numbered(&prepared.param_types, values));
                 let planned = self.tx().plan_locked(
                     || StatementScope::current(self.tx()),
                     |_| self.plan_with_values(dml, bound),
@@ -273,9 +276,9 @@ impl Session {
     /// As [`Session::bind_execute`], where only a query will do.
     pub(crate) fn bind_query(&self, execute: &Execute) -> PgResult<(Planned, Vec<Datum>)> {
         let (prepared, planned, values) = self.bind_execute(execute)?;
-        match prepared.dml {
-            Some(ast::DmlStatement::Select(_)) => Ok((planned, values)),
-            _ => Err(PgError::new(code::WRONG_OBJECT_TYPE, "prepared statement is not a SELECT")),
+        match prepared.is_query() {
+            true => Ok((planned, values)),
+            false => Err(PgError::new(code::WRONG_OBJECT_TYPE, "prepared statement is not a SELECT")),
         }
     }
 }
@@ -330,8 +333,17 @@ impl Prepared {
 
     /// Whether running it delivers rows.
     pub(crate) fn returns_rows(&self) -> bool {
-        let selects = matches!(self.statement.as_ref().map(|s| &s.kind), Some(StatementKind::Query(_)));
-        selects || !self.columns.is_empty()
+        self.is_query() || !self.columns.is_empty()
+    }
+
+    /// Whether it is SELECT, VALUES or TABLE.
+    pub(crate) fn is_query(&self) -> bool {
+        self.dml.as_ref().is_some_and(|dml| dml.is_query)
+    }
+
+    /// The statement's own part of its text.
+    pub(crate) fn own_text(&self) -> Option<&str> {
+        self.text.get(self.range.clone()?)
     }
 }
 

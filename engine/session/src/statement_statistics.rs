@@ -44,8 +44,7 @@ impl Session {
             }
             Some(UtilityStatement::Execute(execute)) => {
                 if let Ok(prepared) = self.find_prepared(execute.name.as_str())
-                    && let Some(statement) = &prepared.statement
-                    && let Some(own) = prepared.text.get(statement.text_range.clone())
+                    && let Some(own) = prepared.own_text()
                 {
                     self.count_statement(began, own, tag);
                 }
@@ -75,7 +74,7 @@ impl Session {
             && let UtilityStatement::Execute(execute) = &**utility
         {
             let prepared = self.find_prepared(execute.name.as_str()).ok()?;
-            return self.query_id(prepared.text.get(prepared.statement.as_ref()?.text_range.clone())?);
+            return self.query_id(prepared.own_text()?);
         }
         self.query_id(text.get(statement.text_range.clone())?)
     }

@@ -70,10 +70,10 @@ impl TransactionControl for Session {
         self.drop_cursors(level);
         self.tx().abort_statements(level);
         self.large_objects.borrow_mut().close_from(level);
-        let mut said = self.said.borrow_mut();
-        said.roll_back(level);
-        said.release(level);
-        drop(said);
+        let mut actions = self.said.borrow_mut();
+        actions.roll_back(level);
+        actions.release(level);
+        drop(actions);
         self.catalog.rolled_back_to_savepoint();
         self.end_settings_level(level as u32 + 1, false);
     }

@@ -338,8 +338,9 @@ impl Session {
         self.run_utility(utility, text, &mut redoubt_statement::captured::Captured::default()).map(drop)
     }
 
-    /// DISCARD PLANS. Those of prepared statements are tested each time anyway.
+    /// DISCARD PLANS.
     fn discard_plans(&self) {
+        self.evict_prepared();
         self.state.discard_plans();
         self.unnamed.take();
     }

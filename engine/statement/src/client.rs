@@ -6,7 +6,7 @@ use redoubt_functions::{Datum, Encoding, Env, Oid};
 use std::time::Duration;
 
 /// Text (0) or binary (1) representation of a value on the wire.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum Format {
     /// The type's output function.
     #[default]
@@ -16,7 +16,7 @@ pub enum Format {
 }
 
 /// One column of a result, as `RowDescription` tells it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OutputColumn {
     /// Column name.
     pub name: std::sync::Arc<str>,

@@ -148,6 +148,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn check_domain(&self, domain: Oid, value: &Datum) -> PgResult<()> {
+        self.tx.state.has_read_session.set(true);
         self.check_domain_value(domain, value)
     }
 
@@ -156,6 +157,7 @@ impl Env for StatementEnv<'_> {
             && let [.., schema, _] = &redoubt_catalog::regnames::split_name(text)?[..]
             && let Some(schema) = self.scope.schema_oid(schema)?
         {
+            self.tx.state.has_read_session.set(true);
             self.scope.check_schema_usage(schema)?;
         }
         self.with_current_path(|env| env.find(|catalog| catalog.reg_lookup(kind, text, env.path)))
@@ -197,6 +199,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn text_parameter(&self, name: &str) -> PgResult<Arc<str>> {
+        self.tx.state.has_read_session.set(true);
         self.tx.settings.show(name).map(Arc::from)
     }
 

@@ -1,9 +1,12 @@
 //! Plans that are used again. One is good while what it uses of the catalogs, the search path and the settings are as they
-//! were when it was made.
+//! were when it was made, and its tables have not grown much.
 
+mod eviction;
 mod executions;
+mod growth;
 mod weighing;
 
+pub use eviction::EvictedPlan;
 pub(crate) use executions::KeptExecutions;
 pub use weighing::FIRST_CUSTOM_PLANS;
 pub(crate) use weighing::MAX_PARTITIONS;
@@ -14,6 +17,7 @@ use crate::settings::Parameter;
 use crate::text_cache::TextCache;
 use crate::transaction::Transaction;
 use executions::ExecutionSlot;
+use growth::SizeLimits;
 use parking_lot::Mutex;
 use redoubt_catalog::{CatalogState, Dependencies, Recording};
 use redoubt_error::{ErrorClass, PgResult, code};
@@ -86,6 +90,7 @@ pub struct CachedPlan {
     checked: Mutex<Option<Checked>>,
     execution: Arc<Mutex<ExecutionSlot>>,
     weight: Weight,
+    sizes: SizeLimits,
     /// The start of the one transaction that it is good in.
     only_at_us: Option<i64>,
     custom: Mutex<CustomPlans>,
@@ -98,11 +103,12 @@ struct Checked {
 }
 
 impl CachedPlan {
-    pub(crate) fn new(made_under: Circumstances, planned: Planned) -> CachedPlan {
+    pub(crate) fn new(scope: &StatementScope<'_>, made_under: Circumstances, planned: Planned) -> CachedPlan {
         CachedPlan {
             made_under,
             only_at_us: planned.dated_us,
             weight: Weight::of(&planned),
+            sizes: SizeLimits::of(scope, &planned),
             planned,
             checked: Mutex::default(),
             execution: Arc::default(),
@@ -118,6 +124,7 @@ impl CachedPlan {
     /// Whether nothing that it was made under has changed.
     pub fn is_good(&self, scope: &StatementScope<'_>) -> bool {
         self.made_under.hold(scope)
+            && self.sizes.hold()
             && self.planned.only_for.is_none_or(|user| user == scope.facts().user_oid())
             && self.only_at_us.is_none_or(|at_us| at_us == scope.facts().transaction_timestamp_us.get())
     }
@@ -231,8 +238,9 @@ impl<'s> Transaction<'s> {
         // The state from before: what is changed CONCURRENTLY meanwhile is not kept out by the plan's locks.
         let recording = self.catalog.record(look()?.catalog().state());
         let planned = plan()?;
-        let made_under = Circumstances::recorded(&look()?, recording);
-        let cached = made_under.map(|made_under| CachedPlan::new(made_under, planned.clone()));
+        let scope = look()?;
+        let made_under = Circumstances::recorded(&scope, recording);
+        let cached = made_under.map(|made_under| CachedPlan::new(&scope, made_under, planned.clone()));
         Ok((planned, cached))
     }
 }

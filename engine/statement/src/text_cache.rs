@@ -190,7 +190,7 @@ fn plan_lifted(
         folded = compile_folded(scope, &query, &planned.param_types)?;
     }
     let Some(made_under) = Circumstances::recorded(scope, recording) else { return Ok(None) };
-    Ok(Some(Box::new(LiftedPlan { cached: CachedPlan::new(made_under, planned), lifted, folded })))
+    Ok(Some(Box::new(LiftedPlan { cached: CachedPlan::new(scope, made_under, planned), lifted, folded })))
 }
 
 /// The calls that depend on parameters alone and may fail, over a row of the parameters.

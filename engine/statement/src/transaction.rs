@@ -71,8 +71,10 @@ pub struct StatementState {
     pub is_recreating: Cell<bool>,
     /// The call depth at which plans are being made that will not run.
     pub(crate) only_plans_at: Cell<Option<u32>>,
-    /// While a statement is planned on trial: whether a notice has been dropped.
+    /// While a statement is planned on trial, or after an eviction: whether a notice has been dropped.
     pub(crate) dropped_notice: Cell<Option<bool>>,
+    /// Set when a function reads something of the session other than its formats. See [`crate::analyzed`].
+    pub(crate) has_read_session: Cell<bool>,
     /// How many functions are running inside each other.
     pub call_depth: Cell<u32>,
     /// The statements that have been started and have not ended.
@@ -119,6 +121,7 @@ impl StatementState {
             is_recreating: Cell::new(false),
             only_plans_at: Cell::new(None),
             dropped_notice: Cell::new(None),
+            has_read_session: Cell::new(false),
             call_depth: Cell::new(0),
             running: Arc::default(),
             is_in_executor: Cell::new(false),

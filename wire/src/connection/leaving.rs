@@ -42,8 +42,12 @@ impl<S: Transport> Connection<S> {
         };
         self.ticket.note_reason(&self.session, "connection lost or stalled");
         self.ticket.stop().await;
-        self.session.deliver_notifications(&mut self.output);
-        let is_ready = self.flush().await.is_ok() && self.session.pack_locks(&mut session);
+        let notified = match self.session.pending_notifications() {
+            Some(end) => self.send_notifications(end).await,
+            None => Ok(()),
+        };
+        let is_ready =
+            notified.is_ok() && self.flush().await.is_ok() && self.session.pack_locks(&mut session);
         self.session.log_disconnection();
         drop(self.session);
         // The stream is used up here, so this process cannot encrypt another record.

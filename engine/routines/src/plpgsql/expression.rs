@@ -2,6 +2,7 @@
 //! plan is good (PostgreSQL's `exec_prepare_plan`). An expression that is nothing but that is computed without an
 //! executor (`exec_eval_simple_expr`).
 
+mod kept_plans;
 mod origin;
 mod simple;
 
@@ -9,6 +10,7 @@ use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
 pub(super) use crate::caller::Columns;
 use crate::routine::same_columns;
+pub(crate) use kept_plans::KeptPlans;
 pub(crate) use origin::{Form, Origin};
 use parking_lot::Mutex;
 use redoubt_analyze::query::{ColumnType, Query};
@@ -50,7 +52,7 @@ pub(super) struct Expression {
     /// One of them is a system column's.
     names_system_column: bool,
     conflict: NameConflict,
-    ready: Mutex<Option<Ready>>,
+    ready: Arc<Mutex<Option<Ready>>>,
 }
 
 /// A plan, and what it was made for.
@@ -135,7 +137,7 @@ impl Expression {
             }
         };
         // Only the trees of queries are needed; a utility statement is run as it stands.
-        let (words, ready) = (redoubt_sql::plpgsql::words(text), Mutex::default());
+        let (words, ready) = (redoubt_sql::plpgsql::words(text), Arc::default());
         Ok(Expression {
             origin: Origin { text: text.into(), form },
             number,
@@ -322,6 +324,7 @@ impl Expression {
         if let Some(generic) = cached.map(|cached| Arc::new(cached.prepared())) {
             let plan = Kept::Query(generic.clone(), columns.clone());
             *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
+            caller.routines.kept_plans.add(&self.ready);
             if self.prefers_custom(machine, &generic)
                 && let Some(custom) = self.custom_plan(machine, &generic)?
             {

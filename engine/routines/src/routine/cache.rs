@@ -1,7 +1,7 @@
 //! The bodies of functions that a session has called, ready to run.
 
 use super::sql::SqlFunction;
-use crate::plpgsql::{Casts, Function, LoopQueries};
+use crate::plpgsql::{Casts, Function, KeptPlans, LoopQueries};
 use redoubt_catalog::rows::PgProc;
 use redoubt_functions::Oid;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -36,6 +36,7 @@ pub struct Routines {
     plpgsql: RefCell<FxHashMap<CallShape, Arc<Function>>>,
     /// Those pairs. Their bodies do not count as functions.
     trigger_tables: RefCell<FxHashSet<(Oid, Oid)>>,
+    pub(crate) kept_plans: KeptPlans,
     /// Casts that functions in PL/pgSQL have needed.
     pub(crate) casts: Casts,
     /// How many cursors without a name functions have opened.
@@ -57,6 +58,12 @@ pub struct Routines {
 }
 
 impl Routines {
+    /// Drops the plans of functions. No function may be running.
+    pub fn evict_plans(&self) {
+        self.sql.take();
+        self.kept_plans.evict();
+    }
+
     /// A function in language SQL, if it is still what its row says.
     pub(crate) fn find(&self, shape: &CallShape, row: &Arc<PgProc>) -> Option<Arc<SqlFunction>> {
         let known = self.sql.borrow();

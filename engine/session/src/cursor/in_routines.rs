@@ -104,9 +104,10 @@ impl Session {
         Ok(match utility {
             UtilityStatement::Execute(execute) => {
                 let prepared = self.find_prepared(execute.name.as_str())?;
-                let Some(dml) = prepared.dml.as_ref().filter(|_| prepared.returns_rows()) else {
+                if prepared.dml.is_none() || !prepared.returns_rows() {
                     return Ok(None);
-                };
+                }
+                let dml = prepared.syntax_tree()?;
                 let params = Params::fixed(prepared.param_types.to_vec()).only_described();
                 Some(self.analyzed_columns(dml, params).map_err(redoubt_analyze::without_position)?.1)
             }

@@ -1,0 +1,261 @@
+//! Many sessions within `redoubt.memory_limit`: their notifications, and the plans that they cache.
+
+use redoubt_conformance::raw_client::{Message, RawClient, message};
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+
+const TABLE: &str =
+    "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT g, 0 FROM generate_series(1, 1000) g";
+
+fn start(name: &str, limit_mb: usize) -> Server {
+    let limit = format!("-credoubt.memory_limit={limit_mb}MB");
+    let settings = [
+        "--copies=1",
+        "-cshared_buffers=16MB",
+        "-credoubt.file_cache_size=0",
+        "-credoubt.shards=1",
+        "-cautovacuum=off",
+        "-cmax_connections=600",
+        &limit,
+    ];
+    Server::start_with(&scratch_dir(name).join("data"), unused_port(), &settings)
+}
+
+/// The first error's SQLSTATE, or else the last row's first value.
+fn outcome(answer: &[Message]) -> String {
+    let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
+    let row = answer.iter().rfind(|message| message.kind == b'D');
+    error.or_else(|| Some(String::from_utf8_lossy(row?.values()[0]?).into())).unwrap_or_default()
+}
+
+/// The most that the server has had, without pages of files.
+fn peak_mb(server: &Server) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
+    let kb = |field: &str| {
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("Linux tells");
+        line.split_whitespace().nth(1).and_then(|kb| kb.parse::<usize>().ok()).expect("a number")
+    };
+    kb("VmHWM").saturating_sub(kb("RssFile")) >> 10
+}
+
+fn sessions_mb(server: &Server) -> usize {
+    let sum = server.psql("SELECT sum(session_bytes)::int8 >> 20 FROM redoubt_session_memory()");
+    sum.parse().expect("a number")
+}
+
+fn parse(name: &str, text: &str) -> Vec<u8> {
+    message(b'P', format!("{name}\0{text}\0\0\0").as_bytes())
+}
+
+/// Bind with the one parameter `1`, and Execute.
+fn execute(name: &str) -> Vec<u8> {
+    let bind = format!("\0{name}\0\0\0\0\x01\0\0\0\x011\0\0");
+    [message(b'B', bind.as_bytes()), message(b'E', b"\0\0\0\0\0")].concat()
+}
+
+fn sync(client: &mut RawClient, messages: &[u8]) -> Vec<Message> {
+    client.send_bytes(&[messages, &message(b'S', b"")].concat());
+    client.until_ready()
+}
+
+/// A session that has prepared and run so many joins. The one named `s7` returns 7.
+fn pooled_session(server: &Server, statements: usize) -> RawClient {
+    let (mut client, mut messages) = (RawClient::session(server.port), Vec::new());
+    for number in 0..statements {
+        let name = format!("s{number}");
+        let text = format!("SELECT a.v + {number}, b.v FROM t a JOIN t b ON b.id = a.v + 1 WHERE a.id = $1");
+        messages.extend([parse(&name, &text), execute(&name)].concat());
+    }
+    assert_eq!(outcome(&sync(&mut client, &messages)), (statements - 1).to_string());
+    client
+}
+
+fn check_pool(name: &str, limit_mb: usize, sessions: usize, statements: usize) {
+    let server = start(name, limit_mb);
+    server.psql(TABLE);
+    let mut pool = Vec::from_iter((0..sessions).map(|_| pooled_session(&server, statements)));
+    let large = format!("SELECT length(repeat('x', {}))", (limit_mb / 16) << 20);
+    assert_eq!(server.psql(&large), ((limit_mb / 16) << 20).to_string());
+    for (number, client) in pool.iter_mut().enumerate() {
+        let number = number % statements;
+        assert_eq!(outcome(&sync(client, &execute(&format!("s{number}")))), number.to_string());
+    }
+    assert!(peak_mb(&server) <= limit_mb, "the server had {} MB", peak_mb(&server));
+}
+
+#[test]
+fn a_pool_whose_plans_exceed_the_limit_works() {
+    check_pool("small_pool", 100, 20, 250);
+}
+
+#[test]
+fn five_hundred_sessions_with_250_statements_each_fit_400_mb() {
+    check_pool("large_pool", 400, 500, 250);
+}
+
+#[test]
+fn idle_sessions_evict_before_a_statement_fails() {
+    let server = start("idle_pool", 200);
+    server.psql(TABLE);
+    let queries =
+        (0..250).map(|number| format!("PERFORM {number} FROM t a JOIN t b USING (id) WHERE id = 1;"));
+    let body = String::from_iter(queries);
+    server.psql(&format!("CREATE FUNCTION f() RETURNS int LANGUAGE plpgsql AS 'BEGIN {body} RETURN 1; END'"));
+    let [mut idle, mut in_transaction] = [(); 2].map(|()| pooled_session(&server, 250));
+    let mut caller = RawClient::session(server.port);
+    assert_eq!(outcome(&caller.query("SELECT f()")), "1");
+    in_transaction.query("BEGIN ISOLATION LEVEL REPEATABLE READ; DECLARE c CURSOR FOR SELECT 5");
+    assert!(sessions_mb(&server) >= 9);
+    let greedy = "DO $$ DECLARE s text[]; BEGIN FOR i IN 1..9999 LOOP s[i] := repeat('x', 65000) || i; END LOOP; END $$";
+    assert_eq!(outcome(&RawClient::session(server.port).query(greedy)), "53200");
+    assert!(sessions_mb(&server) <= 4, "{} MB", sessions_mb(&server));
+
+    server.psql("UPDATE t SET v = 1");
+    assert_eq!(outcome(&sync(&mut idle, &execute("s7"))), "8");
+    assert_eq!(outcome(&sync(&mut in_transaction, &execute("s7"))), "7");
+    assert_eq!(outcome(&in_transaction.query("FETCH c")), "5");
+    assert_eq!(outcome(&caller.query("SELECT f()")), "1");
+}
+
+/// Each line is a message of its own.
+const STEPS: &str = "
+    CREATE SCHEMA s; CREATE TABLE s.t (a int PRIMARY KEY, b text); INSERT INTO s.t VALUES (1, 'one'), (2, 'two')
+    CREATE TABLE u AS SELECT 1 AS a; CREATE TABLE s.u AS SELECT 2 AS a; GRANT SELECT ON s.t, u TO plain
+    CREATE FUNCTION loud() RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RAISE NOTICE ''folded''; RETURN 1; END'
+    SET TimeZone = 'Asia/Tokyo'; SET DateStyle = 'ISO, DMY'; SET xmloption = content
+    PREPARE constants AS SELECT '2020-01-01 00:00'::timestamptz, '01/02/2020'::date, '{NULL}'::text[]
+    PREPARE markup AS SELECT 'text'::xml; PREPARE star AS SELECT * FROM s.t WHERE a = $1; PREPARE path AS TABLE u
+    PREPARE warns AS SELECT loud(), current_time(9) IS NULL
+    PREPARE moment AS SELECT 'now'::timestamptz < transaction_timestamp()
+    PREPARE change AS UPDATE s.t SET b = $2 WHERE a = $1 RETURNING b
+    DO 'BEGIN PREPARE inside AS SELECT 3; END'
+    EXECUTE warns
+    EXECUTE change(1, 'uno'); EXECUTE inside
+    SET TimeZone = 'UTC'; SET DateStyle = 'ISO, MDY'; SET array_nulls = off; SET xmloption = document
+    EXECUTE constants; EXECUTE markup; EXECUTE moment
+    EXECUTE constants; EXECUTE moment
+    SET ROLE plain
+    EXECUTE star(1)
+    EXECUTE change(1, 'eins')
+    RESET ROLE; SET search_path = s, public
+    EXECUTE path; EXECUTE constants
+    RESET search_path; SET plan_cache_mode = force_generic_plan
+    EXECUTE path; EXECUTE star(2)
+    BEGIN; ALTER TABLE s.t ADD c int
+    EXECUTE star(1)
+    EXECUTE path
+    ROLLBACK
+    EXECUTE star(1)
+    BEGIN READ ONLY
+    EXECUTE change(2, 'due')
+    ROLLBACK; ALTER TABLE s.t RENAME b TO c
+    EXECUTE change(2, 'due')
+    EXECUTE star(1)
+    DROP TABLE u
+    EXECUTE path
+    SELECT name, parameter_types, generic_plans, custom_plans FROM pg_prepared_statements ORDER BY 1";
+
+#[test]
+fn a_client_cannot_tell_that_its_statements_were_evicted() {
+    let server = start("transparent", 400);
+    server.psql("CREATE ROLE plain");
+    let [mut kept, mut evicted] = ["kept", "evicted"].map(|database| {
+        server.psql(&format!("CREATE DATABASE {database}"));
+        RawClient::session_in(server.port, database)
+    });
+    // Row descriptions have the OIDs of tables.
+    let shown = |answer: Vec<Message>| {
+        let messages = answer.iter().filter(|message| message.kind != b'T');
+        Vec::from_iter(
+            messages.map(|message| (message.kind, String::from_utf8_lossy(&message.body).into_owned())),
+        )
+    };
+    for step in STEPS.lines() {
+        assert_eq!(shown(evicted.query(step)), shown(kept.query(step)), "{step}");
+        evicted.query("DISCARD PLANS");
+    }
+
+    server.psql(TABLE);
+    let mut client = pooled_session(&server, 250);
+    let describe = message(b'D', b"Ss7\0");
+    let bodies = |answer: Vec<Message>| Vec::from_iter(answer.into_iter().map(|message| message.body));
+    let (description, before_mb) = (bodies(sync(&mut client, &describe)), sessions_mb(&server));
+    client.query("DISCARD PLANS");
+    assert_eq!(bodies(sync(&mut client, &describe)), description);
+    assert!(sessions_mb(&server) + 3 <= before_mb);
+    assert_eq!(outcome(&sync(&mut client, &execute("s7"))), "7");
+}
+
+#[test]
+fn a_cached_plan_follows_the_growth_of_its_table() {
+    let server = start("growth", 400);
+    let mut client = RawClient::session(server.port);
+    let find = "SELECT count(*) FROM letters WHERE id = ";
+    client.query(&format!(
+        "CREATE TABLE letters (id int PRIMARY KEY, body text); INSERT INTO letters VALUES (0); ANALYZE letters;
+         CREATE FUNCTION by_plpgsql(int) RETURNS int8 LANGUAGE plpgsql AS 'BEGIN RETURN ({find} $1); END';
+         CREATE FUNCTION by_sql(int) RETURNS int8 LANGUAGE sql AS '{find} $1';
+         PREPARE by_name AS {find} $1"
+    ));
+    let ways = ["SELECT by_plpgsql(0)", "SELECT by_sql(0)", "EXECUTE by_name(0)", &format!("{find} 0")];
+    let scanned_rows = |client: &mut RawClient| {
+        ways.repeat(10).iter().for_each(|way| assert_eq!(outcome(&client.query(way)), "1", "{way}"));
+        outcome(&client.query("SELECT seq_tup_read FROM pg_stat_xact_user_tables WHERE relname = 'letters'"))
+    };
+    client.query("BEGIN");
+    let while_small = scanned_rows(&mut client);
+    assert_ne!(while_small, "0");
+    client.query("INSERT INTO letters SELECT generate_series(1, 20000)");
+    assert_eq!(scanned_rows(&mut client), while_small);
+}
+
+#[test]
+fn a_notification_is_stored_once_for_all_listeners() {
+    const COUNT: usize = 2000;
+    let server = start("listeners", 200);
+    let mut listeners = [(); 30].map(|()| RawClient::session(server.port));
+    for (number, listener) in listeners.iter_mut().enumerate() {
+        listener.query("LISTEN even; LISTEN odd");
+        if number % 2 == 0 {
+            listener.query("BEGIN");
+        }
+    }
+    let mut bystander = RawClient::session(server.port);
+    bystander.query("LISTEN other");
+    bystander.query("BEGIN");
+    let (before_mb, usage) = (peak_mb(&server), "SELECT round(100 * pg_notification_queue_usage())");
+    server.psql(&format!(
+        "SELECT count(pg_notify(CASE g % 2 WHEN 0 THEN 'even' ELSE 'odd' END, lpad(g::text, 4000)))
+         FROM generate_series(1, {COUNT}) g"
+    ));
+    // 8 MB of 50.
+    assert_eq!(server.psql(usage), "15");
+    for (number, listener) in listeners.iter_mut().enumerate() {
+        let mut received = match number % 2 {
+            0 => listener.query("COMMIT"),
+            _ => Vec::from_iter((0..COUNT).filter_map(|_| listener.receive())),
+        };
+        received.retain(|message| message.kind == b'A');
+        assert_eq!(received.len(), COUNT);
+        for (message, sent) in received.iter().zip(1..) {
+            assert!(message.body.ends_with(format!(" {sent}\0").as_bytes()));
+        }
+    }
+    assert_eq!(server.psql("SELECT pg_notification_queue_usage()"), "0");
+    assert!(peak_mb(&server) < before_mb + 40, "from {before_mb} to {} MB", peak_mb(&server));
+}
+
+#[test]
+fn a_full_queue_refuses_notifications_until_its_listener_leaves() {
+    let server = start("full_queue", 200);
+    let [mut listener, mut sender] = [(); 2].map(|()| RawClient::session(server.port));
+    listener.query("LISTEN news");
+    listener.query("BEGIN");
+    let ten_mb = "SELECT count(pg_notify('news', lpad(g::text, 7000))) FROM generate_series(1, 1500) g";
+    let outcomes = [(); 6].map(|()| outcome(&sender.query(ten_mb)));
+    assert_eq!(outcomes, ["1500", "1500", "1500", "1500", "1500", "54000"]);
+    assert_eq!(outcome(&sender.query("SELECT pg_notification_queue_usage()")), "1");
+    assert!(sessions_mb(&server) < 5, "the queue is not its sender's memory");
+    assert!(listener.query("UNLISTEN news; COMMIT").iter().all(|message| message.kind != b'A'));
+    assert_eq!(outcome(&sender.query(ten_mb)), "1500");
+    assert_eq!(outcome(&sender.query("SELECT pg_notification_queue_usage()")), "0");
+}

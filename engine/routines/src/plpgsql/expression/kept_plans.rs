@@ -1,0 +1,37 @@
+//! Where a session's PL/pgSQL functions keep the plans of their queries, so that those can be evicted.
+
+use super::{Kept, Ready};
+use parking_lot::Mutex;
+use std::cell::RefCell;
+use std::sync::{Arc, Weak};
+
+type Place = Mutex<Option<Ready>>;
+
+/// The places that have been given a plan since the last eviction.
+#[derive(Default)]
+pub(crate) struct KeptPlans(RefCell<Vec<Weak<Place>>>);
+
+impl KeptPlans {
+    pub(super) fn add(&self, place: &Arc<Place>) {
+        if Arc::weak_count(place) > 0 {
+            return;
+        }
+        let mut places = self.0.borrow_mut();
+        if places.len() == places.capacity() {
+            // DO blocks and replaced functions are gone.
+            places.retain(|place| place.strong_count() > 0);
+            let live = places.len();
+            places.reserve(live);
+        }
+        places.push(Arc::downgrade(place));
+    }
+
+    /// Each query is planned again when it runs next.
+    pub fn evict(&self) {
+        for place in self.0.take().iter().filter_map(Weak::upgrade) {
+            place
+                .lock()
+                .take_if(|ready| matches!(&ready.plan, Kept::Query(cached, _) if cached.is_evictable()));
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Dropping what a session can rebuild, when memory is short (decision 89).
+//!
+//! An evicted prepared statement keeps its text and what its client was told of it, and shares those with other sessions. Its next
+//! use parses, analyzes and plans it again.
+
+use crate::extended::Prepared;
+use crate::session::Session;
+use redoubt_analyze::Params;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::memory::Interner;
+use redoubt_sql::tree::{DmlStatement, Statement, StatementKind, UtilityStatement};
+use redoubt_statement::client::OutputColumn;
+use redoubt_statement::scope::StatementScope;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+
+static TEXTS: Interner<str> = Interner::empty();
+static COLUMNS: Interner<[OutputColumn]> = Interner::empty();
+
+/// The syntax tree of a prepared statement that is planned.
+pub(crate) struct SyntaxTree {
+    /// Empty after an eviction.
+    tree: OnceLock<DmlStatement>,
+    /// SELECT, VALUES or TABLE.
+    pub(crate) is_query: bool,
+    /// Whether parsing the statement's text gives this tree.
+    is_evictable: bool,
+}
+
+impl SyntaxTree {
+    pub(crate) fn new(tree: DmlStatement, is_evictable: bool) -> SyntaxTree {
+        SyntaxTree { is_query: matches!(tree, DmlStatement::Select(_)), tree: tree.into(), is_evictable }
+    }
+}
+
+impl Session {
+    /// Evicts the session's caches if the server has asked for that. No statement may be running; a transaction may be open.
+    pub fn evict_caches_if_asked(&mut self) {
+        self.lifeline().memory().evict_if_asked(|| {
+            self.evict_prepared();
+            self.unnamed.take();
+            self.frames.take();
+            self.routines.evict_plans();
+            self.state.evict_caches();
+        });
+    }
+
+    /// Evicts the named statements that no portal or running EXECUTE uses.
+    pub(crate) fn evict_prepared(&self) {
+        let mut all = self.prepared.borrow_mut();
+        let named = all.iter_mut().filter(|(name, _)| !name.is_empty());
+        named.filter_map(|(_, prepared)| Arc::get_mut(prepared)).for_each(Prepared::evict);
+    }
+}
+
+impl Prepared {
+    /// The syntax tree of a statement that is planned.
+    pub(crate) fn syntax_tree(&self) -> PgResult<&DmlStatement> {
+        let dml = self.dml.as_ref().expect("only planned statements are asked");
+        if let Some(tree) = dml.tree.get() {
+            return Ok(tree);
+        }
+        let statement = find_statement(&self.text, self.range.as_ref(), self.from_sql)?;
+        let tree = statement.and_then(|statement| statement.kind.as_dml());
+        let tree = tree.ok_or_else(|| PgError::internal("a prepared statement is not in its text"))?;
+        Ok(dml.tree.get_or_init(|| tree))
+    }
+
+    /// Brings back the plan that was evicted, unless it would be out of date by now.
+    #[cold]
+    pub(crate) fn rebuild_plan(&self, scope: &StatementScope<'_>) -> PgResult<()> {
+        self.has_evicted_plan.store(false, Ordering::Relaxed);
+        let evicted = self.evicted_plan.lock().take();
+        let analysis = self.analysis.as_ref().filter(|analysis| analysis.is_good(scope));
+        let (Some(evicted), Some(analysis)) = (evicted, analysis) else { return Ok(()) };
+        let params = Params::fixed(self.param_types.to_vec());
+        let cached = evicted.rebuild(scope, || analysis.plan(scope, self.syntax_tree()?, &params, &[]))?;
+        *self.planned.lock() =
+            cached.filter(|cached| self.has_columns(&cached.planned.columns)).map(Box::new);
+        Ok(())
+    }
+
+    fn evict(&mut self) {
+        if let Some(cached) = self.planned.get_mut().take_if(|cached| cached.is_evictable()) {
+            *self.evicted_plan.get_mut() = Some(cached.evict());
+            *self.has_evicted_plan.get_mut() = true;
+        }
+        if let Some(analysis) = &mut self.analysis {
+            analysis.evict();
+        }
+        *self.formatted.get_mut() = None;
+        if self.dml.as_mut().is_some_and(|dml| dml.is_evictable && dml.tree.take().is_some()) {
+            TEXTS.intern(&mut self.text);
+            COLUMNS.intern(&mut self.columns);
+        }
+    }
+}
+
+/// Parses a prepared statement's text, and finds the statement at `range`. With `from_sql` it is a part of a PREPARE.
+pub(crate) fn find_statement(
+    text: &str,
+    range: Option<&Range<usize>>,
+    from_sql: bool,
+) -> PgResult<Option<Statement>> {
+    let inner = |outer: Statement| match &outer.kind {
+        StatementKind::Utility(utility) if from_sql => match &**utility {
+            UtilityStatement::Prepare { statement, .. } => Statement::clone(statement),
+            _ => outer,
+        },
+        _ => outer,
+    };
+    Ok(redoubt_sql::parse(text)?
+        .into_iter()
+        .map(inner)
+        .find(|statement| Some(&statement.text_range) == range))
+}

@@ -1,0 +1,269 @@
+//! Committed notifications that some listener has not read yet (decision 89).
+//!
+//! Each is stored once, with its channel, under a number that gives the order of all. A listener has a position in each of its
+//! channels. So one that does not read holds back only the channels that it listens to.
+
+use redoubt_functions::Oid;
+use redoubt_page::Lsn;
+use rustc_hash::{FxHashMap, FxHashSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// A database and a channel's name.
+type ChannelKey = (Oid, Arc<str>);
+
+/// A place in the order of all notifications.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QueuePosition(u64);
+
+/// A notification, without its channel.
+#[derive(Clone, Debug)]
+pub(super) struct Notification {
+    /// The process id of its session.
+    pub sender: i32,
+    pub payload: Arc<str>,
+    pub commit: Lsn,
+}
+
+/// The channels that have listeners. Listeners are known by their process ids.
+#[derive(Default)]
+pub(super) struct Queue {
+    channels: FxHashMap<ChannelKey, Channel>,
+    listeners: FxHashMap<i32, Listener>,
+    /// That of the next notification.
+    end: QueuePosition,
+    /// The memory of all entries.
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct Channel {
+    entries: VecDeque<Entry>,
+    /// The listeners that have read all entries.
+    caught_up: FxHashSet<i32>,
+    /// The others, each with the position of its first unread entry.
+    behind: FxHashMap<i32, QueuePosition>,
+}
+
+struct Entry {
+    position: QueuePosition,
+    /// How many listeners have yet to read it.
+    readers: usize,
+    notification: Notification,
+}
+
+#[derive(Default)]
+struct Listener {
+    channels: BTreeSet<ChannelKey>,
+    /// The channels that it is behind in, by its positions there.
+    unread: BTreeMap<QueuePosition, ChannelKey>,
+}
+
+impl Queue {
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The listener gets what is pushed from now on.
+    pub fn listen(&mut self, process_id: i32, key: ChannelKey) {
+        if self.listeners.entry(process_id).or_default().channels.insert(key.clone()) {
+            self.channels.entry(key).or_default().caught_up.insert(process_id);
+        }
+    }
+
+    /// The listener also gives up what it has not read of the channel.
+    pub fn unlisten(&mut self, process_id: i32, key: &ChannelKey) {
+        let Some(listener) = self.listeners.get_mut(&process_id) else { return };
+        if !listener.channels.remove(key) {
+            return;
+        }
+        let channel = self.channels.get_mut(key).expect("a channel stays while it has listeners");
+        channel.caught_up.remove(&process_id);
+        if let Some(position) = channel.behind.remove(&process_id) {
+            listener.unread.remove(&position);
+            let first = channel.index_of(position);
+            channel.entries.range_mut(first..).for_each(|entry| entry.readers -= 1);
+            self.bytes -= channel.drop_read_entries();
+        }
+        if channel.listener_count() == 0 {
+            self.channels.remove(key);
+        }
+        if listener.channels.is_empty() {
+            self.listeners.remove(&process_id);
+        }
+    }
+
+    pub fn unlisten_all(&mut self, process_id: i32) {
+        for key in self.channels_of(process_id) {
+            self.unlisten(process_id, &key);
+        }
+    }
+
+    /// In the order of their names.
+    pub fn channels_of(&self, process_id: i32) -> Vec<ChannelKey> {
+        self.listeners.get(&process_id).iter().flat_map(|listener| &listener.channels).cloned().collect()
+    }
+
+    pub fn listeners_of(&self, key: &ChannelKey) -> impl Iterator<Item = i32> {
+        let channel = self.channels.get(key).into_iter();
+        channel.flat_map(|channel| channel.caught_up.iter().chain(channel.behind.keys())).copied()
+    }
+
+    /// Appends a notification, unless nobody listens to its channel.
+    pub fn push(&mut self, key: &ChannelKey, sender: i32, payload: &str, commit: Lsn) {
+        let Some(channel) = self.channels.get_mut(key) else { return };
+        let position = self.end;
+        self.end.0 += 1;
+        // Draining takes time for the capacity, even if the set is empty.
+        if !channel.caught_up.is_empty() {
+            for process_id in channel.caught_up.drain() {
+                channel.behind.insert(process_id, position);
+                let listener = self.listeners.get_mut(&process_id).expect("a channel's listeners are known");
+                let own_key = listener.channels.get(key).expect("a listener knows its channels");
+                listener.unread.insert(position, own_key.clone());
+            }
+        }
+        let notification = Notification { sender, payload: payload.into(), commit };
+        let entry = Entry { position, readers: channel.listener_count(), notification };
+        self.bytes += entry.bytes();
+        channel.entries.push_back(entry);
+    }
+
+    /// The end of the queue, if the listener has something to read before it.
+    pub fn end_of_unread(&self, process_id: i32) -> Option<QueuePosition> {
+        self.listeners.get(&process_id).filter(|listener| !listener.unread.is_empty()).map(|_| self.end)
+    }
+
+    /// The listener's next notifications before `end`, in order and with their channels, until they have `max_bytes`.
+    pub fn read(
+        &mut self,
+        process_id: i32,
+        end: QueuePosition,
+        max_bytes: usize,
+    ) -> Vec<(Arc<str>, Notification)> {
+        let (mut read, mut read_bytes) = (Vec::new(), 0);
+        let Some(listener) = self.listeners.get_mut(&process_id) else { return read };
+        while read_bytes < max_bytes
+            && let Some(first) = listener.unread.first_entry().filter(|first| *first.key() < end)
+        {
+            let (position, key) = first.remove_entry();
+            // Up to here no other channel has anything for it.
+            let run_end = listener.unread.first_key_value().map_or(end, |(next, _)| end.min(*next));
+            let channel = self.channels.get_mut(&key).expect("a channel stays while it has listeners");
+            let mut index = channel.index_of(position);
+            while read_bytes < max_bytes
+                && let Some(entry) = channel.entries.get_mut(index).filter(|entry| entry.position < run_end)
+            {
+                entry.readers -= 1;
+                read_bytes += entry.bytes() + key.1.len();
+                read.push((key.1.clone(), entry.notification.clone()));
+                index += 1;
+            }
+            if let Some(next) = channel.entries.get(index) {
+                channel.behind.insert(process_id, next.position);
+                listener.unread.insert(next.position, key);
+            } else {
+                channel.behind.remove(&process_id);
+                channel.caught_up.insert(process_id);
+            }
+            self.bytes -= channel.drop_read_entries();
+        }
+        read
+    }
+}
+
+impl Channel {
+    fn listener_count(&self) -> usize {
+        self.caught_up.len() + self.behind.len()
+    }
+
+    fn index_of(&self, position: QueuePosition) -> usize {
+        self.entries.partition_point(|entry| entry.position < position)
+    }
+
+    /// Returns their bytes. Listeners begin at the end and read in order, so these entries are the first ones.
+    fn drop_read_entries(&mut self) -> usize {
+        let count = self.entries.iter().take_while(|entry| entry.readers == 0).count();
+        let bytes = self.entries.drain(..count).map(|entry| entry.bytes()).sum();
+        if self.entries.len() < self.entries.capacity() / 8 {
+            self.entries.shrink_to(2 * self.entries.len());
+        }
+        bytes
+    }
+}
+
+impl Entry {
+    /// With the payload's reference counts.
+    fn bytes(&self) -> usize {
+        size_of::<Entry>() + 2 * size_of::<usize>() + self.notification.payload.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(name: &str) -> ChannelKey {
+        (1, name.into())
+    }
+
+    fn push(queue: &mut Queue, channel: &str, payload: &str) {
+        queue.push(&key(channel), 0, payload, Lsn::ZERO);
+    }
+
+    fn read(queue: &mut Queue, process_id: i32, max_bytes: usize) -> String {
+        let read = queue.read(process_id, queue.end, max_bytes);
+        Vec::from_iter(read.iter().map(|(channel, read)| format!("{channel}{}", read.payload))).join(" ")
+    }
+
+    #[test]
+    fn a_notification_is_stored_once_until_its_last_listener_has_read_it() {
+        let mut queue = Queue::default();
+        push(&mut queue, "a", "0");
+        assert_eq!(queue.bytes(), 0);
+        (1..=100).for_each(|process_id| queue.listen(process_id, key("a")));
+        push(&mut queue, "a", "1");
+        assert!(queue.bytes() < 100);
+        for process_id in 1..=100 {
+            assert!(queue.bytes() > 0);
+            assert_eq!(read(&mut queue, process_id, usize::MAX), "a1");
+            assert_eq!(queue.end_of_unread(process_id), None);
+        }
+        assert_eq!(queue.bytes(), 0);
+    }
+
+    #[test]
+    fn channels_are_read_in_the_order_of_sending() {
+        let mut queue = Queue::default();
+        for (process_id, channel) in [(1, "a"), (1, "b"), (1, "a"), (2, "b"), (2, "c")] {
+            queue.listen(process_id, key(channel));
+        }
+        for (number, channel) in ["a", "a", "b", "c", "a", "b"].into_iter().enumerate() {
+            push(&mut queue, channel, &number.to_string());
+        }
+        assert_eq!(read(&mut queue, 1, 1), "a0");
+        assert_eq!(read(&mut queue, 1, usize::MAX), "a1 b2 a4 b5");
+        let end = queue.end_of_unread(2).expect("it has read nothing");
+        push(&mut queue, "b", "6");
+        assert_eq!(queue.read(2, end, usize::MAX).len(), 3);
+        assert_eq!(read(&mut queue, 2, usize::MAX), "b6");
+    }
+
+    #[test]
+    fn a_listener_holds_back_only_what_came_while_it_listened() {
+        let mut queue = Queue::default();
+        queue.listen(1, key("a"));
+        queue.listen(3, (2, "a".into()));
+        push(&mut queue, "a", "0");
+        queue.listen(2, key("a"));
+        push(&mut queue, "a", "1");
+        let bytes = queue.bytes();
+        queue.unlisten(1, &key("a"));
+        assert_eq!((queue.bytes(), read(&mut queue, 1, usize::MAX)), (bytes / 2, String::new()));
+        assert_eq!(read(&mut queue, 2, usize::MAX), "a1");
+        push(&mut queue, "a", "2");
+        assert_eq!(queue.end_of_unread(3), None);
+        [2, 3].into_iter().for_each(|process_id| queue.unlisten_all(process_id));
+        assert_eq!((queue.bytes(), queue.channels.len(), queue.listeners.len()), (0, 0, 0));
+    }
+}

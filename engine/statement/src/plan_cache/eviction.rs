@@ -1,0 +1,73 @@
+//! Dropping a prepared statement's plan, and making it again so that its client cannot tell.
+
+use super::weighing::CustomPlans;
+use super::{CachedPlan, Circumstances};
+use crate::run::Planned;
+use crate::scope::StatementScope;
+use crate::transaction::{StatementState, Transaction};
+use redoubt_error::{PgResult, unless_transient};
+use redoubt_functions::Settings as FormatSettings;
+use std::sync::{Arc, Weak};
+
+/// What stays of an evicted plan.
+pub struct EvictedPlan {
+    /// They stand for the settings that it was made under.
+    formats: Weak<FormatSettings>,
+    custom: CustomPlans,
+}
+
+impl CachedPlan {
+    /// False if it has a constant such as `date 'today'`, which planning would read anew.
+    pub fn is_evictable(&self) -> bool {
+        self.planned.dated_us.is_none()
+    }
+
+    /// Drops the plan and its execution.
+    pub fn evict(self) -> EvictedPlan {
+        EvictedPlan { formats: Arc::downgrade(&self.made_under.formats), custom: self.custom.into_inner() }
+    }
+}
+
+impl EvictedPlan {
+    /// Makes the plan again without notices, locks or checks of privileges; its next run takes care of the last two.
+    ///
+    /// Nothing if the settings have changed or planning fails. The statement is then planned like any whose plan is out of date.
+    pub fn rebuild(
+        self,
+        scope: &StatementScope<'_>,
+        plan: impl FnOnce() -> PgResult<Planned>,
+    ) -> PgResult<Option<CachedPlan>> {
+        let tx = scope.tx;
+        if self.formats.as_ptr() != Arc::as_ptr(&tx.settings.formats()) {
+            return Ok(None);
+        }
+        let recording = scope.catalog().record();
+        let planned = tx.without_notices(|| tx.dated(plan));
+        let allowed =
+            planned.and_then(|planned| tx.check_views_allowed(scope, &planned.plan).map(|()| planned));
+        let Ok(planned) = unless_transient(allowed)? else { return Ok(None) };
+        let Some(made_under) = Circumstances::recorded(scope, recording) else { return Ok(None) };
+        let mut cached = CachedPlan::new(scope, made_under, planned).prepared();
+        *cached.custom.get_mut() = self.custom;
+        Ok(Some(cached))
+    }
+}
+
+impl Transaction<'_> {
+    /// Repeats work whose notices the client has had.
+    pub(crate) fn without_notices<T>(self, run: impl FnOnce() -> T) -> T {
+        let outer = self.state.dropped_notice.replace(Some(false));
+        let result = run();
+        self.state.dropped_notice.set(outer);
+        result
+    }
+}
+
+impl StatementState {
+    /// Drops the plans of texts and of foreign keys' actions, and the open tables. No statement may be running.
+    pub fn evict_caches(&self) {
+        self.discard_plans();
+        self.internal_plans.take();
+        self.open_tables.take();
+    }
+}

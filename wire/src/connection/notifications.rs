@@ -1,0 +1,30 @@
+//! Writing notifications to a listener in batches. What its client has not taken stays in the server's queue.
+
+use super::{Connection, KEEP_BYTES};
+use crate::handover::Transport;
+use redoubt_error::PgResult;
+use redoubt_session::QueuePosition;
+
+impl<S: Transport> Connection<S> {
+    /// Writes the notifications before `end` to an idle client.
+    pub(super) async fn send_notifications(&mut self, end: QueuePosition) -> PgResult<()> {
+        while self.session.deliver_notifications(end, &mut self.output) {
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    /// Adds them to a statement's answer. Many leave early, as the rows of a long result do.
+    #[cold]
+    pub(super) fn append_notifications(&mut self, end: QueuePosition) {
+        while self.session.deliver_notifications(end, &mut self.output) {
+            if self.output.pending_bytes() >= KEEP_BYTES
+                && let Err(error) = self.output.drain()
+            {
+                // Writing the answer will meet the same error.
+                tracing::debug!(%error, "notifications could not be sent");
+                return;
+            }
+        }
+    }
+}
