@@ -9,7 +9,7 @@ use super::query::StoredRows;
 use crate::caller::Caller;
 use crate::routine::commit_in_changing_loop;
 use redoubt_catalog::rows::PgProc;
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult};
 use redoubt_exec::StoreWriter;
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::audit::AuditedPlan;
@@ -29,7 +29,9 @@ enum Entry {
     Running(Box<Query>),
     /// The remaining rows, and how many the statement has returned or changed.
     Stored(Box<StoredRows>, u64),
-    /// It has been taken out to run, or has failed.
+    /// Storing has failed. The loop fails too, even if the planner has ignored the error of the call that caused it.
+    Failed(PgError),
+    /// It has been taken out to run.
     Absent,
 }
 
@@ -80,9 +82,8 @@ impl<'s> LoopQuery<'s> {
         let has_row = match &mut entry {
             Entry::Running(query) => query.read_into(self.caller.tx, &mut self.row),
             Entry::Stored(rows, _) => rows.read_into(&mut self.row),
-            Entry::Absent => {
-                Err(redoubt_error::PgError::internal("a loop goes on after its query has failed"))
-            }
+            Entry::Failed(error) => Err(error.clone()),
+            Entry::Absent => unreachable!("a loop does not go on while its query runs"),
         };
         queries.put(self.at, entry);
         has_row
@@ -93,6 +94,7 @@ impl<'s> LoopQuery<'s> {
         let rows = match self.caller.routines.loop_queries.take(self.at) {
             Entry::Running(query) if !query.statement.is_aborted() => query.finish(self.caller.tx)?,
             Entry::Stored(_, rows) => rows,
+            Entry::Failed(error) => return Err(error),
             Entry::Running(_) | Entry::Absent => 0,
         };
         self.audit.finish(rows);
@@ -146,7 +148,9 @@ impl Caller<'_> {
         for at in 0..count {
             let entry = match queries.take(at) {
                 Entry::Running(query) => match is_chosen(&query) {
-                    Ok(true) => query.store(self.tx)?,
+                    Ok(true) => query
+                        .store(self.tx)
+                        .inspect_err(|error| queries.put(at, Entry::Failed(error.clone())))?,
                     chosen => {
                         queries.put(at, Entry::Running(query));
                         chosen?;
