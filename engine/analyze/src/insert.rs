@@ -61,6 +61,19 @@ impl Analyzer<'_> {
         Ok(query)
     }
 
+    /// `INSERT INTO relation VALUES ($1, ...)`, whose parameters have exactly the columns' types.
+    pub(crate) fn insert_parameters(&mut self, relation: &Relation) -> PgResult<Query> {
+        let target = self.add_relation(relation, None, Perms(0))?;
+        let columns = self.insert_columns(&[], relation)?;
+        let mut query = self.finish_level(CommandType::Insert, Targets::default());
+        for column in &columns {
+            let ty = column_type(&relation.desc.attrs[column.attno as usize - 1]);
+            query.target_list.push(assignment(column, Expr::Param { number: column.attno as usize, ty }));
+        }
+        query.result_relation = Some(target.rt);
+        Ok(query)
+    }
+
     /// The columns named, or all of them (`checkInsertTargets`).
     pub(crate) fn insert_columns(
         &mut self,

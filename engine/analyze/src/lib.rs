@@ -101,8 +101,8 @@ pub use row_security::{RowSecurity, is_under_policies};
 pub use rule::{NO_CONDITION, Rule};
 pub use scope::SYSTEM_COLUMNS;
 pub use statement::{
-    AnalyzeContext, CalledFunction, analyze_copied_row, analyze_for_names, analyze_statement,
-    resolve_collation, resolve_function, resolve_operator, resolve_type_name,
+    AnalyzeContext, CalledFunction, analyze_copied_row, analyze_for_names, analyze_refreshed_row,
+    analyze_statement, resolve_collation, resolve_function, resolve_operator, resolve_type_name,
 };
 pub use target::index_column_name;
 pub use text::analyze_parameter_defaults;

@@ -3,8 +3,8 @@
 use crate::analyzer::Analyzer;
 use crate::params::Params;
 use crate::query::Query;
-use redoubt_catalog::CatalogView;
 use redoubt_catalog::rows::PgOperator;
+use redoubt_catalog::{CatalogView, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Env, Oid};
 use redoubt_sql::tree::DmlStatement;
@@ -65,6 +65,15 @@ pub fn analyze_copied_row(
     let relation = analyzer.target_of(&query)?;
     analyzer.complete(&mut query, &relation)?;
     Ok(query)
+}
+
+/// The INSERT by which REFRESH adds a row to a materialized view. Each column takes its parameter as it is, and no
+/// privilege is needed.
+///
+/// # Errors
+/// As for [`analyze_statement`].
+pub fn analyze_refreshed_row(view: &Relation, context: AnalyzeContext<'_>) -> PgResult<Query> {
+    context.analyzer().in_level(|analyzer| analyzer.insert_parameters(view))
 }
 
 impl Analyzer<'_> {

@@ -81,6 +81,7 @@ pub fn create_table_as(
         }
         scope.log_row(table, None, Some(row))
     })?;
+    tx.count_changes(table, redoubt_exec::Changes::inserted(rows));
     buffer.flush()?;
     Ok(format!("SELECT {rows}"))
 }
@@ -126,7 +127,7 @@ fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &Planned) -> 
     Ok(table)
 }
 
-/// Hands the rows of a plan to `store`, and counts them as inserted into a table, which is in use meanwhile.
+/// Hands the rows of a plan to `store`, and says how many. They are meant for a table, which is in use meanwhile.
 pub(crate) fn fill_from(
     tx: Transaction<'_>,
     table: Oid,
@@ -162,7 +163,6 @@ pub(crate) fn fill_from(
         }
         let rows = statement.finish(&scope)?;
         audit.finish(rows);
-        tx.count_changes(table, redoubt_exec::Changes::inserted(rows));
         Ok(rows)
     })
 }

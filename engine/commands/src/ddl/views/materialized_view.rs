@@ -1,8 +1,8 @@
 //! Materialized views: a view's query and a table with the rows that it had when it was last refreshed
 //! (PostgreSQL's src/backend/commands/matview.c).
 
+use super::concurrent_refresh::NewRows;
 use super::view::{lock_referenced, uses_temporary};
-use crate::ddl::index_builds::index_build::{Fill, fill_index};
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
 use crate::ddl::place_for_relation;
 use crate::ddl::tables::alter_table::current;
@@ -11,20 +11,20 @@ use crate::ddl::tables::rewrite::{evaluate, rebuild_indexes};
 use crate::ddl::tables::row_check::qualified;
 use crate::ddl::tables::storage_options::table_options;
 use crate::ddl::tables::truncate::{check_storage_not_in_use, empty};
-use redoubt_access::{Direction, Heap, HeapScan, Liveness, form_tuple};
+use redoubt_access::form_tuple;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{Params, analyze_statement, references_of, references_of_query};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{Changes, Relations, TupleStore};
+use redoubt_exec::{Changes, Relations};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, ObjectName};
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{read_expression, store_view, with_analysis};
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::{Isolation, LockMode, LockWait, Txn, Write};
+use redoubt_txn::{LockMode, Write};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
@@ -102,7 +102,7 @@ pub fn refresh_materialized_view(
     drop(scope);
     if concurrently {
         check_concurrent_refresh(tx, &view, with_data)?;
-        return tx.as_owner_of(view.oid, || replace_rows(tx, &view));
+        return tx.as_owner_of(view.oid, || write_changes(tx, &view));
     }
     set_populated(tx, view.oid, with_data)?;
     if !with_data {
@@ -124,6 +124,7 @@ fn refill(tx: Transaction<'_>, view: Oid, explained: Option<&mut Explained>) -> 
             form_tuple(&relation.desc, row, &mut tuple)?;
             heap.insert_frozen(tx.txn(), &mut tuple, old.insert_options().appending()).map(drop)
         })?;
+        tx.count_changes(view, Changes::inserted(rows));
         tx.txn().note_write(relation.table_id(), Write::Table)?;
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.path).adopt_storage(view, heap.node())?;
@@ -151,39 +152,13 @@ fn check_concurrent_refresh(tx: Transaction<'_>, view: &Relation, with_data: boo
         .hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."))
 }
 
-/// Deletes all rows and inserts the query's, so that others go on reading the old ones meanwhile.
-fn replace_rows(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
-    let (planned, txn) = (plan_of_view(tx, view)?, tx.txn());
-    let scope = StatementScope::current(tx)?;
+/// Deletes the rows that the query no longer has and inserts its new ones, so that others go on reading meanwhile.
+fn write_changes(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
     // The query's functions may read the view, so it stays as it is until the query has ended.
-    let work = scope.storage().work;
-    let mut new_rows = TupleStore::new(&work, view.desc.len());
-    let count = fill_from(tx, view.oid, &planned, &[], None, None, &mut |row| {
-        new_rows.push_row(&work, row.iter().cloned())
-    })?;
-    let table = scope.open(view.oid)?;
-    let heap = &table.heap;
-    // The lock keeps writers out, so these are all the living rows.
-    let mut scan = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
-    let mut deleted = 0;
-    if txn.isolation() != Isolation::ReadCommitted {
-        refuse_unseen_refresh(heap, txn)?;
-    }
-    while let Some((tid, _)) = scan.next(Direction::Forward)? {
-        tx.facts.backend.check_for_interrupts()?;
-        heap.delete(txn, tid, LockWait::Block)?;
-        deleted += 1;
-    }
-    let mut tuple = Vec::new();
-    for at in 0..count as usize {
-        tx.facts.backend.check_for_interrupts()?;
-        form_tuple(&view.desc, new_rows.row(at)?, &mut tuple)?;
-        heap.insert(txn, &mut tuple, table.insert_options())?;
-    }
-    txn.advance_command()?;
-    tx.count_changes(view.oid, Changes::deleted(deleted));
-    // The query may have dropped it.
+    let new_rows = NewRows::of(tx, view, &plan_of_view(tx, view)?)?;
+    // The query may have dropped the index.
     let view = current(tx, view.oid)?;
+    let difference = new_rows.compare_with(tx, &view)?;
     if !has_key(tx, &view)? {
         let name = Behavior::LostRefreshKeyNamesView.choose(format!(" \"{}\"", view.name), String::new());
         return Err(PgError::new(
@@ -191,28 +166,7 @@ fn replace_rows(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
             format!("could not find suitable unique index on materialized view{name}"),
         ));
     }
-    let indexes = scope.catalog().indexes_of(&view)?;
-    let mut maintained = indexes.iter().filter(|index| index.row.indisready);
-    match maintained.try_for_each(|index| fill_index(tx, view.oid, index.oid, Fill::Missing)) {
-        Err(error) if error.code() == code::UNIQUE_VIOLATION => {
-            Err(duplicate_row(tx, &view)?.unwrap_or(error))
-        }
-        // Filling an index looks for no predicate locks on its keys.
-        result => result.and_then(|()| txn.note_write(view.table_id(), Write::Table)),
-    }
-}
-
-fn duplicate_row(tx: Transaction<'_>, view: &Relation) -> PgResult<Option<PgError>> {
-    let text = format!(
-        "SELECT (v.*)::text FROM {} v WHERE v.* IS NOT NULL GROUP BY 1 HAVING count(*) > 1",
-        qualified(tx, view)?
-    );
-    let Some(row) = crate::ddl::tables::row_check::query_latest(tx, &text, 1)?.pop() else { return Ok(None) };
-    let message = format!(
-        "new data for materialized view \"{}\" contains duplicate rows without any null columns",
-        view.name
-    );
-    Ok(Some(PgError::new(code::CARDINALITY_VIOLATION, message).detail(format!("Row: {}", row[0].as_str()?))))
+    redoubt_buffer::blocking(|| difference.apply(tx, &view))
 }
 
 fn has_key(tx: Transaction<'_>, view: &Relation) -> PgResult<bool> {
@@ -252,16 +206,4 @@ fn set_populated(tx: Transaction<'_>, view: Oid, populated: bool) -> PgResult<()
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_relation(view, |row| row.relispopulated = populated)
-}
-
-/// A transaction that still sees the rows from before another's refresh would see them beside its own.
-fn refuse_unseen_refresh(heap: &Arc<Heap>, txn: &Txn) -> PgResult<()> {
-    let mut seen = HeapScan::new(heap.clone(), txn.statement_snapshot()?);
-    match seen.next(Direction::Forward)? {
-        Some((tid, _)) if heap.liveness(txn, tid)? == Liveness::Dead => Err(PgError::new(
-            code::T_R_SERIALIZATION_FAILURE,
-            "could not serialize access due to concurrent delete",
-        )),
-        _ => Ok(()),
-    }
 }

@@ -150,7 +150,8 @@ impl Builder<'_> {
             return Err(PgError::internal("the target of DML is no table"));
         };
         match relkind {
-            'r' | 't' | 'p' | 'v' | 'f' => {}
+            // The analyzer lets only REFRESH change a materialized view.
+            'r' | 't' | 'p' | 'v' | 'f' | 'm' => {}
             _ => {
                 let name = &self.ranges[range].alias;
                 return Err(PgError::new(

@@ -1,0 +1,283 @@
+//! REFRESH MATERIALIZED VIEW CONCURRENTLY: the difference between a view's rows and its query's.
+//!
+//! Two rows are the same if their stored forms are, so `1.0` differs from `1.00`, and a column needs no equality operator.
+//! Both sets are sorted by the SHA-256 of that form and merged. The old rows that are left over are deleted. Then the new ones
+//! that are left over are inserted in the query's order, as by INSERT. The rows and each sort go to temporary files beyond
+//! `work_mem`.
+
+use crate::ddl::tables::create_table_as::fill_from;
+use redoubt_access::{Direction, Heap, HeapScan, Tid, deform, form_tuple};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_refreshed_row};
+use redoubt_catalog::Relation;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{
+    Changes, ExecContext, ExternalSort, Feed, Relations, RowSource, Sortable, TupleStore, Work,
+};
+use redoubt_functions::{Datum, RecordValue, TupleDesc, interrupts, io, types};
+use redoubt_statement::in_use::Owner;
+use redoubt_statement::run::Planned;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{Isolation, LockWait, Txn};
+use sha2::{Digest, Sha256};
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+/// The rows of a view's query.
+pub(super) struct NewRows {
+    rows: TupleStore,
+    by_digest: Sort,
+}
+
+/// What a view lacks, and what it has too much.
+pub(super) struct Difference {
+    rows: TupleStore,
+    /// Of the view's rows, by place.
+    gone: Sort,
+    /// Of `rows`, by place.
+    added: Sort,
+}
+
+impl NewRows {
+    /// Runs the query.
+    pub(super) fn of(tx: Transaction<'_>, view: &Relation, planned: &Planned) -> PgResult<NewRows> {
+        let work = StatementScope::current(tx)?.storage().work;
+        let (mut rows, mut by_digest) = (TupleStore::new(&work, view.desc.len()), Sort::by_digest(&work));
+        let (mut place, mut tuple) = (0, Vec::new());
+        fill_from(tx, view.oid, planned, &[], None, None, &mut |row| {
+            by_digest.push(Entry::of(&view.desc, row, place, &mut tuple)?)?;
+            place += 1;
+            rows.push_row(&work, row.iter().cloned())
+        })?;
+        Ok(NewRows { rows, by_digest })
+    }
+
+    /// Compares them with the view's.
+    ///
+    /// # Errors
+    /// `21000` if two of them are the same and have no NULL; `40001` if the transaction does not see the view's latest rows.
+    pub(super) fn compare_with(self, tx: Transaction<'_>, view: &Relation) -> PgResult<Difference> {
+        let NewRows { mut rows, by_digest: mut new } = self;
+        let scope = StatementScope::current(tx)?;
+        let (heap, work) = (scope.open(view.oid)?.heap, scope.storage().work);
+        let (mut gone, mut added) = (Sort::by_place(&work), Sort::by_place(&work));
+        let duplicate = redoubt_buffer::blocking(|| {
+            if tx.txn().isolation() != Isolation::ReadCommitted {
+                refuse_unseen_refresh(&heap, tx.txn())?;
+            }
+            let mut old = old_rows(&heap, tx.txn(), &view.desc, &work)?;
+            merge(&mut old, &mut new, &mut gone, &mut added)
+        })?;
+        match duplicate {
+            Some(place) => Err(duplicate_row(&scope, view, rows.row(place as usize)?)?),
+            None => Ok(Difference { rows, gone, added }),
+        }
+    }
+}
+
+impl Difference {
+    /// Writes it. Deletions come first, since they free the keys of the rows that have changed.
+    pub(super) fn apply(mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
+        let (txn, heap) = (tx.txn(), StatementScope::current(tx)?.open(view.oid)?.heap);
+        self.gone.finish()?;
+        while let Some(entry) = self.gone.next()? {
+            heap.delete(txn, tid_at(entry.place), LockWait::Block)?;
+            tx.count_changes(view.oid, Changes::deleted(1));
+        }
+        txn.advance_command()?;
+        if !self.added.is_empty {
+            self.added.finish()?;
+            self.insert_added(tx, view)?;
+        }
+        txn.advance_command().map(drop)
+    }
+
+    fn insert_added(&mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
+        let scope = StatementScope::current(tx)?;
+        let env = scope.env();
+        let params = Params::fixed(view.desc.attrs.iter().map(|column| column.type_oid).collect());
+        let analysis = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+        let (query, settings) = (analyze_refreshed_row(view, analysis)?, tx.planner_settings());
+        let plan =
+            tx.with_planner(&scope, &settings, |context| redoubt_plan::plan_copy(query, None, context))?;
+        let plan = Arc::new(plan);
+        // For the functions of the indexes.
+        tx.check_permissions(&scope, &plan)?;
+        // The view's own lock has kept all DDL away, so the plan stays good.
+        tx.lock_tables(&scope, &plan)?;
+        let storage = scope.storage();
+        let context = ExecContext { env: &env, storage: &storage };
+        let feed = Feed::new(plan.clone(), (0..view.desc.len()).collect())?;
+        let mut statement = tx.start_new(&plan, &[], Owner::Inner);
+        statement.lend(|execution| feed.run(execution, &context, self))?;
+        statement.finish(&scope).map(drop)
+    }
+}
+
+impl RowSource for Difference {
+    fn reads_earlier_rows(&self) -> bool {
+        false
+    }
+
+    fn next_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>> {
+        let Some(entry) = self.added.next()? else { return Ok(None) };
+        params.extend_from_slice(self.rows.row(entry.place as usize)?);
+        Ok(Some(entry.place))
+    }
+
+    /// A query's rows have no lines that an error could name.
+    fn blame(&mut self, _: u64) {}
+
+    fn all_stored(&mut self) {}
+}
+
+/// The view's lock keeps writers out, so the latest snapshot sees all its living rows.
+fn old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, work: &Work) -> PgResult<Sort> {
+    let mut scan = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
+    let (mut sort, mut row, mut tuple) = (Sort::by_digest(work), Vec::new(), Vec::new());
+    while let Some((tid, found)) = scan.next(Direction::Forward)? {
+        row.clear();
+        deform(found, desc, desc.len(), &mut row)?;
+        sort.push(Entry::of(desc, &row, place_of(tid), &mut tuple)?)?;
+    }
+    Ok(sort)
+}
+
+/// Pairs equal rows, and hands the others to `gone` and `added`. Returns the place of the first new row that has no NULL and
+/// comes twice.
+fn merge(old: &mut Sort, new: &mut Sort, gone: &mut Sort, added: &mut Sort) -> PgResult<Option<u64>> {
+    old.finish()?;
+    new.finish()?;
+    let (mut next_old, mut before, mut duplicate) = (old.next()?, None::<Entry>, None::<u64>);
+    while let Some(entry) = new.next()? {
+        if let Some(first) =
+            before.replace(entry).filter(|first| first.digest == entry.digest && !entry.has_null)
+        {
+            duplicate = Some(duplicate.map_or(first.place, |known| known.min(first.place)));
+        }
+        while let Some(unpaired) = next_old.filter(|other| other.digest < entry.digest) {
+            gone.push(unpaired)?;
+            next_old = old.next()?;
+        }
+        if next_old.is_some_and(|other| other.digest == entry.digest) {
+            next_old = old.next()?;
+        } else {
+            added.push(entry)?;
+        }
+    }
+    while let Some(unpaired) = next_old {
+        gone.push(unpaired)?;
+        next_old = old.next()?;
+    }
+    Ok(duplicate)
+}
+
+fn duplicate_row(scope: &StatementScope<'_>, view: &Relation, row: &[Datum]) -> PgResult<PgError> {
+    let record = RecordValue { type_oid: types::RECORD, desc: view.desc.clone(), fields: row.into() };
+    let text = io::output_string(&Datum::Record(Arc::new(record)), types::RECORD, &scope.env())?;
+    let message = format!(
+        "new data for materialized view \"{}\" contains duplicate rows without any null columns",
+        view.name
+    );
+    Ok(PgError::new(code::CARDINALITY_VIOLATION, message).detail(format!("Row: {text}")))
+}
+
+/// A transaction that still sees the rows from before another's refresh would see a mixture of those and its own.
+fn refuse_unseen_refresh(heap: &Arc<Heap>, txn: &Txn) -> PgResult<()> {
+    let mut seen = HeapScan::new(heap.clone(), txn.statement_snapshot()?);
+    let mut latest = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
+    let next = |scan: &mut HeapScan| scan.next_partial(Direction::Forward).map(|row| row.map(|(tid, _)| tid));
+    loop {
+        interrupts::check_periodically()?;
+        match (next(&mut seen)?, next(&mut latest)?) {
+            (None, None) => return Ok(()),
+            (own, other) if own == other => {}
+            _ => {
+                let message = "could not serialize access due to concurrent delete";
+                return Err(PgError::new(code::T_R_SERIALIZATION_FAILURE, message));
+            }
+        }
+    }
+}
+
+fn place_of(tid: Tid) -> u64 {
+    u64::from(tid.block) << u16::BITS | u64::from(tid.slot)
+}
+
+fn tid_at(place: u64) -> Tid {
+    Tid::new((place >> u16::BITS) as u32, place as u16)
+}
+
+/// What is sorted of a row.
+#[derive(Clone, Copy)]
+struct Entry {
+    digest: [u8; 32],
+    /// Where an old row is in the view, or the number of a new one.
+    place: u64,
+    has_null: bool,
+}
+
+impl Entry {
+    fn of(desc: &TupleDesc, row: &[Datum], place: u64, tuple: &mut Vec<u8>) -> PgResult<Entry> {
+        form_tuple(desc, row, tuple)?;
+        Ok(Entry { digest: Sha256::digest(&tuple).into(), place, has_null: row.iter().any(Datum::is_null) })
+    }
+}
+
+impl Sortable for Entry {
+    type Format = ();
+
+    fn write(&self, (): &mut (), out: &mut Vec<u8>) -> PgResult<()> {
+        out.extend(self.digest);
+        out.extend(self.place.to_le_bytes());
+        out.push(u8::from(self.has_null));
+        Ok(())
+    }
+
+    fn read((): &(), bytes: &[u8]) -> PgResult<Self> {
+        let damaged = || PgError::new(code::DATA_CORRUPTED, "a row's digest in a temporary file is damaged");
+        let (digest, rest) = bytes.split_first_chunk().ok_or_else(damaged)?;
+        let (place, has_null) = rest.split_first_chunk().ok_or_else(damaged)?;
+        Ok(Entry { digest: *digest, place: u64::from_le_bytes(*place), has_null: has_null != [0] })
+    }
+
+    fn bytes(&self) -> usize {
+        0
+    }
+}
+
+/// A sort of entries, with its order.
+struct Sort {
+    entries: ExternalSort<Entry>,
+    order: fn(&Entry, &Entry) -> PgResult<Ordering>,
+    is_empty: bool,
+}
+
+impl Sort {
+    fn by_digest(work: &Work) -> Sort {
+        Sort::new(work, |a, b| Ok((&a.digest, a.place).cmp(&(&b.digest, b.place))))
+    }
+
+    fn by_place(work: &Work) -> Sort {
+        Sort::new(work, |a, b| Ok(a.place.cmp(&b.place)))
+    }
+
+    fn new(work: &Work, order: fn(&Entry, &Entry) -> PgResult<Ordering>) -> Sort {
+        Sort { entries: ExternalSort::new(work, work.sort_bytes), order, is_empty: true }
+    }
+
+    fn push(&mut self, entry: Entry) -> PgResult<()> {
+        interrupts::check_periodically()?;
+        self.is_empty = false;
+        self.entries.push(entry, &mut self.order)
+    }
+
+    fn finish(&mut self) -> PgResult<()> {
+        self.entries.finish(&mut self.order)
+    }
+
+    fn next(&mut self) -> PgResult<Option<Entry>> {
+        interrupts::check_periodically()?;
+        Ok(self.entries.next(&mut self.order)?.copied())
+    }
+}
