@@ -36,5 +36,6 @@ mod shapes;
 mod sort_key;
 mod spatial;
 mod temporary;
+mod unrelated_objects;
 mod unsupported_18;
 mod value_limits;

@@ -4,7 +4,7 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use redoubt_buffer::{BufferPool, Lsn, MemVolume, PageId, PageVolume, RelKey, RelNode, Space};
+use redoubt_buffer::{BufferPool, Fork, Lsn, MemVolume, PageId, PageVolume, RelKey, RelNode, Space};
 use redoubt_error::PgResult;
 use redoubt_txn::{LockManager, Outcomes, PreparedInfo, RowKey, RowVersion, Txn, TxnManager, Xid};
 use rustc_hash::FxHashMap;
@@ -20,10 +20,12 @@ pub struct Engine {
     pool: BufferPool,
     space: Arc<Space>,
     txns: TxnManager,
-    heaps: RwLock<FxHashMap<RelNode, Arc<Heap>>>,
-    btrees: RwLock<FxHashMap<RelNode, Arc<BTree>>>,
-    gists: RwLock<FxHashMap<RelNode, Arc<Gist>>>,
+    heaps: Handles<Heap>,
+    btrees: Handles<BTree>,
+    gists: Handles<Gist>,
 }
+
+type Handles<T> = RwLock<FxHashMap<RelNode, Arc<T>>>;
 
 impl Engine {
     /// Opens a volume, formatting it if it is empty. Whatever was running when it was last used has failed.
@@ -67,10 +69,11 @@ impl Engine {
     /// # Errors
     /// What the volume says.
     pub fn after_replay(&self, changed: &[PageId]) -> PgResult<()> {
-        if self.space.after_replay(changed)? {
-            self.close_freed();
-            let heaps: Vec<_> = self.heaps.read().values().cloned().collect();
-            heaps.iter().try_for_each(|heap| heap.reopen_visibility_map())?;
+        let added = self.space.after_replay(changed)?;
+        self.close_freed();
+        for key in added.into_iter().filter(|key| key.fork == Fork::Visibility) {
+            let heap = self.heaps.read().get(&key.node).cloned();
+            heap.map(|heap| heap.reopen_visibility_map()).transpose()?;
         }
         Ok(())
     }
@@ -84,6 +87,9 @@ impl Engine {
         trees.iter().try_for_each(|tree| tree.reload_root().map(drop))?;
         // The old writer may have vacuumed since a scan here read its entries.
         trees.iter().for_each(|tree| tree.end_vacuum_cycle());
+        // A table that was being opened when its map came has missed it, and a writer must clear the map's bits.
+        let heaps: Vec<_> = self.heaps.read().values().cloned().collect();
+        heaps.iter().try_for_each(|heap| heap.reopen_visibility_map())?;
         self.recover_prepared()?;
         self.pool.end_replay();
         Ok(())
@@ -177,7 +183,7 @@ impl Engine {
             return Ok(heap.clone());
         }
         let opened = Arc::new(Heap::open(self.space.clone(), self.txns.clone(), node, table)?);
-        Ok(self.heaps.write().entry(node).or_insert(opened).clone())
+        Ok(self.share(&self.heaps, node, opened))
     }
 
     /// Makes an empty B-tree, which goes again if `creator` fails. To fill it from sorted entries, see
@@ -201,7 +207,7 @@ impl Engine {
             return Ok(tree.clone());
         }
         let opened = Arc::new(BTree::open(self.space.clone(), self.txns.clone(), node)?);
-        Ok(self.btrees.write().entry(node).or_insert(opened).clone())
+        Ok(self.share(&self.btrees, node, opened))
     }
 
     /// Makes an empty generalized search tree, which goes again if `creator` fails.
@@ -224,7 +230,7 @@ impl Engine {
             return Ok(tree.clone());
         }
         let opened = Arc::new(Gist::open(self.space.clone(), self.txns.clone(), node)?);
-        Ok(self.gists.write().entry(node).or_insert(opened).clone())
+        Ok(self.share(&self.gists, node, opened))
     }
 
     /// Opens an index of either kind.
@@ -244,31 +250,55 @@ impl Engine {
     /// # Errors
     /// `58P01` when there is none, or what the volume says.
     pub fn drop_storage(&self, node: RelNode, dropper: Xid) -> PgResult<()> {
-        for key in self.space.relation_keys().into_iter().filter(|key| key.node == node) {
+        for key in self.space.forks_of(node) {
             self.space.drop_relation(key, dropper.get())?;
         }
         Ok(())
     }
 
     /// Frees the storage of what was dropped for good and of what failed transactions created. To be called
-    /// when the engine opens and after transactions that created or dropped something.
+    /// when the engine opens, and now and then.
     ///
     /// # Errors
     /// What the volume says.
     pub fn sweep_storage(&self) -> PgResult<usize> {
-        let freed = self.txns.sweep_relations()?;
-        if freed > 0 {
-            self.close_freed();
+        let freed = self.txns.sweep_relations();
+        self.close_freed();
+        freed
+    }
+
+    /// The same after a transaction that has created or dropped something. It leaves out what lies behind several
+    /// transactions that cannot be settled yet, so its cost does not grow with their number.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn sweep_oldest_storage(&self) -> PgResult<usize> {
+        let freed = self.txns.sweep_oldest_relations();
+        self.close_freed();
+        freed
+    }
+
+    /// The handle that everybody gets. Storage that was freed while it was opened gets none, since nobody would close it.
+    fn share<T>(&self, handles: &Handles<T>, node: RelNode, opened: Arc<T>) -> Arc<T> {
+        let mut handles = handles.write();
+        if self.space.forks_of(node).is_empty() {
+            opened
+        } else {
+            handles.entry(node).or_insert(opened).clone()
         }
-        Ok(freed)
     }
 
     fn close_freed(&self) {
-        let exists = |node: &RelNode| matches!(self.space.relation(RelKey::main(*node)), Ok(Some(_)));
-        for (_, heap) in self.heaps.write().extract_if(|node, _| !exists(node)) {
-            heap.is_freed.store(true, std::sync::atomic::Ordering::Relaxed);
+        for node in self.space.take_removed() {
+            // The number may be in use again. A reader's sessions cannot have opened the new storage yet.
+            if !self.pool.is_replaying() && !self.space.forks_of(node).is_empty() {
+                continue;
+            }
+            if let Some(heap) = self.heaps.write().remove(&node) {
+                heap.is_freed.store(true, std::sync::atomic::Ordering::Relaxed);
+            }
+            self.btrees.write().remove(&node);
+            self.gists.write().remove(&node);
         }
-        self.btrees.write().retain(|node, _| exists(node));
-        self.gists.write().retain(|node, _| exists(node));
     }
 }

@@ -1,14 +1,15 @@
 //! The counters that autovacuum goes by, kept in the volume so that the next writer starts with them.
 //!
 //! A page's special area is an array of records, each a key and [`FIELDS`] numbers, all little-endian `u64`s. Key 0
-//! marks a free record. A record keeps its place, so a save logs only those that have changed.
+//! marks a free record. A record keeps its place, so a save looks at and logs only those that have changed.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{Access, RelKey, Relation, Space, TABLE_COUNTERS_NODE, kinds};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Op, PatchTarget};
+use rustc_hash::FxHashMap;
 
 const FIELDS: usize = 16;
 const RECORD_BYTES: usize = 8 * (1 + FIELDS);
@@ -20,9 +21,14 @@ const FREE: CounterRecord = (0, [0; FIELDS]);
 /// A key other than 0, and its numbers.
 pub type CounterRecord = (u64, [u64; FIELDS]);
 
-/// What the volume holds. The writer has one of these.
+/// What the volume holds, or will after the next save. The writer has one of these.
+#[derive(Default)]
 pub struct SavedCounters {
     records: Vec<CounterRecord>,
+    /// Positions in `records`, by key.
+    places: FxHashMap<u64, usize>,
+    free: BTreeSet<usize>,
+    unsaved: BTreeSet<usize>,
 }
 
 impl SavedCounters {
@@ -32,7 +38,7 @@ impl SavedCounters {
     /// `XX001` for a page of something else, or what the volume says.
     pub fn load(space: &Space) -> PgResult<Self> {
         let mut records = Vec::new();
-        let Some(relation) = space.relation(KEY)? else { return Ok(Self { records }) };
+        let Some(relation) = space.relation(KEY)? else { return Ok(Self::default()) };
         let ahead = redoubt_buffer::ReadAhead::max_window(space.pool());
         for block in 0..relation.nblocks() {
             if (block as usize).is_multiple_of(ahead) {
@@ -46,7 +52,16 @@ impl SavedCounters {
             let read = |bytes| (u64_at(bytes, 0), std::array::from_fn(|at| u64_at(bytes, 8 + 8 * at)));
             records.extend(page.special().chunks(RECORD_BYTES).map(read));
         }
-        Ok(Self { records })
+        let mut saved = Self { records, ..Self::default() };
+        for (at, record) in saved.records.iter_mut().enumerate() {
+            // A crash between two pages of a save may leave a key in its old place and in its new one.
+            if record.0 != FREE.0 && *saved.places.entry(record.0).or_insert(at) != at {
+                *record = FREE;
+                saved.unsaved.insert(at);
+            }
+            saved.free.extend((record.0 == FREE.0).then_some(at));
+        }
+        Ok(saved)
     }
 
     /// The records.
@@ -54,37 +69,52 @@ impl SavedCounters {
         self.records.iter().filter(|record| record.0 != FREE.0)
     }
 
-    /// Replaces all records, and returns the position from which that is durable.
+    /// Adds or replaces a record.
+    pub fn set(&mut self, record: CounterRecord) {
+        let at = *self.places.entry(record.0).or_insert_with(|| {
+            self.free.pop_first().unwrap_or_else(|| {
+                self.records.push(FREE);
+                self.records.len() - 1
+            })
+        });
+        if std::mem::replace(&mut self.records[at], record) != record {
+            self.unsaved.insert(at);
+        }
+    }
+
+    /// Removes a record, if there is one.
+    pub fn remove(&mut self, key: u64) {
+        if let Some(at) = self.places.remove(&key) {
+            self.records[at] = FREE;
+            self.free.insert(at);
+            self.unsaved.insert(at);
+        }
+    }
+
+    /// Writes what has changed, and returns the position from which that is durable.
     ///
     /// # Errors
-    /// What the volume says.
-    pub fn save(&mut self, space: &Space, records: impl Iterator<Item = CounterRecord>) -> PgResult<Lsn> {
-        let mut new: BTreeMap<_, _> = records.collect();
-        let kept: Vec<_> = self.records.iter().map(|(key, _)| new.remove_entry(key)).collect();
-        let mut wanted: Vec<_> =
-            kept.into_iter().map(|kept| kept.or_else(|| new.pop_first()).unwrap_or(FREE)).collect();
-        wanted.extend(new);
-        self.records.resize(wanted.len(), FREE);
+    /// What the volume says. The next save then writes the rest.
+    pub fn save(&mut self, space: &Space) -> PgResult<Lsn> {
         let mut end = Lsn::ZERO;
-        for (block, (old, new)) in
-            (0..).zip(self.records.chunks_mut(PAGE_RECORDS).zip(wanted.chunks(PAGE_RECORDS)))
-        {
-            if old != new {
-                let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
-                end = write_page(space, &relation, block, old, new)?;
-                old.copy_from_slice(new);
+        while let Some(block) = self.unsaved.first().map(|at| at / PAGE_RECORDS) {
+            let places = Vec::from_iter(self.unsaved.range(..(block + 1) * PAGE_RECORDS).copied());
+            let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
+            let records = places.iter().map(|at| (at % PAGE_RECORDS, &self.records[*at]));
+            end = write_page(space, &relation, block as u32, records)?;
+            for at in &places {
+                self.unsaved.remove(at);
             }
         }
         Ok(end)
     }
 }
 
-fn write_page(
+fn write_page<'a>(
     space: &Space,
     relation: &Relation,
     block: u32,
-    old: &[CounterRecord],
-    new: &[CounterRecord],
+    records: impl Iterator<Item = (usize, &'a CounterRecord)>,
 ) -> PgResult<Lsn> {
     while relation.nblocks() <= block {
         space.extend(relation, kinds::TABLE_COUNTERS, &[0; SPECIAL_BYTES])?;
@@ -92,7 +122,7 @@ fn write_page(
     let pin = space.pin(relation, block)?;
     let mut mtr = space.pool().begin_mtr(1, SPECIAL_BYTES + 8 * PAGE_RECORDS)?;
     let page = mtr.latch(&pin);
-    for (at, (key, fields)) in new.iter().enumerate().filter(|(at, record)| old[*at] != **record) {
+    for (at, (key, fields)) in records {
         let bytes: Vec<u8> =
             std::iter::once(key).chain(fields).flat_map(|number| number.to_le_bytes()).collect();
         let offset = (at * RECORD_BYTES) as u16;
@@ -112,9 +142,15 @@ mod tests {
         let mut saved = SavedCounters::load(space).unwrap();
         for keys in [1..30, 10..150, 100..240, 0..0, 7..9] {
             let records = || keys.clone().map(|key| (key, [key + keys.end; FIELDS]));
-            saved.save(space, records()).unwrap();
-            assert_eq!(saved.save(space, records()).unwrap(), Lsn::ZERO);
-            let mut loaded = Vec::from_iter(SavedCounters::load(space).unwrap().records().copied());
+            let gone =
+                Vec::from_iter(saved.records().map(|record| record.0).filter(|key| !keys.contains(key)));
+            gone.into_iter().for_each(|key| saved.remove(key));
+            records().for_each(|record| saved.set(record));
+            saved.save(space).unwrap();
+            saved = SavedCounters::load(space).unwrap();
+            records().for_each(|record| saved.set(record));
+            assert_eq!(saved.save(space).unwrap(), Lsn::ZERO);
+            let mut loaded = Vec::from_iter(saved.records().copied());
             loaded.sort_unstable();
             assert_eq!(loaded, Vec::from_iter(records()));
         }

@@ -245,7 +245,7 @@ impl Space {
 
     /// The transaction whose failure would undo a relation fork's creation; 0 when that is settled.
     pub fn creator(&self, key: RelKey) -> u64 {
-        self.directory.read().find(key).map_or(0, |entry| entry.creator)
+        self.directory.read().find(key).map_or(0, |entry| entry.creator())
     }
 
     /// Opens a relation fork that must be there.
@@ -266,6 +266,18 @@ impl Space {
     /// `58P01` when there is none, or what the volume says.
     pub fn drop_relation(&self, key: RelKey, dropper: u64) -> PgResult<()> {
         directory::mark_dropped(self, key, dropper)
+    }
+
+    /// The forks that a relation has, dropped or not. The main one comes first.
+    pub fn forks_of(&self, node: RelNode) -> Vec<RelKey> {
+        let directory = self.directory.read();
+        let keys = Fork::ALL.into_iter().map(|fork| RelKey { node, fork });
+        keys.filter(|key| directory.find(*key).is_some()).collect()
+    }
+
+    /// The relations that have been freed since the last call, here or by the writer whose records are replayed.
+    pub fn take_removed(&self) -> Vec<RelNode> {
+        self.directory.write().take_removed()
     }
 
     /// All relation forks there are, dropped or not, in no order.
@@ -354,7 +366,16 @@ impl Space {
     /// # Errors
     /// What `fate` or the volume says. What was freed until then stays freed.
     pub fn sweep(&self, fate: &mut dyn FnMut(u64) -> PgResult<Fate>) -> PgResult<usize> {
-        sweep::sweep(self, fate)
+        sweep::sweep(self, usize::MAX, fate)
+    }
+
+    /// As [`Space::sweep`], but it gives up after a few unsettled transactions. One old snapshot leaves any number of them so.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn sweep_oldest(&self, fate: &mut dyn FnMut(u64) -> PgResult<Fate>) -> PgResult<usize> {
+        const MAX_UNSETTLED: usize = 8;
+        sweep::sweep(self, MAX_UNSETTLED, fate)
     }
 
     /// The first page of an extent.

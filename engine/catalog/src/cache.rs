@@ -240,6 +240,8 @@ impl Shard {
 const SHARDS: usize = 16;
 /// Entries per shard beyond which the shard is emptied: a bound on memory, not a working set.
 const MAX_ENTRIES: usize = 16 * 1024;
+/// The room that a table keeps when it is emptied again and again. Emptying takes time for all of its room, used or not.
+pub(crate) const KEPT_CAPACITY: usize = 256;
 /// Notes of changes per shard beyond which they are folded into the floor.
 const MAX_CHANGES: usize = 4 * 1024;
 
@@ -330,6 +332,7 @@ impl DatabaseCache {
             let mut shard = shard.write();
             shard.floor = shard.floor.max(lsn);
             shard.entries.clear();
+            shard.entries.shrink_to(KEPT_CAPACITY);
         }
     }
 

@@ -26,10 +26,9 @@ pub fn copy_database(store: &PageStore<'_>, template: Oid, database: Oid) -> PgR
     let session = store.catalog().session(database);
     let target = PageStore::new(engine, store.catalog(), &session, txn, &store.snapshot());
     let catalog = catalog_of::<PgClass>();
-    let forks = engine.space().relation_keys();
     for (row, node) in user_relations(engine, template, &store.snapshot())? {
         let copy = RelNode(store.allocate_oid()?);
-        copy_relation(engine, txn, &forks, node, copy)?;
+        copy_relation(engine, txn, node, copy)?;
         let found = crate::store::probe_rows::<PgClass>(
             &target,
             crate::index_oids::CLASS_OID,
@@ -97,7 +96,7 @@ pub fn database_pages(store: &PageStore<'_>, database: Oid) -> PgResult<i64> {
         unshared_system_relations().map(|relation| system_node(database, relation)).collect();
     nodes.extend(user_relations(engine, database, &store.snapshot())?.into_iter().map(|(_, node)| node));
     let mut pages = 0;
-    for key in space.relation_keys().into_iter().filter(|key| nodes.contains(&key.node)) {
+    for key in nodes.into_iter().flat_map(|node| space.forks_of(node)) {
         if let Some(relation) = space.relation(key)? {
             pages += i64::from(space.nblocks(&relation));
         }
@@ -151,21 +150,20 @@ fn user_relations(engine: &Engine, database: Oid, snapshot: &Snapshot) -> PgResu
 
 /// Copies the system relations of one database for another.
 pub(crate) fn copy_system_relations(engine: &Engine, txn: &Txn, from: Oid, to: Oid) -> PgResult<()> {
-    let forks = engine.space().relation_keys();
     engine.space().open_ahead(
         unshared_system_relations().map(|relation| system_node(from, relation)),
         CATALOG_BLOCKS_AHEAD,
     );
     for relation in unshared_system_relations() {
-        copy_relation(engine, txn, &forks, system_node(from, relation), system_node(to, relation))?;
+        copy_relation(engine, txn, system_node(from, relation), system_node(to, relation))?;
     }
     Ok(())
 }
 
 /// Copies all forks of a relation, page by page. Pages refer to each other by block, so copies need no change.
-fn copy_relation(engine: &Engine, txn: &Txn, forks: &[RelKey], from: RelNode, to: RelNode) -> PgResult<()> {
+fn copy_relation(engine: &Engine, txn: &Txn, from: RelNode, to: RelNode) -> PgResult<()> {
     let space = engine.space();
-    for key in forks.iter().copied().filter(|key| key.node == from) {
+    for key in space.forks_of(from) {
         let source = space.existing_relation(key)?;
         let target = space.create_relation(RelKey { node: to, fork: key.fork }, txn.xid()?.get())?;
         visit_blocks(space, &source, 0..source.nblocks(), Access::Once, |block, page| {

@@ -88,6 +88,12 @@ impl PgClass {
     pub fn has_storage(&self) -> bool {
         has_storage(self.relkind) && !self.is_toast()
     }
+
+    /// The value of a storage parameter.
+    pub fn option(&self, name: &str) -> Option<&str> {
+        let options = self.reloptions.as_deref().unwrap_or_default();
+        options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
+    }
 }
 
 /// `relkind`s with pages of their own. The indexes of TOAST tables are the exception.
@@ -257,8 +263,7 @@ impl Relation {
 
     /// The value of a storage parameter (`reloptions`).
     pub fn option(&self, name: &str) -> Option<&str> {
-        let options = self.class.reloptions.as_deref().unwrap_or_default();
-        options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
+        self.class.option(name)
     }
 
     /// A Boolean storage parameter in any of the spellings that were taken; `None` if it was not given.

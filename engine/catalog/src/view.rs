@@ -21,7 +21,7 @@ pub use dependencies::{Dependencies, Recording};
 pub use rds_roles::RdsRole;
 pub use types::Type;
 
-use crate::cache::{Answer, DatabaseCache, Key, KeyRef, Lookup, Pending};
+use crate::cache::{Answer, DatabaseCache, KEPT_CAPACITY, Key, KeyRef, Lookup, Pending};
 use crate::oids::OidAllocator;
 use crate::rows::CatalogRow;
 use crate::store::{Store, probe_list, scan_rows};
@@ -126,7 +126,7 @@ impl SessionCatalog {
     pub fn note_change(&self, keys: impl IntoIterator<Item = Key>) {
         let mut local = self.local.state.lock();
         self.local.generation.fetch_add(1, Ordering::Relaxed);
-        local.answers.clear();
+        local.forget_answers();
         local.keys.extend(keys);
         self.local.touched.store(!local.keys.is_empty(), Ordering::Release);
     }
@@ -183,9 +183,10 @@ impl SessionCatalog {
         if self.local.is_touched() {
             let mut local = self.local.state.lock();
             local.keys.clear();
+            local.keys.shrink_to(KEPT_CAPACITY);
             local.new_labels.clear();
             local.new_enums.clear();
-            local.answers.clear();
+            local.forget_answers();
             self.local.touched.store(false, Ordering::Release);
         }
     }
@@ -219,6 +220,15 @@ struct LocalState {
     /// Labels that the transaction has added to enumerations.
     new_labels: Vec<Oid>,
     new_enums: Vec<Oid>,
+}
+
+impl LocalState {
+    fn forget_answers(&mut self) {
+        self.answers.clear();
+        if self.answers.capacity() > 2 * KEPT_CAPACITY {
+            self.answers.shrink_to(KEPT_CAPACITY);
+        }
+    }
 }
 
 impl LocalCatalog {

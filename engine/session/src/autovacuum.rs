@@ -1,13 +1,15 @@
 //! Autovacuum: a launcher queues the tables that have changed much, by PostgreSQL's thresholds, and workers take one
-//! each. The launcher also saves the counters that it goes by.
+//! each. The launcher also saves the counters that it goes by. A round looks only at the tables whose counters were touched
+//! since the last one, unless the thresholds have changed.
 
 use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
 use parking_lot::{Condvar, Mutex};
 use redoubt_access::SavedCounters;
-use redoubt_catalog::Relation;
+use redoubt_catalog::rows::PgClass;
+use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_functions::Oid;
+use redoubt_functions::{Datum, Oid};
 use redoubt_statement::facts::Shared;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -25,6 +27,20 @@ pub(crate) const USER: &str = "postgres";
 const STACK_BYTES: usize = 16 << 20;
 /// One round in so many also looks at the tables that have not changed, to forget those that are gone.
 const ROUNDS_PER_SWEEP: u64 = 60;
+/// So many tables are looked at under one snapshot.
+const TABLES_PER_TRANSACTION: usize = 256;
+/// The settings that [`needs`] reads.
+const THRESHOLDS: [Parameter; 4] = [
+    Parameter::AutovacuumVacuumThreshold,
+    Parameter::AutovacuumVacuumMaxThreshold,
+    Parameter::AutovacuumVacuumInsertThreshold,
+    Parameter::AutovacuumAnalyzeThreshold,
+];
+const SCALE_FACTORS: [Parameter; 3] = [
+    Parameter::AutovacuumVacuumScaleFactor,
+    Parameter::AutovacuumVacuumInsertScaleFactor,
+    Parameter::AutovacuumAnalyzeScaleFactor,
+];
 /// How long a stop waits for storage to take the counters.
 const SAVE_PATIENCE: Duration = Duration::from_secs(2);
 
@@ -34,6 +50,8 @@ pub(crate) struct Autovacuum {
     stopping: Mutex<bool>,
     changed: Condvar,
     rounds: AtomicU64,
+    /// The settings under which the last round has looked at its tables; nothing if it did not get through them.
+    last_settings: Mutex<Option<([i64; THRESHOLDS.len()], [u64; SCALE_FACTORS.len()])>>,
     queue: Mutex<Queue>,
     /// On the writer.
     saved: Mutex<Option<SavedCounters>>,
@@ -48,9 +66,13 @@ struct Queue {
 }
 
 impl Autovacuum {
-    fn save_counters(&self, shared: &Shared) -> PgResult<()> {
-        let Some(saved) = &mut *self.saved.lock() else { return Ok(()) };
-        shared.engine.pool().wait_durable(saved.save(shared.engine.space(), shared.counters.records())?)
+    /// Returns the tables that have changed since the last call, and whether their counters could be saved.
+    fn save_counters(&self, shared: &Shared) -> (Vec<TableKey>, PgResult<()>) {
+        let mut saved = self.saved.lock();
+        let touched = shared.counters.take_touched(saved.as_mut());
+        let save =
+            |saved: &mut SavedCounters| shared.engine.pool().wait_durable(saved.save(shared.engine.space())?);
+        (touched, saved.as_mut().map_or(Ok(()), save))
     }
 
     /// A worker's next table. Without one it no longer counts as a worker.
@@ -106,7 +128,7 @@ impl Instance {
         let logged_ahead = self.logged_ahead.clone();
         let save = move || {
             let _leaves_gaps = logged_ahead.close(shared.engine.space());
-            done.send(autovacuum.save_counters(&shared).is_ok())
+            done.send(autovacuum.save_counters(&shared).1.is_ok())
         };
         let is_started = std::thread::Builder::new().name("autovacuum".into()).spawn(save).is_ok();
         if !is_started || saved.recv_timeout(SAVE_PATIENCE) != Ok(true) {
@@ -134,26 +156,48 @@ impl Instance {
 
 /// Saves the counters, and hands the tables that need it to workers.
 fn round(instance: &Arc<Instance>) -> PgResult<()> {
-    let saved = instance.autovacuum.save_counters(&instance.shared);
-    let sweeps = instance.autovacuum.rounds.fetch_add(1, Ordering::Relaxed).is_multiple_of(ROUNDS_PER_SWEEP);
-    let mut tables = instance.shared.counters.tables();
-    tables.retain(|(_, counted)| sweeps || counted.dead > 0 || counted.changed_since_analyze > 0);
-    for tables in tables.chunk_by(|(a, _), (b, _)| a.0 == b.0) {
-        let Some(mut session) = Session::start_worker(instance, USER, tables[0].0.0)? else {
+    let (autovacuum, shared) = (&instance.autovacuum, &instance.shared);
+    let settings = {
+        let settings = instance.settings();
+        (THRESHOLDS.map(|name| settings.int(name)), SCALE_FACTORS.map(|name| settings.real(name).to_bits()))
+    };
+    let has_other_settings = autovacuum.last_settings.lock().take() != Some(settings);
+    let sweeps = autovacuum.rounds.fetch_add(1, Ordering::Relaxed).is_multiple_of(ROUNDS_PER_SWEEP);
+    let (touched, saved) = autovacuum.save_counters(shared);
+    let tables = if sweeps || has_other_settings { shared.counters.tables() } else { touched };
+    if !tables.is_empty() {
+        // Snapshots must see what the commits that touched the counters have done to the catalogs.
+        shared.engine.pool().wait_durable(shared.engine.txns().last_catalog_commit())?;
+    }
+    for tables in tables.chunk_by(|a, b| a.0 == b.0) {
+        let Some(mut session) = Session::start_worker(instance, USER, tables[0].0)? else {
             // The database is gone, and its tables with it. Shared catalogs have none.
-            let gone = tables.iter().filter(|(key, _)| key.0 != 0);
-            gone.for_each(|(key, _)| instance.shared.counters.forget(*key));
+            tables.iter().filter(|key| key.0 != 0).for_each(|key| shared.counters.forget(*key));
             continue;
         };
-        for (key, counted) in tables {
-            match find_table(&mut session, key.1)? {
-                None => instance.shared.counters.forget(*key),
-                Some(relation) if needs(instance, &relation, counted) == (false, false) => {}
-                Some(_) => enqueue(instance, *key),
-            }
+        for tables in tables.chunks(TABLES_PER_TRANSACTION) {
+            enqueue_needy(instance, &mut session, tables)?;
         }
     }
+    *autovacuum.last_settings.lock() = Some(settings);
     saved
+}
+
+/// Reads only the tables' rows of `pg_class`, so that a sweep does not fill the caches with definitions that nobody uses.
+fn enqueue_needy(instance: &Arc<Instance>, session: &mut Session, tables: &[TableKey]) -> PgResult<()> {
+    let counters = &instance.shared.counters;
+    session.tx().ensure_transaction()?;
+    let scope = StatementScope::current(session.tx())?;
+    for key in tables {
+        let class = scope.catalog().probe::<PgClass>(index_oids::CLASS_OID, &[Datum::Oid(key.1)])?.pop();
+        match class.filter(|class| class.relpersistence != 't') {
+            None => counters.forget(*key),
+            Some(class) if needs(instance, &class, &counters.of(*key)) == (false, false) => {}
+            Some(_) => enqueue(instance, *key),
+        }
+    }
+    drop(scope);
+    session.commit().map(drop)
 }
 
 /// Nothing for a temporary table: only its own session looks after that.
@@ -174,10 +218,13 @@ fn enqueue(instance: &Arc<Instance>, table: TableKey) {
         queue.waiting.push_back(table);
     }
     if queue.workers < most.min(queue.due.len()) {
-        let (instance, thread) = (instance.clone(), std::thread::Builder::new().name("autovacuum".into()));
-        match thread.stack_size(STACK_BYTES).spawn(move || work(&instance)) {
+        let (own, thread) = (instance.clone(), std::thread::Builder::new().name("autovacuum".into()));
+        match thread.stack_size(STACK_BYTES).spawn(move || work(&own)) {
             Ok(_) => queue.workers += 1,
-            Err(error) => tracing::warn!(%error, "an autovacuum worker could not be started"),
+            Err(error) => {
+                tracing::warn!(%error, "an autovacuum worker could not be started");
+                instance.shared.counters.touch(table);
+            }
         }
     }
 }
@@ -189,6 +236,8 @@ fn work(instance: &Arc<Instance>) {
             tracing::warn!(error = error.message(), "autovacuum passed over a table");
         }
         instance.autovacuum.queue.lock().due.remove(&table);
+        // The work may have been skipped or canceled.
+        instance.shared.counters.touch(table);
     }
 }
 
@@ -196,7 +245,7 @@ fn work(instance: &Arc<Instance>) {
 fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
     let Some(mut session) = Session::start_worker(instance, USER, table.0)? else { return Ok(()) };
     let Some(relation) = find_table(&mut session, table.1)? else { return Ok(()) };
-    let (vacuum, analyze) = needs(instance, &relation, &instance.shared.counters.of(table));
+    let (vacuum, analyze) = needs(instance, &relation.class, &instance.shared.counters.of(table));
     session.begin_work();
     session.report_running(&format!(
         "autovacuum: {} {}",
@@ -232,14 +281,14 @@ fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
 }
 
 /// Whether a table has changed enough to be vacuumed, and to be analyzed (PostgreSQL's `relation_needs_vacanalyze`).
-fn needs(instance: &Instance, relation: &Relation, counted: &Counted) -> (bool, bool) {
-    if relation.boolean_option("autovacuum_enabled") == Some(false) {
+fn needs(instance: &Instance, class: &PgClass, counted: &Counted) -> (bool, bool) {
+    if class.option("autovacuum_enabled").and_then(redoubt_functions::parse_bool) == Some(false) {
         return (false, false);
     }
     let settings = instance.settings();
-    let rows = f64::from(relation.class.reltuples.max(0.0));
+    let rows = f64::from(class.reltuples.max(0.0));
     // A table's own storage parameters have the names of the settings that they replace.
-    let own = |parameter: Parameter| relation.option(parameter.definition().name)?.parse::<f64>().ok();
+    let own = |parameter: Parameter| class.option(parameter.definition().name)?.parse::<f64>().ok();
     let over = |count: u64, threshold: Parameter, scale: Parameter| {
         let threshold = own(threshold).unwrap_or_else(|| settings.int(threshold) as f64);
         let scale = own(scale).unwrap_or_else(|| settings.real(scale));

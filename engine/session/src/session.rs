@@ -348,7 +348,7 @@ impl Session {
     /// Frees the storage that dropped tables and failed transactions have left. The commit stands
     /// whatever happens here; what could not be freed is tried again next time.
     pub(crate) fn sweep_storage(&self) {
-        if let Err(error) = self.facts.shared.engine.sweep_storage() {
+        if let Err(error) = self.facts.shared.engine.sweep_oldest_storage() {
             let message = format!("storage could not be freed: {}", error.message());
             self.notice(PgError::report(Severity::Warning, error.code(), message));
         }

@@ -40,7 +40,7 @@ struct Attachments {
     constraints: Vec<Oid>,
     /// In the order of firing.
     triggers: Vec<Trigger>,
-    /// The children of the table and of each of its ancestors, with their bounds. A default partition's depends on its siblings.
+    /// The table's children and its ancestors, with their bounds. A default partition's siblings make its bound, so they count too.
     family: Vec<(Oid, Option<Arc<str>>)>,
 }
 
@@ -70,10 +70,15 @@ impl Definition {
         let mut constraints = Vec::from_iter(table.constraints.iter().map(|row| row.oid));
         constraints.sort_unstable();
         let mut family = Vec::from_iter(catalog.all_children_of(table.oid)?.iter().map(|row| row.inhrelid));
-        let mut parents = if is_named { table.parents.clone() } else { Vec::new() };
-        while let Some(parent) = parents.pop() {
-            family.extend(catalog.all_children_of(parent)?.iter().map(|row| row.inhrelid));
-            parents.extend(catalog.relation_by_oid(parent)?.iter().flat_map(|parent| &parent.parents));
+        let mut links =
+            Vec::from_iter(table.parents.iter().filter(|_| is_named).map(|parent| (table.oid, *parent)));
+        while let Some((child, parent)) = links.pop() {
+            family.extend([child, parent]);
+            let Some(parent) = catalog.relation_by_oid(parent)? else { continue };
+            if parent.partitioned.as_ref().is_some_and(|row| row.partdefid == child) {
+                family.extend(catalog.all_children_of(parent.oid)?.iter().map(|row| row.inhrelid));
+            }
+            links.extend(parent.parents.iter().map(|above| (parent.oid, *above)));
         }
         let with_bound = |oid: Oid| {
             let member = catalog.relation_by_oid(oid)?;

@@ -326,9 +326,21 @@ impl TxnManager {
     /// # Errors
     /// What the volume says.
     pub fn sweep_relations(&self) -> PgResult<usize> {
+        self.inner.space.sweep(&mut self.fates())
+    }
+
+    /// The same for the oldest transactions only; see [`Space::sweep_oldest`].
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn sweep_oldest_relations(&self) -> PgResult<usize> {
+        self.inner.space.sweep_oldest(&mut self.fates())
+    }
+
+    fn fates(&self) -> impl FnMut(u64) -> PgResult<Fate> {
         let horizon = self.horizon();
-        self.inner.space.sweep(&mut |creator| {
-            let xid = Xid::new(creator);
+        move |xid| {
+            let xid = Xid::new(xid);
             Ok(match self.state_blocking(xid)? {
                 XidState::Running(_) => Fate::Unsettled,
                 XidState::Aborted => Fate::Aborted,
@@ -342,7 +354,7 @@ impl TxnManager {
                     if settled { Fate::Settled } else { Fate::Unsettled }
                 }
             })
-        })
+        }
     }
 
     /// Waits until `xid` has finished; at once when it has. Not to be called under a latch.

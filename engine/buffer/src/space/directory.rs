@@ -1,8 +1,11 @@
 //! The relation directory: from a relation's number to its root page.
 //!
 //! Its pages are chained and read whole when the volume is opened; look-ups then need no page. An entry of 32
-//! bytes is at least 240 to the page, so ten thousand relations are forty pages.
+//! bytes is at least 240 to the page, so ten thousand relations are forty pages. Nothing after that goes through
+//! all entries or all pages: a reader reads again only the pages that have changed.
 
+use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use redoubt_error::{PgError, PgResult, code};
@@ -15,7 +18,7 @@ use crate::pool::{Access, BufferPool};
 use crate::space::control::patch_u64;
 use crate::space::extents::{TAKING_BYTES, TAKING_RECORDS, Taking};
 use crate::space::relation::{FRESH, ROOT_SPECIAL_BYTES, Relation};
-use crate::space::{EXTENT_PAGES, Fork, RelKey, RelNode, Space, damaged};
+use crate::space::{EXTENT_PAGES, Fate, Fork, RelKey, RelNode, Space, damaged};
 
 /// The head of the chain, in the control page's extent.
 pub(super) const FIRST_DIRECTORY_PAGE: PageId = PageId::new(1);
@@ -27,66 +30,156 @@ const AT_CREATOR: usize = 16;
 const AT_DROPPER: usize = 24;
 const ENTRY_BYTES: usize = 32;
 
+const FIRST_KEY: RelKey = RelKey::main(RelNode(0));
+const LAST_KEY: RelKey = RelKey { node: RelNode(u32::MAX), fork: Fork::ALL[Fork::ALL.len() - 1] };
+
 /// One relation fork as the directory knows it.
 pub(super) struct Entry {
     pub(super) root: PageId,
     /// The transaction whose failure undoes the creation; 0 when that is settled.
-    pub(super) creator: u64,
+    creator: u64,
     /// The last transaction that dropped it; 0 when none has, or it failed.
-    pub(super) dropper: u64,
+    dropper: u64,
     pub(super) page: PageId,
     pub(super) slot: u16,
     pub(super) relation: Option<Arc<Relation>>,
+}
+
+impl Entry {
+    pub(super) fn creator(&self) -> u64 {
+        self.creator
+    }
+
+    /// Its items in [`Directory::unsettled`].
+    fn unsettled(&self, key: RelKey) -> impl Iterator<Item = (u64, RelKey)> + use<> {
+        [self.creator, self.dropper].into_iter().filter(|xid| *xid != 0).map(move |xid| (xid, key))
+    }
 }
 
 /// The directory in memory.
 #[derive(Default)]
 pub(super) struct Directory {
     entries: FxHashMap<RelKey, Entry>,
-    /// Whose roots pages were when the directory was read; only readers ask.
+    /// Whose roots pages are.
     roots: FxHashMap<PageId, RelKey>,
-    pages: Vec<PageId>,
-    /// Pages below this index were full when last looked at.
-    first_with_room: usize,
+    /// In the order of the chain.
+    pages: Vec<KnownPage>,
+    /// Positions in `pages`.
+    positions: FxHashMap<PageId, usize>,
+    /// The positions of the pages that may have room for an entry.
+    with_room: BTreeSet<usize>,
+    /// The entries' creators and droppers other than 0, each with the entry's key.
+    unsettled: BTreeSet<(u64, RelKey)>,
+    /// The relations whose main forks have gone since [`Directory::take_removed`].
+    removed: Vec<RelNode>,
+}
+
+struct KnownPage {
+    id: PageId,
+    /// The entries that it had when it was last read. Only readers use them.
+    keys: Vec<RelKey>,
+}
+
+/// What a page of the directory holds.
+pub(super) struct PageContent {
+    id: PageId,
+    /// In the order of their slots.
+    entries: Vec<(RelKey, Entry)>,
+    has_room: bool,
+    next: Option<PageId>,
+}
+
+impl PageContent {
+    fn read(pool: &BufferPool, id: PageId) -> PgResult<Self> {
+        let pin = pool.pin(id)?;
+        let page = pin.read();
+        if page.kind() != kinds::DIRECTORY || page.special().len() != 8 {
+            return Err(damaged(id, "it is not a directory page"));
+        }
+        let entries = page.items().map(|(slot, item)| decode(&page, slot, item)).collect::<PgResult<_>>()?;
+        let next = match u64_at(page.special(), 0) {
+            0 => None,
+            number => Some(PageId::try_new(number).ok_or_else(|| damaged(id, "next directory page"))?),
+        };
+        Ok(Self { id, entries, has_room: page.fits(ENTRY_BYTES), next })
+    }
+
+    /// Reads the chain from `next` to its end. `is_known` tells the pages before that.
+    fn read_chain(
+        pool: &BufferPool,
+        mut next: Option<PageId>,
+        is_known: impl Fn(PageId) -> bool,
+    ) -> PgResult<Vec<Self>> {
+        let (mut pages, mut seen) = (Vec::new(), BTreeSet::new());
+        while let Some(id) = next {
+            if is_known(id) || !seen.insert(id) {
+                return Err(damaged(id, "it is not a directory page"));
+            }
+            let page = Self::read(pool, id)?;
+            next = page.next;
+            pages.push(page);
+        }
+        Ok(pages)
+    }
+
+    /// Whether it still has this entry, for the same storage.
+    fn has(&self, key: RelKey, entry: &Entry) -> bool {
+        let at = self.entries.binary_search_by_key(&entry.slot, |(_, own)| own.slot);
+        at.is_ok_and(|at| self.entries[at].0 == key && self.entries[at].1.root == entry.root)
+    }
 }
 
 impl Directory {
     pub(super) fn open(pool: &BufferPool) -> PgResult<Self> {
         let mut directory = Self::default();
-        let mut next = Some(FIRST_DIRECTORY_PAGE);
-        while let Some(id) = next {
-            let pin = pool.pin(id)?;
-            let page = pin.read();
-            if page.kind() != kinds::DIRECTORY || page.special().len() != 8 || directory.pages.contains(&id) {
-                return Err(damaged(id, "it is not a directory page"));
-            }
-            directory.pages.push(id);
-            for (slot, item) in page.items() {
-                let (key, entry) = decode(&page, slot, item)?;
-                directory.roots.insert(entry.root, key);
-                if directory.entries.insert(key, entry).is_some() {
-                    return Err(damaged(id, "a relation has two entries"));
-                }
-            }
-            next = match u64_at(page.special(), 0) {
-                0 => None,
-                number => Some(PageId::try_new(number).ok_or_else(|| damaged(id, "next directory page"))?),
-            };
-        }
+        directory.update(PageContent::read_chain(pool, Some(FIRST_DIRECTORY_PAGE), |_| false)?)?;
         Ok(directory)
     }
 
-    /// Takes the entries of one that was read later. Open relations keep their handles.
-    pub(super) fn replace(&mut self, later: Self) {
-        for (key, old) in std::mem::replace(self, later).entries {
-            if let Some(entry) = self.entries.get_mut(&key).filter(|entry| entry.root == old.root) {
-                entry.relation = old.relation;
+    /// Takes over what these pages hold now, and returns the keys that are new. Open relations keep their handles.
+    pub(super) fn update(&mut self, pages: Vec<PageContent>) -> PgResult<Vec<RelKey>> {
+        // All removals come first: a key or a root may have been used again on another page.
+        for page in &pages {
+            let Some(&at) = self.positions.get(&page.id) else { continue };
+            for key in std::mem::take(&mut self.pages[at].keys) {
+                if !page.has(key, &self.entries[&key]) {
+                    self.remove(key);
+                }
             }
         }
+        let mut added = Vec::new();
+        for page in pages {
+            let at = self.positions.get(&page.id).copied().unwrap_or_else(|| self.push_page(page.id));
+            if !page.has_room {
+                self.with_room.remove(&at);
+            }
+            self.pages[at].keys = page.entries.iter().map(|(key, _)| *key).collect();
+            for (key, entry) in page.entries {
+                match self.entries.get(&key) {
+                    Some(known) if (known.page, known.slot) == (entry.page, entry.slot) => {
+                        self.set_transactions(key, entry.creator, entry.dropper);
+                    }
+                    Some(_) => return Err(damaged(page.id, "a relation has two entries")),
+                    None => {
+                        self.insert(key, entry);
+                        added.push(key);
+                    }
+                }
+            }
+        }
+        Ok(added)
     }
 
-    pub(super) fn lies_on_any(&self, sorted: &[PageId]) -> bool {
-        self.pages.iter().any(|page| sorted.binary_search(page).is_ok())
+    fn push_page(&mut self, id: PageId) -> usize {
+        let at = self.pages.len();
+        self.pages.push(KnownPage { id, keys: Vec::new() });
+        self.positions.insert(id, at);
+        self.with_room.insert(at);
+        at
+    }
+
+    fn last_page(&self) -> PageId {
+        self.pages.last().expect("the directory has a first page").id
     }
 
     pub(super) fn open_with_roots(&self, pages: &[PageId]) -> Vec<Arc<Relation>> {
@@ -105,18 +198,74 @@ impl Directory {
         self.entries.keys().copied().collect()
     }
 
-    /// The entries whose creation or removal is not settled: key, creator, dropper.
-    pub(super) fn unsettled(&self) -> Vec<(RelKey, u64, u64)> {
-        let unsettled = self.entries.iter().filter(|(_, entry)| entry.creator != 0 || entry.dropper != 0);
-        unsettled.map(|(key, entry)| (*key, entry.creator, entry.dropper)).collect()
+    /// The first transaction above `xid` whose creations or removals are not settled.
+    pub(super) fn next_unsettled(&self, xid: u64) -> Option<u64> {
+        let above = (Bound::Excluded((xid, LAST_KEY)), Bound::Unbounded);
+        self.unsettled.range(above).next().map(|(xid, _)| *xid)
+    }
+
+    /// The forks that a transaction has created or dropped, as far as that is not settled.
+    pub(super) fn unsettled_of(&self, xid: u64) -> Vec<RelKey> {
+        self.unsettled.range((xid, FIRST_KEY)..=(xid, LAST_KEY)).map(|(_, key)| *key).collect()
+    }
+
+    /// Applies the fate of a transaction that has ended to one fork. Returns whether the fork is to be freed; otherwise its
+    /// entry forgets the transaction.
+    pub(super) fn settle(&mut self, key: RelKey, xid: u64, fate: Fate) -> bool {
+        let Some(&Entry { creator, dropper, .. }) = self.find(key) else { return false };
+        let is_unowned = xid == if fate == Fate::Aborted { creator } else { dropper };
+        if !is_unowned {
+            let [creator, dropper] = [creator, dropper].map(|own| if own == xid { 0 } else { own });
+            self.set_transactions(key, creator, dropper);
+        }
+        is_unowned
+    }
+
+    fn set_transactions(&mut self, key: RelKey, creator: u64, dropper: u64) {
+        let entry = self.entries.get_mut(&key).expect("the caller has found the entry");
+        if (entry.creator, entry.dropper) != (creator, dropper) {
+            for item in entry.unsettled(key) {
+                self.unsettled.remove(&item);
+            }
+            (entry.creator, entry.dropper) = (creator, dropper);
+            self.unsettled.extend(entry.unsettled(key));
+        }
+    }
+
+    fn insert(&mut self, key: RelKey, entry: Entry) {
+        self.unsettled.extend(entry.unsettled(key));
+        self.roots.insert(entry.root, key);
+        self.entries.insert(key, entry);
     }
 
     pub(super) fn remove(&mut self, key: RelKey) {
         let entry = self.entries.remove(&key).expect("a relation is removed once");
-        let page =
-            self.pages.iter().position(|&page| page == entry.page).expect("entries are on known pages");
-        self.first_with_room = self.first_with_room.min(page);
+        for item in entry.unsettled(key) {
+            self.unsettled.remove(&item);
+        }
+        self.roots.remove(&entry.root);
+        self.with_room.insert(self.positions[&entry.page]);
+        self.removed.extend((key.fork == Fork::Main).then_some(key.node));
     }
+
+    pub(super) fn take_removed(&mut self) -> Vec<RelNode> {
+        std::mem::take(&mut self.removed)
+    }
+}
+
+/// On a reader: reads those of the `changed` pages that are the directory's, and what has been chained to its end.
+pub(super) fn read_changed(space: &Space, changed: &[PageId]) -> PgResult<Vec<PageContent>> {
+    let (own, last) = {
+        let directory = space.directory.read();
+        let own = changed.iter().copied().filter(|id| directory.positions.contains_key(id));
+        (Vec::from_iter(own), directory.last_page())
+    };
+    let mut pages =
+        own.into_iter().map(|id| PageContent::read(&space.pool, id)).collect::<PgResult<Vec<_>>>()?;
+    let next = pages.iter().find(|page| page.id == last).and_then(|page| page.next);
+    let is_known = |id| space.directory.read().positions.contains_key(&id);
+    pages.extend(PageContent::read_chain(&space.pool, next, is_known)?);
+    Ok(pages)
 }
 
 fn decode(page: &Page, slot: u16, item: &[u8]) -> PgResult<(RelKey, Entry)> {
@@ -149,16 +298,10 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creator: u64) -> PgRes
         let message = format!("relation storage {node} ({fork:?}) already exists");
         return Err(PgError::new(code::DUPLICATE_FILE, message));
     }
-    let (directory_page, taken_for_directory) = match page_with_room(space)? {
-        Some(page) => (page, None),
-        None => {
-            let added = add_page(space, &mut allocator)?;
-            (added, Some(added))
-        }
+    let directory_page = match page_with_room(space)? {
+        Some(page) => page,
+        None => add_page(space, &mut allocator)?,
     };
-    if let Some(added) = taken_for_directory {
-        space.directory.write().pages.push(added);
-    }
     let taking = Taking::plan(pool, &allocator, 1)?;
     let extent = taking.entries[0];
     let root = Space::first_page(extent & !FRESH);
@@ -180,7 +323,7 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creator: u64) -> PgRes
     relation.set_extent(0, extent);
     let entry =
         Entry { root, creator, dropper: 0, page: directory_page, slot, relation: Some(relation.clone()) };
-    space.directory.write().entries.insert(key, entry);
+    space.directory.write().insert(key, entry);
     Ok(relation)
 }
 
@@ -190,22 +333,22 @@ fn page_with_room(space: &Space) -> PgResult<Option<PageId>> {
     loop {
         let (at, id) = {
             let directory = space.directory.read();
-            match directory.pages.get(directory.first_with_room) {
-                Some(&id) => (directory.first_with_room, id),
+            match directory.with_room.first() {
+                Some(&at) => (at, directory.pages[at].id),
                 None => return Ok(None),
             }
         };
         if space.pool.pin(id)?.read().fits(ENTRY_BYTES) {
             return Ok(Some(id));
         }
-        space.directory.write().first_with_room = at + 1;
+        space.directory.write().with_room.remove(&at);
     }
 }
 
 /// Chains one more page to the directory: the next one of the last page's extent, or the first of a new one.
 fn add_page(space: &Space, allocator: &mut super::Allocator) -> PgResult<PageId> {
     let pool = &space.pool;
-    let last = *space.directory.read().pages.last().expect("the directory has a first page");
+    let last = space.directory.read().last_page();
     let beside = last.get() + 1;
     let taking = match beside % EXTENT_PAGES {
         0 => Some(Taking::plan(pool, allocator, 1)?),
@@ -227,6 +370,7 @@ fn add_page(space: &Space, allocator: &mut super::Allocator) -> PgResult<PageId>
     if let Some(taking) = &taking {
         taking.finish(allocator);
     }
+    space.directory.write().push_page(id);
     Ok(id)
 }
 
@@ -242,6 +386,8 @@ pub(super) fn mark_dropped(space: &Space, key: RelKey, dropper: u64) -> PgResult
     let target = PatchTarget::Slot(slot);
     mtr.change(page, &Op::PatchBytes { target, offset: AT_DROPPER as u16, bytes: &dropper.to_le_bytes() });
     mtr.commit();
-    space.directory.write().find_mut(key).expect("entries go under the allocator's lock").dropper = dropper;
+    let mut directory = space.directory.write();
+    let creator = directory.find(key).expect("entries go under the allocator's lock").creator;
+    directory.set_transactions(key, creator, dropper);
     Ok(())
 }

@@ -30,24 +30,28 @@ pub enum Fate {
 /// Extents that one MTR moves to the free list; each costs two small operations.
 const BATCH: usize = 128;
 
-pub(super) fn sweep(space: &Space, fate: &mut dyn FnMut(u64) -> PgResult<Fate>) -> PgResult<usize> {
-    let unsettled = space.directory.read().unsettled();
-    let mut freed = 0;
-    for (key, creator, dropper) in unsettled {
-        let creation = if creator == 0 { Fate::Settled } else { fate(creator)? };
-        let removal = if dropper == 0 { Fate::Aborted } else { fate(dropper)? };
-        if creation == Fate::Aborted || removal == Fate::Settled {
-            freed += free_with_forks(space, key)?;
+/// Goes through the transactions that have created or dropped something, oldest first, until `max_unsettled` of them have
+/// turned out to be unsettled.
+pub(super) fn sweep(
+    space: &Space,
+    max_unsettled: usize,
+    fate: &mut dyn FnMut(u64) -> PgResult<Fate>,
+) -> PgResult<usize> {
+    let (mut xid, mut unsettled, mut freed) = (0, 0, 0);
+    while unsettled < max_unsettled {
+        let Some(next) = space.directory.read().next_unsettled(xid) else { break };
+        xid = next;
+        let fate = fate(xid)?;
+        if fate == Fate::Unsettled {
+            unsettled += 1;
             continue;
         }
-        let mut directory = space.directory.write();
-        let Some(entry) = directory.find_mut(key) else { continue };
-        // Settled questions are not asked again, unless somebody has asked a new one meanwhile.
-        if creation == Fate::Settled {
-            entry.creator = 0;
-        }
-        if removal == Fate::Aborted && entry.dropper == dropper {
-            entry.dropper = 0;
+        let keys = space.directory.read().unsettled_of(xid);
+        for key in keys {
+            let is_unowned = space.directory.write().settle(key, xid, fate);
+            if is_unowned {
+                freed += free_with_forks(space, key)?;
+            }
         }
     }
     Ok(freed)

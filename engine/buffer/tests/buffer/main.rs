@@ -1,5 +1,6 @@
 //! The buffer pool, and space on the volume.
 
 mod copies;
+mod directory;
 mod pool;
 mod space;

@@ -10,7 +10,7 @@ use crate::index_oids as index;
 use crate::rows::*;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 /// What happens to objects that depend on a dropped one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +54,8 @@ struct Target {
 
 struct Search<'s> {
     targets: Vec<Target>,
+    /// Positions in `targets`, by class and OID: a relation's include its columns'.
+    positions: FxHashMap<(Oid, Oid), Vec<usize>>,
     /// Objects on the way from an original one to the current one.
     stack: Vec<(ObjectAddress, Reached)>,
     originals: &'s [ObjectAddress],
@@ -98,7 +100,7 @@ impl Ddl<'_> {
     }
 
     fn search_unlocked<'s>(&self, originals: &'s [ObjectAddress; 1]) -> PgResult<Search<'s>> {
-        let mut search = Search { targets: Vec::new(), stack: Vec::new(), originals, locks: false };
+        let mut search = Search::new(originals, false);
         self.collect(originals[0], Reached { original: true, ..Reached::default() }, None, &mut search)?;
         self.report(&search, Behavior::Restrict, originals, &mut Dropped::default())?;
         Ok(search)
@@ -117,7 +119,7 @@ impl Ddl<'_> {
         if let Some(fixed) = self.store.fixed(crate::store::Moment::Now) {
             return Ddl::new(&*fixed, self.path).drop_set(objects, behavior, kept, locked);
         }
-        let mut search = Search { targets: Vec::new(), stack: Vec::new(), originals: objects, locks: true };
+        let mut search = Search::new(objects, true);
         for object in objects {
             self.store.lock_for_drop(*object)?;
             if locked.is_empty() || object_row(self.store, *object)?.is_some() {
@@ -210,6 +212,7 @@ impl Ddl<'_> {
             self.collect(dependent, how, Some(object), search)?;
         }
         let (_, reached) = search.stack.pop().expect("it was pushed above");
+        search.positions.entry((object.class, object.object)).or_default().push(search.targets.len());
         search.targets.push(Target { object, reached, because_of });
         Ok(())
     }
@@ -280,13 +283,13 @@ impl Ddl<'_> {
                 // A table's columns depend on each other through it.
                 continue;
             }
-            let silently = row.deptype != DependencyKind::Normal.letter();
-            match found.iter_mut().find(|(known, _)| *known == dependent) {
-                Some((_, known)) => *known |= silently,
-                None => found.push((dependent, silently)),
-            }
+            found.push((dependent, row.deptype != DependencyKind::Normal.letter()));
         }
         found.sort_by(|(a, _), (b, _)| (b.object, b.class, a.sub).cmp(&(a.object, a.class, b.sub)));
+        found.dedup_by(|(next, silently), (first, known)| {
+            *known |= next == first && *silently;
+            next == first
+        });
         Ok(found)
     }
 
@@ -457,7 +460,11 @@ fn covers(whole: ObjectAddress, object: ObjectAddress) -> bool {
         && (whole.sub == 0 || whole.sub == object.sub)
 }
 
-impl Search<'_> {
+impl<'s> Search<'s> {
+    fn new(originals: &'s [ObjectAddress], locks: bool) -> Self {
+        Search { targets: Vec::new(), positions: FxHashMap::default(), stack: Vec::new(), originals, locks }
+    }
+
     /// Whether the object, or the relation of a column, is being looked at already. How it was reached this
     /// time counts too.
     fn is_on_stack(&mut self, object: ObjectAddress, reached: Reached) -> bool {
@@ -477,7 +484,8 @@ impl Search<'_> {
     /// relation makes parts of the columns of it that are there.
     fn is_target(&mut self, object: ObjectAddress, reached: Reached) -> bool {
         let mut known = false;
-        for target in &mut self.targets {
+        for at in self.positions.get(&(object.class, object.object)).into_iter().flatten() {
+            let target = &mut self.targets[*at];
             if target.object == object {
                 target.reached.original |= reached.original;
                 target.reached.silently |= reached.silently;

@@ -8,6 +8,7 @@ use crate::rows::{PgClass, PgConstraint, PgInherits, PgNamespace};
 use crate::store::{probe_list, probe_one};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
+use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 impl CatalogView<'_> {
@@ -190,17 +191,18 @@ impl CatalogView<'_> {
     /// Those of reading pages.
     pub fn tree_of(&self, root: Oid) -> PgResult<Vec<(Oid, i32)>> {
         let mut found = vec![(root, 0)];
-        let mut next = 0;
+        let (mut next, mut positions) = (0, FxHashMap::default());
         while let Some(&(parent, _)) = found.get(next) {
             next += 1;
             if !self.relation_by_oid(parent)?.is_some_and(|parent| parent.class.relhassubclass) {
                 continue;
             }
             for row in self.children_of(parent)?.iter() {
-                match found.iter_mut().find(|(known, _)| *known == row.inhrelid) {
-                    Some((_, parents)) => *parents += 1,
-                    None => found.push((row.inhrelid, 1)),
+                let at = *positions.entry(row.inhrelid).or_insert(found.len());
+                if at == found.len() {
+                    found.push((row.inhrelid, 0));
                 }
+                found[at].1 += 1;
             }
         }
         Ok(found)

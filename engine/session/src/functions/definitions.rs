@@ -317,7 +317,7 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
 }
 
 fn statistics_row(env: &Env<'_>, oid: Oid) -> PgResult<Option<PgStatisticExt>> {
-    Ok(env.catalog.scan::<PgStatisticExt>()?.into_iter().find(|row| row.oid == oid))
+    Ok(env.catalog.probe(index_oids::STATISTIC_EXT_OID, &[Datum::Oid(oid)])?.pop())
 }
 
 fn statistics_columns(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {

@@ -14,6 +14,7 @@ use redoubt_sql::tree::{DropBehavior, Grant, GrantTarget, Ident, ObjectRef, Obje
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
+use std::collections::BTreeSet;
 
 /// What a statement gives or takes, names resolved.
 struct Change {
@@ -145,7 +146,7 @@ fn all_in_schemas(
                             _ => false,
                         }
                 };
-                let rows: Vec<PgClass> = scope.catalog().scan()?;
+                let rows = relations_around(scope, schema)?;
                 found.extend(rows.iter().filter(|row| fits(row)).map(|row| ObjectAddress::relation(row.oid)));
             }
             _ => {
@@ -166,6 +167,18 @@ fn all_in_schemas(
     }
     found.sort_unstable();
     Ok(found)
+}
+
+/// Rows of `pg_class`, among which are all tables, views and sequences of a schema. That catalog has no index by schema, but
+/// these relations depend on theirs, unless they are built in.
+fn relations_around(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Vec<PgClass>> {
+    if redoubt_version::is_built_in(schema) {
+        return scope.catalog().scan();
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let dependents = ddl.dependents_of(ObjectAddress::new(class::NAMESPACE, schema))?;
+    let relations = dependents.iter().filter(|row| row.classid == class::RELATION).map(|row| row.objid);
+    BTreeSet::from_iter(relations).into_iter().map(|oid| scope.catalog().row_by_oid(oid)).collect()
 }
 
 fn grant_on_relation(

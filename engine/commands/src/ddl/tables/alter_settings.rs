@@ -198,6 +198,10 @@ pub(crate) fn set_relation_options(
         }
         (false, _) => table_options(before, options)?,
     };
+    if matches!(relation.kind, 'r' | 'm') {
+        // Autovacuum looks at the tables whose counters were touched, and this one may have other thresholds now.
+        tx.count_changes(relation.oid, redoubt_exec::Changes::default());
+    }
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_relation(relation.oid, |row| row.reloptions = after)
 }

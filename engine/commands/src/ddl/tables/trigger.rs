@@ -2,6 +2,7 @@
 
 use crate::ddl::objects::lookup::{check_owner, lock_existing};
 use crate::ddl::partitions::partition_trigger::{each_counterpart, share_trigger};
+use crate::ddl::tables::inheritance::children_locked_in;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{DeparseContext, deparse_over_rows, references_of, visit};
 use redoubt_catalog::acl::Privileges;
@@ -227,7 +228,7 @@ pub(crate) fn enable_triggers(
     only: bool,
 ) -> PgResult<()> {
     let letter = state.letter();
-    let mut found = false;
+    let mut chosen = Vec::new();
     for trigger in &table.triggers {
         // An owner can turn a deferrable key's check on, but not off.
         let is_tolerated = matches!(target, TriggerTarget::All)
@@ -242,25 +243,41 @@ pub(crate) fn enable_triggers(
         if !wanted {
             continue;
         }
-        found = true;
         if trigger.tgisinternal && !tx.facts.superuser() && !is_tolerated {
             let message = format!("permission denied: \"{}\" is a system trigger", trigger.tgname);
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
-        let enable = |_: &Relation, trigger: &PgTrigger| {
-            // Its partition may have been attached while a lock was waited for.
-            let scope = StatementScope::current(tx)?;
-            Ddl::new(scope.store(), &scope.path).change_trigger(trigger.oid, |row| row.tgenabled = letter)
-        };
-        enable(table, trigger)?;
-        if !only {
-            each_counterpart(tx, table.oid, trigger.oid, &enable)?;
-        }
+        chosen.push(trigger.oid);
     }
     match target {
-        TriggerTarget::Named(name) if !found => Err(no_trigger(name.as_str(), table)),
-        _ => Ok(()),
+        TriggerTarget::Named(name) if chosen.is_empty() => Err(no_trigger(name.as_str(), table)),
+        _ => set_enabled(tx, table.oid, chosen, letter, only),
     }
+}
+
+/// Changes all these triggers of a table before it looks at the partitions: each change makes the table's definition void,
+/// and reading that again reads all its triggers.
+fn set_enabled(
+    tx: Transaction<'_>,
+    table: Oid,
+    mut triggers: Vec<Oid>,
+    letter: char,
+    only: bool,
+) -> PgResult<()> {
+    // A partition may have been attached while a lock was waited for.
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    triggers.iter().try_for_each(|oid| ddl.change_trigger(*oid, |row| row.tgenabled = letter))?;
+    drop(scope);
+    if only || triggers.is_empty() {
+        return Ok(());
+    }
+    triggers.sort_unstable();
+    for partition in children_locked_in(tx, table, LockMode::ShareRowExclusive)? {
+        let own = partition.triggers.iter().filter(|own| triggers.binary_search(&own.tgparentid).is_ok());
+        set_enabled(tx, partition.oid, own.map(|own| own.oid).collect(), letter, false)?;
+    }
+    Ok(())
 }
 
 fn no_trigger(name: &str, table: &Relation) -> PgError {

@@ -1,0 +1,122 @@
+//! What a statement costs does not depend on objects that it has nothing to do with. The cost is counted in blocks.
+
+use redoubt_conformance::{OpenSession, Server, scratch_dir, unused_port};
+use std::time::{Duration, Instant};
+
+fn start(name: &str, setting: &str) -> Server {
+    Server::start_with(&scratch_dir(name).join("data"), unused_port(), &["-c", setting])
+}
+
+/// Runs a statement for each `%1$s` from 1 to `count`.
+fn repeat(server: &Server, count: u32, statement: &str) {
+    server.psql(&format!(
+        "DO $$ BEGIN FOR i IN 1..{count} LOOP EXECUTE format('{statement}', i); END LOOP; END $$"
+    ));
+}
+
+/// The blocks that a new session uses for some statements, once the caches are warm.
+fn blocks(server: &Server, statements: &str) -> u64 {
+    let so_far = || -> u64 {
+        let query = "SELECT pg_stat_get_db_blocks_fetched(oid) FROM pg_database WHERE datname = 'postgres'";
+        server.psql(query).parse().unwrap()
+    };
+    server.psql(statements);
+    let before = so_far();
+    server.psql(statements);
+    so_far() - before
+}
+
+#[test]
+fn other_schemas_make_no_statement_dearer() {
+    let server = start("unrelated-schemas", "autovacuum=off");
+    let jobs = [
+        "SELECT * FROM own.t WHERE id = 1",
+        "CREATE TEMP TABLE basket (item int) ON COMMIT DROP; INSERT INTO basket VALUES (1)",
+        "CREATE TABLE own.new (id serial PRIMARY KEY, note text); DROP TABLE own.new",
+        "BEGIN; CREATE TABLE own.new (id int REFERENCES own.t); ROLLBACK",
+        "GRANT SELECT ON ALL TABLES IN SCHEMA own TO PUBLIC",
+    ];
+    server.psql("CREATE SCHEMA own; CREATE TABLE own.t (id int PRIMARY KEY)");
+    let alone = jobs.map(|job| blocks(&server, job));
+    repeat(&server, 300, "CREATE SCHEMA s%1$s; CREATE TABLE s%1$s.t (id int PRIMARY KEY, note text)");
+    for (job, alone) in jobs.into_iter().zip(alone) {
+        let crowded = blocks(&server, job);
+        assert!(crowded <= alone * 5 / 4 + 5, "{job}: {alone} blocks, then {crowded}");
+    }
+}
+
+#[test]
+fn switching_all_triggers_is_linear_in_their_number() {
+    let server = start("unrelated-triggers", "autovacuum=off");
+    let per_key = [("few", 5), ("many", 50)].map(|(table, keys)| {
+        server.psql(&format!(
+            "CREATE TABLE {table} (id int PRIMARY KEY) PARTITION BY LIST (id);
+             CREATE TABLE {table}_rest PARTITION OF {table} DEFAULT"
+        ));
+        repeat(&server, keys, &format!("CREATE TABLE to_{table}_%1$s (id int REFERENCES {table})"));
+        let disabled = server.psql(&format!(
+            "ALTER TABLE {table} DISABLE TRIGGER ALL;
+             SELECT count(*) FROM pg_trigger WHERE tgenabled = 'D' AND tgrelid = '{table}_rest'::regclass"
+        ));
+        assert_eq!(disabled, (2 * keys).to_string());
+        blocks(&server, &format!("ALTER TABLE {table} ENABLE TRIGGER ALL")) / u64::from(keys)
+    });
+    assert!(per_key[1] <= per_key[0] * 3 / 2, "blocks for each foreign key: {per_key:?}");
+}
+
+#[test]
+fn autovacuum_looks_at_what_has_changed() {
+    const TABLES: u32 = 200;
+    let server = start("unrelated-autovacuum", "autovacuum_naptime=1");
+    let await_analyze = |table: &str| {
+        let (query, began) =
+            (format!("SELECT pg_stat_get_autoanalyze_count('{table}'::regclass)"), Instant::now());
+        while server.psql(&query) == "0" {
+            assert!(
+                began.elapsed() < Duration::from_secs(60),
+                "{table} is not analyzed\n{}",
+                server.log_tail()
+            );
+        }
+    };
+    let lookups = || -> u32 {
+        server.psql("SELECT pg_stat_get_blocks_fetched('pg_class_oid_index'::regclass)").parse().unwrap()
+    };
+    repeat(&server, TABLES, "CREATE TABLE quiet_%1$s AS SELECT generate_series(1, %1$s / 200 + 1)");
+    server.psql(
+        "CREATE TABLE spared WITH (autovacuum_enabled = off) AS SELECT generate_series(1, 100);
+         CREATE TABLE busy AS SELECT generate_series(1, 100)",
+    );
+    await_analyze("busy");
+
+    let before = lookups();
+    server.psql("ALTER TABLE spared RESET (autovacuum_enabled)");
+    await_analyze("spared");
+    let used = lookups() - before;
+    assert!(used < TABLES, "{used} blocks of the index of pg_class");
+
+    // Only the last of them has two rows.
+    server.psql("ALTER SYSTEM SET autovacuum_analyze_threshold = 1");
+    server.psql("SELECT pg_reload_conf()");
+    await_analyze(&format!("quiet_{TABLES}"));
+}
+
+#[test]
+fn a_concurrent_refresh_fails_only_after_changes_that_it_does_not_see() {
+    const REFRESH: &str = "REFRESH MATERIALIZED VIEW CONCURRENTLY v;";
+    let server = start("unseen-refresh", "autovacuum=off");
+    server.psql(
+        "CREATE TABLE t AS SELECT generate_series(1, 3) id;
+         CREATE MATERIALIZED VIEW v AS TABLE t; CREATE UNIQUE INDEX ON v (id)",
+    );
+    let mut session = OpenSession::start(&server);
+    for (change, state) in
+        [("", "00000"), ("DELETE FROM t WHERE id = 3;", "40001"), ("INSERT INTO t VALUES (4);", "40001")]
+    {
+        assert_eq!(session.run("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t;"), "00000");
+        server.psql(&format!("{change} {REFRESH}"));
+        assert_eq!(session.run(REFRESH), state, "{change}");
+        session.run("ROLLBACK;");
+    }
+    assert_eq!(server.psql("SELECT array_agg(id ORDER BY id) FROM v"), "{1,2,4}");
+}

@@ -1,0 +1,120 @@
+//! The relation directory: what is done with one relation costs the same beside any number of others.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use redoubt_buffer::{BufferPool, Fate, Fork, Lsn, MemVolume, PageId, RelKey, RelNode, Space, kinds};
+
+/// They fill a dozen pages of the directory.
+const RELATIONS: u32 = 3000;
+
+fn key(node: u32) -> RelKey {
+    RelKey::main(RelNode(node))
+}
+
+/// Relation n was created by transaction n.
+fn crowded(volume: &MemVolume) -> Space {
+    let space = Space::create(&BufferPool::new(Arc::new(volume.clone()), 8192), 42).unwrap();
+    for node in 1..=RELATIONS {
+        space.create_relation(key(node), node.into()).unwrap();
+    }
+    space
+}
+
+/// How many pages of the directory something uses.
+fn directory_pages_used(space: &Space, work: impl FnOnce()) -> usize {
+    let pool = space.pool();
+    pool.drop_unpinned();
+    work();
+    pool.cached_pages()
+        .into_iter()
+        .filter(|id| pool.pin(*id).unwrap().read().kind() == kinds::DIRECTORY)
+        .count()
+}
+
+fn changed_since(volume: &MemVolume, space: &Space, lsn: Lsn) -> Vec<PageId> {
+    let mut pages = volume.page_ids();
+    pages.retain(|id| space.pool().pin(*id).unwrap().read().lsn() > lsn);
+    pages
+}
+
+#[test]
+fn a_sweep_asks_once_about_each_unsettled_transaction() {
+    let space = crowded(&MemVolume::new());
+    let questions = |is_whole: bool, fate: Fate| {
+        let mut asked = 0;
+        let mut answer = |_| {
+            asked += 1;
+            Ok(fate)
+        };
+        let freed = if is_whole { space.sweep(&mut answer) } else { space.sweep_oldest(&mut answer) };
+        (asked, freed.unwrap())
+    };
+    assert_eq!(questions(false, Fate::Unsettled), (8, 0));
+    assert_eq!(questions(true, Fate::Unsettled), (RELATIONS, 0));
+    assert_eq!(questions(false, Fate::Settled), (RELATIONS, 0));
+    assert_eq!(questions(true, Fate::Settled), (0, 0));
+
+    (1..=3).for_each(|node| space.drop_relation(key(node), 5000).unwrap());
+    assert_eq!(questions(true, Fate::Aborted), (1, 0));
+    // The later drop replaces the earlier one.
+    (5001..=5002).for_each(|xid| space.drop_relation(key(2), xid).unwrap());
+    assert_eq!(questions(true, Fate::Settled), (1, 1));
+    assert_eq!(space.take_removed(), [RelNode(2)]);
+    assert_eq!(questions(true, Fate::Settled), (0, 0));
+}
+
+#[test]
+fn a_new_entry_passes_over_no_full_pages() {
+    let space = crowded(&MemVolume::new());
+    space.drop_relation(key(1), 5000).unwrap();
+    assert_eq!(space.sweep(&mut |_| Ok(Fate::Settled)).unwrap(), 1);
+    let create_two = || (1..=2).for_each(|n| drop(space.create_relation(key(RELATIONS + n), 0).unwrap()));
+    assert_eq!(directory_pages_used(&space, create_two), 2);
+}
+
+#[test]
+fn a_reader_reads_only_the_pages_that_have_changed() {
+    let volume = MemVolume::new();
+    let writer = crowded(&volume);
+    // It shares the writer's pool, whose pages are as replay would leave them.
+    let reader = Space::open(writer.pool()).unwrap();
+    let kept = reader.existing_relation(key(2)).unwrap();
+    let follow = |work: &dyn Fn()| {
+        let (before, mut added) = (volume.last_lsn(), Vec::new());
+        work();
+        let changed = changed_since(&volume, &writer, before);
+        let used = directory_pages_used(&reader, || added = reader.after_replay(&changed).unwrap());
+        let keys = |space: &Space| BTreeSet::from_iter(space.relation_keys());
+        assert_eq!(keys(&reader), keys(&writer));
+        (used, added, reader.take_removed())
+    };
+    let free = |node| {
+        writer.drop_relation(key(node), 5000).unwrap();
+        writer.sweep(&mut |_| Ok(Fate::Settled)).unwrap();
+    };
+
+    // The new fork takes the slot of the freed relation.
+    let map = RelKey { node: RelNode(2), fork: Fork::Visibility };
+    let replace = || {
+        free(1);
+        writer.create_relation(map, 0).unwrap();
+        writer.extend(&writer.existing_relation(key(2)).unwrap(), kinds::HEAP, &[]).unwrap();
+    };
+    assert_eq!(follow(&replace), (1, vec![map], vec![RelNode(1)]));
+    assert_eq!(kept.nblocks(), 1);
+
+    // A number comes back on an earlier page.
+    let reuse = || {
+        [3, RELATIONS].into_iter().for_each(free);
+        writer.create_relation(key(RELATIONS), 0).unwrap();
+    };
+    assert_eq!(follow(&reuse), (2, vec![key(RELATIONS)], vec![RelNode(3), RelNode(RELATIONS)]));
+
+    let grow = || (1..=1000).for_each(|n| drop(writer.create_relation(key(RELATIONS + n), 6000).unwrap()));
+    assert_eq!(follow(&grow).1.len(), 1000);
+
+    // After a promotion it settles what the writer has left.
+    let fate = |xid| Ok(if xid == 6000 { Fate::Aborted } else { Fate::Settled });
+    assert_eq!(reader.sweep(&mut { fate }).unwrap(), 1000);
+}
