@@ -23,7 +23,9 @@ fn blocks(server: &Server, statements: &str) -> u64 {
     server.psql(statements);
     let before = so_far();
     server.psql(statements);
-    so_far() - before
+    let used = so_far() - before;
+    assert!(used > 0, "{statements}");
+    used
 }
 
 #[test]
@@ -93,7 +95,7 @@ fn autovacuum_looks_at_what_has_changed() {
     server.psql("ALTER TABLE spared RESET (autovacuum_enabled)");
     await_analyze("spared");
     let used = lookups() - before;
-    assert!(used < TABLES, "{used} blocks of the index of pg_class");
+    assert!((1..TABLES).contains(&used), "{used} blocks of the index of pg_class");
 
     // Only the last of them has two rows.
     server.psql("ALTER SYSTEM SET autovacuum_analyze_threshold = 1");
@@ -119,4 +121,12 @@ fn a_concurrent_refresh_fails_only_after_changes_that_it_does_not_see() {
         session.run("ROLLBACK;");
     }
     assert_eq!(server.psql("SELECT array_agg(id ORDER BY id) FROM v"), "{1,2,4}");
+
+    // A snapshot that sees no rows of the view has none that could be mixed with its own.
+    server.psql(&format!("DELETE FROM t; {REFRESH} INSERT INTO t VALUES (5)"));
+    assert_eq!(session.run("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t;"), "00000");
+    server.psql(REFRESH);
+    assert_eq!(session.run(&format!("{REFRESH} SELECT 1 / count(*) FROM v;")), "00000");
+    assert_eq!(session.run("COMMIT;"), "00000");
+    assert_eq!(server.psql("TABLE v"), "5");
 }

@@ -3,7 +3,7 @@
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use redoubt_buffer::{BufferPool, Fork, Lsn, MemVolume, PageId, PageVolume, RelKey, RelNode, Space};
 use redoubt_error::PgResult;
 use redoubt_txn::{LockManager, Outcomes, PreparedInfo, RowKey, RowVersion, Txn, TxnManager, Xid};
@@ -20,12 +20,12 @@ pub struct Engine {
     pool: BufferPool,
     space: Arc<Space>,
     txns: TxnManager,
-    heaps: Handles<Heap>,
-    btrees: Handles<BTree>,
-    gists: Handles<Gist>,
+    heaps: RwLock<Handles<Heap>>,
+    btrees: RwLock<Handles<BTree>>,
+    gists: RwLock<Handles<Gist>>,
 }
 
-type Handles<T> = RwLock<FxHashMap<RelNode, Arc<T>>>;
+type Handles<T> = FxHashMap<RelNode, Arc<T>>;
 
 impl Engine {
     /// Opens a volume, formatting it if it is empty. Whatever was running when it was last used has failed.
@@ -87,9 +87,6 @@ impl Engine {
         trees.iter().try_for_each(|tree| tree.reload_root().map(drop))?;
         // The old writer may have vacuumed since a scan here read its entries.
         trees.iter().for_each(|tree| tree.end_vacuum_cycle());
-        // A table that was being opened when its map came has missed it, and a writer must clear the map's bits.
-        let heaps: Vec<_> = self.heaps.read().values().cloned().collect();
-        heaps.iter().try_for_each(|heap| heap.reopen_visibility_map())?;
         self.recover_prepared()?;
         self.pool.end_replay();
         Ok(())
@@ -179,11 +176,18 @@ impl Engine {
     /// # Errors
     /// `58P01` when there is no such storage, or what the volume says.
     pub fn heap(&self, node: RelNode, table: TableId) -> PgResult<Arc<Heap>> {
-        if let Some(heap) = self.heaps.read().get(&node) {
-            return Ok(heap.clone());
+        loop {
+            if let Some(heap) = self.heaps.read().get(&node) {
+                return Ok(heap.clone());
+            }
+            let opened = Arc::new(Heap::open(self.space.clone(), self.txns.clone(), node, table)?);
+            // Replay tells only shared handles of a new map, so a table whose map came meanwhile is opened again.
+            let heaps = self.heaps.write();
+            let map = RelKey { node, fork: Fork::Visibility };
+            if opened.has_visibility_map() || !self.space.forks_of(node).contains(&map) {
+                return Ok(self.share(heaps, node, opened));
+            }
         }
-        let opened = Arc::new(Heap::open(self.space.clone(), self.txns.clone(), node, table)?);
-        Ok(self.share(&self.heaps, node, opened))
     }
 
     /// Makes an empty B-tree, which goes again if `creator` fails. To fill it from sorted entries, see
@@ -207,7 +211,7 @@ impl Engine {
             return Ok(tree.clone());
         }
         let opened = Arc::new(BTree::open(self.space.clone(), self.txns.clone(), node)?);
-        Ok(self.share(&self.btrees, node, opened))
+        Ok(self.share(self.btrees.write(), node, opened))
     }
 
     /// Makes an empty generalized search tree, which goes again if `creator` fails.
@@ -230,7 +234,7 @@ impl Engine {
             return Ok(tree.clone());
         }
         let opened = Arc::new(Gist::open(self.space.clone(), self.txns.clone(), node)?);
-        Ok(self.share(&self.gists, node, opened))
+        Ok(self.share(self.gists.write(), node, opened))
     }
 
     /// Opens an index of either kind.
@@ -268,7 +272,7 @@ impl Engine {
     }
 
     /// The same after a transaction that has created or dropped something. It leaves out what lies behind several
-    /// transactions that cannot be settled yet, so its cost does not grow with their number.
+    /// transactions that cannot be settled yet, so an old snapshot does not make every such commit dearer.
     ///
     /// # Errors
     /// What the volume says.
@@ -279,8 +283,12 @@ impl Engine {
     }
 
     /// The handle that everybody gets. Storage that was freed while it was opened gets none, since nobody would close it.
-    fn share<T>(&self, handles: &Handles<T>, node: RelNode, opened: Arc<T>) -> Arc<T> {
-        let mut handles = handles.write();
+    fn share<T>(
+        &self,
+        mut handles: RwLockWriteGuard<'_, Handles<T>>,
+        node: RelNode,
+        opened: Arc<T>,
+    ) -> Arc<T> {
         if self.space.forks_of(node).is_empty() {
             opened
         } else {

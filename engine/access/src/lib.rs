@@ -12,7 +12,7 @@
 //! | indexes | [`Engine::create_btree`], [`Engine::btree`] → [`BTree`]: `insert_row`, `insert_unique`, `find_conflict`; [`BulkBuilder`] |
 //! | other indexes | [`Engine::create_gist`], [`Engine::gist`] → [`Gist`]: `insert`; [`GistSearch`] under [`GistCondition`]s |
 //! | look up | [`BTreeScan::new`] over a [`KeyRange`] of `redoubt_functions::key` bytes; each entry's row: [`Heap::fetch_from_index`] |
-//! | drop | [`Engine::drop_storage`], then [`Engine::sweep_storage`] after the transaction |
+//! | drop | [`Engine::drop_storage`], then [`Engine::sweep_oldest_storage`] after the transaction, and [`Engine::sweep_storage`] now and then |
 //!
 //! Index entries point to the root of a row's chain of versions. After an [`Heap::update`] that answers `hot`, indexes
 //! stay as they are; after any other, each gets an entry for the new place. A statement holds its snapshot for as long

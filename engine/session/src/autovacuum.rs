@@ -50,7 +50,7 @@ pub(crate) struct Autovacuum {
     stopping: Mutex<bool>,
     changed: Condvar,
     rounds: AtomicU64,
-    /// The settings under which the last round has looked at its tables; nothing if it did not get through them.
+    /// The settings under which the last round has looked at its tables; nothing if the next is to look at all.
     last_settings: Mutex<Option<([i64; THRESHOLDS.len()], [u64; SCALE_FACTORS.len()])>>,
     queue: Mutex<Queue>,
     /// On the writer.
@@ -81,6 +81,11 @@ impl Autovacuum {
         let next = queue.waiting.pop_front().filter(|_| !*self.stopping.lock());
         queue.workers -= usize::from(next.is_none());
         next
+    }
+
+    /// Has the next round look at all tables.
+    pub(crate) fn look_at_all(&self) {
+        *self.last_settings.lock() = None;
     }
 
     /// Ends the thread's sleep, for good.
@@ -161,26 +166,33 @@ fn round(instance: &Arc<Instance>) -> PgResult<()> {
         let settings = instance.settings();
         (THRESHOLDS.map(|name| settings.int(name)), SCALE_FACTORS.map(|name| settings.real(name).to_bits()))
     };
-    let has_other_settings = autovacuum.last_settings.lock().take() != Some(settings);
+    let has_other_settings = autovacuum.last_settings.lock().replace(settings) != Some(settings);
     let sweeps = autovacuum.rounds.fetch_add(1, Ordering::Relaxed).is_multiple_of(ROUNDS_PER_SWEEP);
     let (touched, saved) = autovacuum.save_counters(shared);
     let tables = if sweeps || has_other_settings { shared.counters.tables() } else { touched };
-    if !tables.is_empty() {
-        // Snapshots must see what the commits that touched the counters have done to the catalogs.
-        shared.engine.pool().wait_durable(shared.engine.txns().last_catalog_commit())?;
-    }
     for tables in tables.chunk_by(|a, b| a.0 == b.0) {
-        let Some(mut session) = Session::start_worker(instance, USER, tables[0].0)? else {
-            // The database is gone, and its tables with it. Shared catalogs have none.
-            tables.iter().filter(|key| key.0 != 0).for_each(|key| shared.counters.forget(*key));
-            continue;
-        };
-        for tables in tables.chunks(TABLES_PER_TRANSACTION) {
-            enqueue_needy(instance, &mut session, tables)?;
+        if let Err(error) = look_at_database(instance, tables) {
+            tracing::warn!(
+                database = tables[0].0,
+                error = error.message(),
+                "autovacuum passed over a database"
+            );
+            tables.iter().for_each(|key| shared.counters.touch(*key));
         }
     }
-    *autovacuum.last_settings.lock() = Some(settings);
     saved
+}
+
+fn look_at_database(instance: &Arc<Instance>, tables: &[TableKey]) -> PgResult<()> {
+    let Shared { engine, counters, .. } = &*instance.shared;
+    // Snapshots must see what the commits that touched the counters have done to the catalogs.
+    engine.pool().wait_durable(engine.txns().last_catalog_commit())?;
+    let Some(mut session) = Session::start_worker(instance, USER, tables[0].0)? else {
+        // The database is gone, and its tables with it. Shared catalogs have none.
+        tables.iter().filter(|key| key.0 != 0).for_each(|key| counters.forget(*key));
+        return Ok(());
+    };
+    tables.chunks(TABLES_PER_TRANSACTION).try_for_each(|tables| enqueue_needy(instance, &mut session, tables))
 }
 
 /// Reads only the tables' rows of `pg_class`, so that a sweep does not fill the caches with definitions that nobody uses.

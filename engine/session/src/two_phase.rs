@@ -91,6 +91,8 @@ impl Session {
         }
         if changes_catalog {
             self.instance.subscriptions.look_again();
+            // Its tables were touched at PREPARE, when their new storage parameters could not be seen yet.
+            self.instance.autovacuum.look_at_all();
             self.sweep_storage();
         }
         if commit && &*self.settings.text(Parameter::SynchronousCommit) == "remote_apply" {

@@ -183,6 +183,10 @@ impl Heap {
         self.map.marked.load(Ordering::SeqCst) + self.pool().replayed_map_changes()
     }
 
+    pub(crate) fn has_visibility_map(&self) -> bool {
+        self.map.relation.read().is_some()
+    }
+
     /// On a reader: the writer may have made the map's fork.
     pub(crate) fn reopen_visibility_map(&self) -> PgResult<()> {
         *self.map.relation.write() =

@@ -1,8 +1,8 @@
 //! The relation directory: from a relation's number to its root page.
 //!
 //! Its pages are chained and read whole when the volume is opened; look-ups then need no page. An entry of 32
-//! bytes is at least 240 to the page, so ten thousand relations are forty pages. Nothing after that goes through
-//! all entries or all pages: a reader reads again only the pages that have changed.
+//! bytes is at least 240 to the page, so ten thousand relations are forty pages. A reader reads again only the
+//! pages that have changed.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

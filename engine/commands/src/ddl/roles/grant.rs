@@ -170,7 +170,7 @@ fn all_in_schemas(
 }
 
 /// Rows of `pg_class`, among which are all tables, views and sequences of a schema. That catalog has no index by schema, but
-/// these relations depend on theirs, unless they are built in.
+/// these relations depend on theirs. A built-in schema may also have relations without such a dependency.
 fn relations_around(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Vec<PgClass>> {
     if redoubt_version::is_built_in(schema) {
         return scope.catalog().scan();

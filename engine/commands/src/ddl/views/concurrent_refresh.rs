@@ -2,8 +2,8 @@
 //!
 //! Two rows are the same if their stored forms are, so `1.0` differs from `1.00`, and a column needs no equality operator.
 //! Both sets are sorted by the SHA-256 of that form and merged. The old rows that are left over are deleted. Then the new ones
-//! that are left over are inserted in the query's order, as by INSERT. The rows and each sort go to temporary files beyond
-//! `work_mem`.
+//! that are left over are inserted in the query's order, as by INSERT. The rows and each of the four sorts take up to `work_mem`,
+//! and then temporary files.
 
 use crate::ddl::tables::create_table_as::fill_from;
 use redoubt_access::{Direction, Heap, HeapScan, Tid, deform, form_tuple};
@@ -55,17 +55,18 @@ impl NewRows {
     /// Compares them with the view's.
     ///
     /// # Errors
-    /// `21000` if two of them are the same and have no NULL; `40001` if the transaction does not see the view's latest rows.
+    /// `21000` if two of them are the same and have no NULL; `40001` if the transaction sees older rows of the view.
     pub(super) fn compare_with(self, tx: Transaction<'_>, view: &Relation) -> PgResult<Difference> {
         let NewRows { mut rows, by_digest: mut new } = self;
         let scope = StatementScope::current(tx)?;
         let (heap, work) = (scope.open(view.oid)?.heap, scope.storage().work);
         let (mut gone, mut added) = (Sort::by_place(&work), Sort::by_place(&work));
         let duplicate = redoubt_buffer::blocking(|| {
-            if tx.txn().isolation() != Isolation::ReadCommitted {
-                refuse_unseen_refresh(&heap, tx.txn())?;
-            }
-            let mut old = old_rows(&heap, tx.txn(), &view.desc, &work)?;
+            let mut old = Sort::by_digest(&work);
+            // Rows that the transaction cannot see are replaced, or its own queries would miss them.
+            let may_stay =
+                tx.txn().isolation() == Isolation::ReadCommitted || sees_latest_rows(&heap, tx.txn())?;
+            add_old_rows(&heap, tx.txn(), &view.desc, if may_stay { &mut old } else { &mut gone })?;
             merge(&mut old, &mut new, &mut gone, &mut added)
         })?;
         match duplicate {
@@ -132,15 +133,15 @@ impl RowSource for Difference {
 }
 
 /// The view's lock keeps writers out, so the latest snapshot sees all its living rows.
-fn old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, work: &Work) -> PgResult<Sort> {
+fn add_old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, sort: &mut Sort) -> PgResult<()> {
     let mut scan = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
-    let (mut sort, mut row, mut tuple) = (Sort::by_digest(work), Vec::new(), Vec::new());
+    let (mut row, mut tuple) = (Vec::new(), Vec::new());
     while let Some((tid, found)) = scan.next(Direction::Forward)? {
         row.clear();
         deform(found, desc, desc.len(), &mut row)?;
         sort.push(Entry::of(desc, &row, place_of(tid), &mut tuple)?)?;
     }
-    Ok(sort)
+    Ok(())
 }
 
 /// Pairs equal rows, and hands the others to `gone` and `added`. Returns the place of the first new row that has no NULL and
@@ -182,16 +183,21 @@ fn duplicate_row(scope: &StatementScope<'_>, view: &Relation, row: &[Datum]) -> 
     Ok(PgError::new(code::CARDINALITY_VIOLATION, message).detail(format!("Row: {text}")))
 }
 
-/// A transaction that still sees the rows from before another's refresh would see a mixture of those and its own.
-fn refuse_unseen_refresh(heap: &Arc<Heap>, txn: &Txn) -> PgResult<()> {
+/// Whether the transaction's snapshot sees the view's latest rows. If not, it sees none.
+///
+/// # Errors
+/// `40001` if it sees the rows from before another's refresh: it would go on to see a mixture of those and its own.
+fn sees_latest_rows(heap: &Arc<Heap>, txn: &Txn) -> PgResult<bool> {
     let mut seen = HeapScan::new(heap.clone(), txn.statement_snapshot()?);
     let mut latest = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
     let next = |scan: &mut HeapScan| scan.next_partial(Direction::Forward).map(|row| row.map(|(tid, _)| tid));
+    let mut sees_any = false;
     loop {
         interrupts::check_periodically()?;
         match (next(&mut seen)?, next(&mut latest)?) {
-            (None, None) => return Ok(()),
-            (own, other) if own == other => {}
+            (None, None) => return Ok(true),
+            (None, Some(_)) if !sees_any => return Ok(false),
+            (own, other) if own == other => sees_any = true,
             _ => {
                 let message = "could not serialize access due to concurrent delete";
                 return Err(PgError::new(code::T_R_SERIALIZATION_FAILURE, message));
