@@ -154,7 +154,9 @@ impl Sessions {
                     }
                     used = Instant::now();
                 }
-                Ok(Event::Interrupted) if direct.session.check_while_idle().is_ok() => {}
+                Ok(Event::Interrupted) if direct.session.check_while_idle().is_ok() => {
+                    direct.session.evict_caches_if_asked();
+                }
                 _ => return,
             }
         }

@@ -266,6 +266,8 @@ impl<S: Transport> Connection<S> {
                 }
             }
         }
+        // COPY and admission take the wake that comes with the request.
+        self.session.evict_caches_if_asked();
         let input = &mut self.output.input().bytes;
         if input.is_empty() && input.capacity() > KEEP_BYTES {
             *input = BytesMut::with_capacity(8192);
@@ -313,7 +315,7 @@ impl<S: Transport> Connection<S> {
         self.session.refuse(error, "", &mut self.output)?;
         self.skip_to_sync = !is_query;
         if is_query {
-            self.ready_for_query();
+            self.ready_for_query()?;
         }
         Ok(())
     }
@@ -408,15 +410,14 @@ impl<S: Transport> Connection<S> {
             self.farewell(&error).await;
             return false;
         }
-        self.ready_for_query();
-        true
+        self.ready_for_query().is_ok()
     }
 
-    fn ready_for_query(&mut self) {
+    fn ready_for_query(&mut self) -> PgResult<()> {
         self.is_mid_pipeline = false;
         self.output.set_encoding(self.session.client_encoding());
         if let Some(end) = self.session.pending_notifications() {
-            self.append_notifications(end);
+            self.append_notifications(end)?;
         }
         if self.session.settings().has_reports() {
             for (name, value) in self.session.take_reports() {
@@ -424,6 +425,7 @@ impl<S: Transport> Connection<S> {
             }
         }
         self.output.ready_for_query(self.session.transaction_status());
+        Ok(())
     }
 
     /// Tells the client why the connection ends, if it can still be told.
@@ -486,14 +488,14 @@ impl<S: Transport> Connection<S> {
             Message::Sync => {
                 self.skip_to_sync = false;
                 session.sync(output)?;
-                self.ready_for_query();
+                self.ready_for_query()?;
                 return Ok(Next::Answer);
             }
             Message::Query(_) if self.skip_to_sync => return Ok(Next::Answer),
             _ if self.skip_to_sync => return Ok(Next::Continue),
             Message::Query(text) => {
                 session.simple_query(&text, output)?;
-                self.ready_for_query();
+                self.ready_for_query()?;
                 return Ok(Next::Answer);
             }
             Message::FunctionCall => return self.call_function(frame),
@@ -535,7 +537,7 @@ impl<S: Transport> Connection<S> {
                 body.put_slice(value.as_deref().unwrap_or_default());
             });
         }
-        self.ready_for_query();
+        self.ready_for_query()?;
         Ok(Next::Answer)
     }
 

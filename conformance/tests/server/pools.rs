@@ -104,6 +104,10 @@ fn idle_sessions_evict_before_a_statement_fails() {
     let mut caller = RawClient::session(server.port);
     assert_eq!(outcome(&caller.query("SELECT f()")), "1");
     in_transaction.query("BEGIN ISOLATION LEVEL REPEATABLE READ; DECLARE c CURSOR FOR SELECT 5");
+    // Its portal is bound before the eviction, and run after it.
+    let s8 = execute("s8");
+    let (bind, run) = s8.split_at(s8.len() - 10);
+    sync(&mut in_transaction, bind);
     assert!(sessions_mb(&server) >= 9);
     let greedy = "DO $$ DECLARE s text[]; BEGIN FOR i IN 1..9999 LOOP s[i] := repeat('x', 65000) || i; END LOOP; END $$";
     assert_eq!(outcome(&RawClient::session(server.port).query(greedy)), "53200");
@@ -111,12 +115,13 @@ fn idle_sessions_evict_before_a_statement_fails() {
 
     server.psql("UPDATE t SET v = 1");
     assert_eq!(outcome(&sync(&mut idle, &execute("s7"))), "8");
+    assert_eq!(outcome(&sync(&mut in_transaction, run)), "8");
     assert_eq!(outcome(&sync(&mut in_transaction, &execute("s7"))), "7");
     assert_eq!(outcome(&in_transaction.query("FETCH c")), "5");
     assert_eq!(outcome(&caller.query("SELECT f()")), "1");
 }
 
-/// Each line is a message of its own.
+/// Each line is a message of its own. One that fails ends with its SQLSTATE.
 const STEPS: &str = "
     CREATE SCHEMA s; CREATE TABLE s.t (a int PRIMARY KEY, b text); INSERT INTO s.t VALUES (1, 'one'), (2, 'two')
     CREATE TABLE u AS SELECT 1 AS a; CREATE TABLE s.u AS SELECT 2 AS a; GRANT SELECT ON s.t, u TO plain
@@ -128,30 +133,33 @@ const STEPS: &str = "
     PREPARE moment AS SELECT 'now'::timestamptz < transaction_timestamp()
     PREPARE change AS UPDATE s.t SET b = $2 WHERE a = $1 RETURNING b
     DO 'BEGIN PREPARE inside AS SELECT 3; END'
+    PREPARE slash AS SELECT 'a\\b'
     EXECUTE warns
     EXECUTE change(1, 'uno'); EXECUTE inside
     SET TimeZone = 'UTC'; SET DateStyle = 'ISO, MDY'; SET array_nulls = off; SET xmloption = document
+    SET standard_conforming_strings = off
+    EXECUTE slash
     EXECUTE constants; EXECUTE markup; EXECUTE moment
     EXECUTE constants; EXECUTE moment
     SET ROLE plain
     EXECUTE star(1)
-    EXECUTE change(1, 'eins')
+    EXECUTE change(1, 'eins') -- 42501
     RESET ROLE; SET search_path = s, public
     EXECUTE path; EXECUTE constants
     RESET search_path; SET plan_cache_mode = force_generic_plan
     EXECUTE path; EXECUTE star(2)
     BEGIN; ALTER TABLE s.t ADD c int
-    EXECUTE star(1)
-    EXECUTE path
+    EXECUTE star(1) -- 0A000
+    EXECUTE path -- 25P02
     ROLLBACK
     EXECUTE star(1)
     BEGIN READ ONLY
-    EXECUTE change(2, 'due')
+    EXECUTE change(2, 'due') -- 25006
     ROLLBACK; ALTER TABLE s.t RENAME b TO c
-    EXECUTE change(2, 'due')
-    EXECUTE star(1)
+    EXECUTE change(2, 'due') -- 42703
+    EXECUTE star(1) -- 0A000
     DROP TABLE u
-    EXECUTE path
+    EXECUTE path -- 42P01
     SELECT name, parameter_types, generic_plans, custom_plans FROM pg_prepared_statements ORDER BY 1";
 
 #[test]
@@ -170,7 +178,10 @@ fn a_client_cannot_tell_that_its_statements_were_evicted() {
         )
     };
     for step in STEPS.lines() {
-        assert_eq!(shown(evicted.query(step)), shown(kept.query(step)), "{step}");
+        let answer = kept.query(step);
+        let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
+        assert_eq!(error.as_deref(), step.split_once("-- ").map(|(_, code)| code), "{step}");
+        assert_eq!(shown(evicted.query(step)), shown(answer), "{step}");
         evicted.query("DISCARD PLANS");
     }
 
@@ -222,13 +233,13 @@ fn a_notification_is_stored_once_for_all_listeners() {
     let mut bystander = RawClient::session(server.port);
     bystander.query("LISTEN other");
     bystander.query("BEGIN");
-    let (before_mb, usage) = (peak_mb(&server), "SELECT round(100 * pg_notification_queue_usage())");
+    let (before_mb, usage) = (peak_mb(&server), "SELECT pg_notification_queue_usage() BETWEEN 0.15 AND 0.16");
     server.psql(&format!(
         "SELECT count(pg_notify(CASE g % 2 WHEN 0 THEN 'even' ELSE 'odd' END, lpad(g::text, 4000)))
          FROM generate_series(1, {COUNT}) g"
     ));
     // 8 MB of 50.
-    assert_eq!(server.psql(usage), "15");
+    assert_eq!(server.psql(usage), "t");
     for (number, listener) in listeners.iter_mut().enumerate() {
         let mut received = match number % 2 {
             0 => listener.query("COMMIT"),
@@ -242,6 +253,24 @@ fn a_notification_is_stored_once_for_all_listeners() {
     }
     assert_eq!(server.psql("SELECT pg_notification_queue_usage()"), "0");
     assert!(peak_mb(&server) < before_mb + 40, "from {before_mb} to {} MB", peak_mb(&server));
+}
+
+#[test]
+fn listening_again_loses_nothing_and_channels_are_the_sessions_memory() {
+    let server = start("listening", 200);
+    let mut listener = RawClient::session(server.port);
+    listener.query("LISTEN a; LISTEN b");
+    for again in ["UNLISTEN a; LISTEN a", "UNLISTEN *; LISTEN a"] {
+        listener.query("BEGIN");
+        server.psql("NOTIFY a");
+        let answer = listener.query(&format!("{again}; COMMIT"));
+        assert_eq!(answer.iter().filter(|message| message.kind == b'A').count(), 1, "{again}");
+    }
+    assert_eq!(outcome(&listener.query("SELECT string_agg(c, '') FROM pg_listening_channels() c")), "a");
+    listener.query("DO $$ BEGIN FOR i IN 1..10000 LOOP EXECUTE 'LISTEN c' || i; END LOOP; END $$");
+    assert!(sessions_mb(&server) >= 3);
+    listener.query("UNLISTEN *");
+    assert!(sessions_mb(&server) < 2);
 }
 
 #[test]

@@ -36,8 +36,9 @@ impl SyntaxTree {
 
 impl Session {
     /// Evicts the session's caches if the server has asked for that. No statement may be running; a transaction may be open.
+    #[inline]
     pub fn evict_caches_if_asked(&mut self) {
-        self.lifeline().memory().evict_if_asked(|| {
+        self.registration.lifeline.memory().evict_if_asked(|| {
             self.evict_prepared();
             self.unnamed.take();
             self.frames.take();
@@ -81,7 +82,8 @@ impl Prepared {
         Ok(())
     }
 
-    fn evict(&mut self) {
+    /// Drops all that can be rebuilt.
+    pub(crate) fn evict(&mut self) {
         if let Some(cached) = self.planned.get_mut().take_if(|cached| cached.is_evictable()) {
             *self.evicted_plan.get_mut() = Some(cached.evict());
             *self.has_evicted_plan.get_mut() = true;

@@ -107,6 +107,7 @@ impl Lifeline {
     }
 
     /// What the session's memory is charged to.
+    #[inline]
     pub fn memory(&self) -> &Arc<Account> {
         &self.0.memory
     }

@@ -140,7 +140,7 @@ impl MovedStatement {
                     format: Format::Text,
                 }
             });
-        let prepared = Prepared {
+        let mut prepared = Prepared {
             declared: self.param_types.clone(),
             param_types: self.param_types.into(),
             columns: columns.collect(),
@@ -148,6 +148,8 @@ impl MovedStatement {
             from_sql: self.from_sql,
             ..Prepared::new(&self.name, &self.text, statement, true)
         };
+        // All sessions of a pool arrive at once, and their syntax trees may not fit.
+        prepared.evict();
         Ok((self.name, Arc::new(prepared)))
     }
 }

@@ -6,7 +6,6 @@
 
 mod queue;
 
-pub(crate) use NotifyActions as Said;
 pub use queue::QueuePosition;
 
 use crate::functions::{Family, SetFamily, all_rows, session_functions, session_sets};
@@ -20,7 +19,7 @@ use redoubt_statement::client::Client;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
 use rustc_hash::FxHashSet;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -30,6 +29,8 @@ const CHANNEL_MAX_BYTES: usize = 63;
 const PAYLOAD_MAX_BYTES: usize = 7999;
 /// The queue is full at this size, or at a quarter of the memory limit.
 const QUEUE_MAX_BYTES: usize = 256 << 20;
+/// What a session is charged for each channel that it listens to.
+const LISTEN_BYTES: i64 = 350;
 /// A listener takes about so much out of the queue before it writes to its client.
 const BATCH_BYTES: usize = 32 << 10;
 
@@ -128,7 +129,7 @@ impl Session {
     /// LISTEN, from the commit on.
     pub(crate) fn listen(&self, channel: &str) -> PgResult<()> {
         self.tx().ensure_transaction()?;
-        self.said.borrow_mut().actions.push(Action::Listen(channel.into()));
+        self.notify_actions.borrow_mut().actions.push(Action::Listen(channel.into()));
         Ok(())
     }
 
@@ -136,19 +137,19 @@ impl Session {
     pub(crate) fn unlisten(&self, channel: Option<&str>) -> PgResult<()> {
         self.tx().ensure_transaction()?;
         let action = channel.map_or(Action::UnlistenAll, |channel| Action::Unlisten(channel.into()));
-        self.said.borrow_mut().actions.push(action);
+        self.notify_actions.borrow_mut().actions.push(action);
         Ok(())
     }
 
     /// NOTIFY.
     pub(crate) fn notify(&self, channel: &str, payload: &str) -> PgResult<()> {
         self.tx().ensure_transaction()?;
-        self.said.borrow_mut().notify(channel, payload)
+        self.notify_actions.borrow_mut().notify(channel, payload)
     }
 
     /// Whether the transaction has run NOTIFY.
     pub(crate) fn has_notified(&self) -> bool {
-        !self.said.borrow().notified.is_empty()
+        !self.notify_actions.borrow().notified.is_empty()
     }
 
     /// The share of the queue that is in use.
@@ -175,42 +176,65 @@ impl Session {
 
     /// After a commit: carries out the transaction's actions, and wakes the listeners.
     pub(crate) fn apply_notify_actions(&self, commit: Lsn) {
-        let mut pending = self.said.borrow_mut();
+        let mut pending = self.notify_actions.borrow_mut();
         if pending.actions.is_empty() {
             return pending.marks.clear();
         }
         let NotifyActions { actions, .. } = std::mem::take(&mut *pending);
         drop(pending);
+        // A transaction gets its own notifications on the channels that it listens to at its end.
+        self.change_channels(&actions);
+        let (notifications, process_id) = (&self.instance.notifications, self.process_id());
+        let mut channels = FxHashSet::default();
+        // One by one, so that each payload is freed as it is copied, and listeners do not wait for all of them.
+        for action in actions {
+            let Action::Notify(channel, payload) = action else { continue };
+            let key = (self.facts.database, channel);
+            notifications.change(|queue| queue.push(&key, process_id, &payload, commit));
+            channels.insert(key);
+        }
+        let mut listeners = BTreeSet::new();
+        for key in &channels {
+            listeners.extend(notifications.queue.lock().listeners_of(key));
+        }
+        listeners.remove(&process_id);
+        listeners.into_iter().for_each(|listener| self.instance.wake(listener));
+    }
+
+    /// Only the outcome counts: a channel that is given up and listened to again keeps its unread notifications.
+    fn change_channels(&self, actions: &[Action]) {
+        let (mut is_wanted, mut drops_others) = (BTreeMap::<&str, bool>::new(), false);
+        for action in actions {
+            match action {
+                Action::Listen(channel) | Action::Unlisten(channel) => {
+                    is_wanted.insert(channel, matches!(action, Action::Listen(_)));
+                }
+                Action::UnlistenAll => (is_wanted, drops_others) = (BTreeMap::new(), true),
+                Action::Notify(..) => {}
+            }
+        }
+        if is_wanted.is_empty() && !drops_others {
+            return;
+        }
         let (process_id, database) = (self.process_id(), self.facts.database);
-        let listeners = self.instance.notifications.change(|queue| {
-            // A transaction gets its own notifications on the channels that it listens to at its end.
-            for action in &actions {
-                match action {
-                    Action::Listen(channel) => {
-                        queue.listen(process_id, (database, Arc::from(&**channel)));
-                        // A commit whose notification it has missed must show in its next query.
-                        self.facts.backend.depend_on(self.facts.shared.engine.txns().last_commit());
-                    }
-                    Action::Unlisten(channel) => queue.unlisten(process_id, &(database, channel.clone())),
-                    Action::UnlistenAll => queue.unlisten_all(process_id),
-                    Action::Notify(..) => {}
-                }
+        let added = self.instance.notifications.change(|queue| {
+            let before = queue.channel_count(process_id);
+            if drops_others {
+                let others = queue.channels_of(process_id).into_iter();
+                let others = others.filter(|(_, name)| !is_wanted.contains_key(&**name));
+                others.for_each(|key| queue.unlisten(process_id, &key));
             }
-            let (mut channels, mut listeners) = (FxHashSet::default(), BTreeSet::new());
-            for action in &actions {
-                let Action::Notify(channel, payload) = action else { continue };
-                let key = (database, channel.clone());
-                queue.push(&key, process_id, payload, commit);
-                if channels.insert(channel) {
-                    listeners.extend(queue.listeners_of(&key));
-                }
+            for (channel, is_wanted) in &is_wanted {
+                let key = (database, Arc::from(*channel));
+                if *is_wanted { queue.listen(process_id, key) } else { queue.unlisten(process_id, &key) }
             }
-            listeners
+            queue.channel_count(process_id) as i64 - before as i64
         });
-        memory::uncharged(|| {
-            let others = listeners.into_iter().filter(|listener| *listener != process_id);
-            others.for_each(|listener| self.instance.wake(listener));
-        });
+        memory::adjust(added * LISTEN_BYTES);
+        if is_wanted.values().any(|is_wanted| *is_wanted) {
+            // A commit whose notification it has missed must show in its next query.
+            self.facts.backend.depend_on(self.facts.shared.engine.txns().last_commit());
+        }
     }
 
     /// The end of the notifications that the client is to get now. Nothing if there are none, or a transaction runs. What is
@@ -288,7 +312,7 @@ fn pg_notify(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgR
     };
     let session = Session::of(env.tx);
     session.check_not_in_recovery("NOTIFY")?;
-    session.said.borrow_mut().notify(&text(&args[0])?, &text(&args[1])?)?;
+    session.notify_actions.borrow_mut().notify(&text(&args[0])?, &text(&args[1])?)?;
     Ok(Datum::Void)
 }
 

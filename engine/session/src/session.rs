@@ -57,8 +57,7 @@ pub struct Session {
     pub(crate) parameters: Vec<(String, String)>,
     pub(crate) facts: SessionFacts,
     pub(crate) state: StatementState,
-    /// What the transaction has said to be heard when it commits.
-    pub(crate) said: RefCell<crate::notify::Said>,
+    pub(crate) notify_actions: RefCell<crate::notify::NotifyActions>,
     pub(crate) registration: Registration,
     pub(crate) catalog: SessionCatalog,
     pub(crate) settings: SessionSettings,
@@ -166,7 +165,7 @@ impl Session {
             instance: instance.clone(),
             parameters: start.parameters,
             state: StatementState::new(&settings, registration.process_id),
-            said: RefCell::default(),
+            notify_actions: RefCell::default(),
             foreign: Default::default(),
             subject: crate::log::Subject::new(&backend, activity, user.clone(), database_name.clone()),
             facts: SessionFacts {

@@ -27,7 +27,7 @@ impl Session {
         self.tx().abort_statements(0);
         self.large_objects.take();
         self.state.triggers.deferred.take();
-        self.said.borrow_mut().clear();
+        self.notify_actions.borrow_mut().clear();
         if let Some(txn) = self.txn.get().filter(|txn| txn.is_active()) {
             self.facts.shared.measures.rolled_back();
             redoubt_buffer::Count::Rollbacks.note(1);
@@ -44,7 +44,7 @@ impl TransactionControl for Session {
     fn begin_subtransaction(&self) -> PgResult<()> {
         self.tx().txn().begin_sub()?;
         self.state.triggers.deferred.borrow_mut().begin_subtransaction();
-        self.said.borrow_mut().push();
+        self.notify_actions.borrow_mut().push();
         Ok(())
     }
 
@@ -57,7 +57,7 @@ impl TransactionControl for Session {
         self.release_cursors(level - 1);
         self.tx().release_statements(level);
         self.large_objects.borrow_mut().release(level);
-        self.said.borrow_mut().release(level);
+        self.notify_actions.borrow_mut().release(level);
         self.end_settings_level(level as u32 + 1, true);
     }
 
@@ -70,7 +70,7 @@ impl TransactionControl for Session {
         self.drop_cursors(level);
         self.tx().abort_statements(level);
         self.large_objects.borrow_mut().close_from(level);
-        let mut actions = self.said.borrow_mut();
+        let mut actions = self.notify_actions.borrow_mut();
         actions.roll_back(level);
         actions.release(level);
         drop(actions);

@@ -32,7 +32,7 @@ impl Session {
         self.tx().publish_changes(0, true);
         self.txn.take();
         self.catalog.transaction_ended();
-        self.said.borrow_mut().clear();
+        self.notify_actions.borrow_mut().clear();
         self.end_settings_level(0, true);
         Ok("PREPARE TRANSACTION".into())
     }
@@ -49,7 +49,7 @@ impl Session {
             (self.foreign.are_in_use(), "operated on postgres_fdw foreign tables"),
             (self.has_new_held_cursor(), "created a cursor WITH HOLD"),
             (tx.txn().has_used_temporary(), "operated on temporary objects"),
-            (!self.said.borrow().is_empty(), "executed LISTEN, UNLISTEN, or NOTIFY"),
+            (!self.notify_actions.borrow().is_empty(), "executed LISTEN, UNLISTEN, or NOTIFY"),
         ];
         if let Some((_, what)) = bound_to_session.iter().find(|(is_so, _)| *is_so) {
             let message = format!("cannot PREPARE a transaction that has {what}");

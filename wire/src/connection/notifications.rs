@@ -16,15 +16,12 @@ impl<S: Transport> Connection<S> {
 
     /// Adds them to a statement's answer. Many leave early, as the rows of a long result do.
     #[cold]
-    pub(super) fn append_notifications(&mut self, end: QueuePosition) {
+    pub(super) fn append_notifications(&mut self, end: QueuePosition) -> PgResult<()> {
         while self.session.deliver_notifications(end, &mut self.output) {
-            if self.output.pending_bytes() >= KEEP_BYTES
-                && let Err(error) = self.output.drain()
-            {
-                // Writing the answer will meet the same error.
-                tracing::debug!(%error, "notifications could not be sent");
-                return;
+            if self.output.pending_bytes() >= KEEP_BYTES {
+                self.output.drain()?;
             }
         }
+        Ok(())
     }
 }

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 const GRANT_LIFE: Duration = Duration::from_secs(2);
 /// A chosen statement that has not let go by then is passed over. Its client may not be reading.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long a statement waits in all for sessions that evict their caches.
-const MAX_EVICTION_WAIT: Duration = Duration::from_secs(4);
+/// How often one statement waits for sessions that evict their caches. Busy ones fill them again.
+const MAX_EVICTION_WAITS: u32 = 400;
 /// How often a statement that waits for room measures again.
 const RETRY_EVERY: Duration = Duration::from_millis(10);
 
@@ -39,6 +39,7 @@ struct Entry {
     grant: Option<(Instant, usize)>,
     /// When it was last told to fail.
     chosen_at: Option<Instant>,
+    eviction_waits: u32,
 }
 
 /// What [`decide`] knows of a statement.
@@ -94,6 +95,7 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
         let own = place_of(&mut entries, account);
         (entries[own].wanted_bytes, entries[own].grant) = (0, None);
         let Some(room) = limit.checked_sub(wanted_bytes).filter(|_| !account.is_chosen()) else { break };
+        let evictions = caches::evictions();
         let Some(resident) = resident_bytes_within(room) else { return Some(false) };
         let resident = match lacking_mapped_bytes(&entries, own, wanted_bytes) {
             0 => resident,
@@ -113,9 +115,15 @@ pub(super) fn make_room(account: &Arc<Account>, wanted_bytes: usize) -> Option<b
         // Grants may be resident already, so nobody fails for them alone unless they are renewed again and again.
         let demand = resident + if began.elapsed() < PATIENCE { 0 } else { granted };
         let contenders = Vec::from_iter(entries.iter().map(Entry::contender));
-        let is_room_coming = demand <= room
-            || began.elapsed() < MAX_EVICTION_WAIT && caches::make_room(account, demand - room);
-        match if is_room_coming { Decision::Wait } else { decide(&contenders, own, demand - room) } {
+        let awaits_eviction = demand > room
+            && entries[own].eviction_waits < MAX_EVICTION_WAITS
+            && caches::make_room(account, demand - room, evictions);
+        entries[own].eviction_waits += u32::from(awaits_eviction);
+        match if demand <= room || awaits_eviction {
+            Decision::Wait
+        } else {
+            decide(&contenders, own, demand - room)
+        } {
             Decision::Wait => {}
             Decision::Fail(place) if place == own => break,
             Decision::Fail(place) => {
@@ -209,6 +217,7 @@ fn place_of(entries: &mut Vec<Entry>, account: &Arc<Account>) -> usize {
             wanted_bytes: 0,
             grant: None,
             chosen_at: None,
+            eviction_waits: 0,
         });
         entries.len() - 1
     })

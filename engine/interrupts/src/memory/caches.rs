@@ -6,7 +6,7 @@
 use super::{Account, STEP_BYTES, budget, uncharged};
 use parking_lot::Mutex;
 use std::cmp::Reverse;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -23,6 +23,9 @@ static ACCOUNTS: Mutex<Vec<Weak<Account>>> = Mutex::new(Vec::new());
 /// What they have reported since the total was last checked.
 static GROWTH_BYTES: AtomicUsize = AtomicUsize::new(0);
 
+/// How many evictions have ended.
+static EVICTIONS: AtomicUsize = AtomicUsize::new(0);
+
 /// The part of an account that is about its caches.
 #[derive(Default)]
 pub(super) struct Caches {
@@ -31,7 +34,8 @@ pub(super) struct Caches {
     /// What it held at its last report.
     reported_bytes: AtomicI64,
     is_listed: AtomicBool,
-    /// Set while it has been asked to evict: until when statements wait for that.
+    is_asked: AtomicBool,
+    /// Until when statements wait for it, if it is asked.
     deadline: Mutex<Option<Instant>>,
 }
 
@@ -50,17 +54,23 @@ impl Caches {
 
 impl Account {
     /// Runs `evict` if the session has been asked to evict its caches. No statement of the session may be running.
+    #[inline]
     pub fn evict_if_asked(self: &Arc<Self>, evict: impl FnOnce()) {
-        if self.caches.deadline.lock().is_none() {
-            return;
+        if self.caches.is_asked.load(Relaxed) {
+            self.evict(evict);
         }
+    }
+
+    #[cold]
+    fn evict(self: &Arc<Self>, evict: impl FnOnce()) {
         let held_bytes = self.charge(|| {
             evict();
             super::settle(self)
         });
         self.caches.floor_bytes.store(held_bytes, Relaxed);
         self.caches.reported_bytes.store(held_bytes, Relaxed);
-        *self.caches.deadline.lock() = None;
+        EVICTIONS.fetch_add(1, SeqCst);
+        self.caches.is_asked.store(false, SeqCst);
     }
 }
 
@@ -83,19 +93,32 @@ pub(super) fn report_growth(account: &Arc<Account>, held_bytes: i64) {
     });
 }
 
-/// Asks sessions to evict for a statement that lacks so much. Returns whether it is worth waiting for them.
-pub(super) fn make_room(own: &Arc<Account>, lacking_bytes: usize) -> bool {
+pub(super) fn evictions() -> usize {
+    EVICTIONS.load(SeqCst)
+}
+
+/// Asks sessions to evict for a statement that lacks so much. Returns whether it is worth waiting for them, or measuring again.
+/// `evictions_before` is [`evictions`] from before the last measurement.
+pub(super) fn make_room(own: &Arc<Account>, lacking_bytes: usize, evictions_before: usize) -> bool {
     let (accounts, now) = (listed_accounts(), Instant::now());
     let can_answer = |account: &Arc<Account>| !Arc::ptr_eq(account, own) && account.is_idle();
     let is_awaited = |account: &Arc<Account>| {
-        can_answer(account) && account.caches.deadline.lock().is_some_and(|deadline| now < deadline)
+        can_answer(account)
+            && account.caches.is_asked.load(SeqCst)
+            && account.caches.deadline.lock().is_some_and(|deadline| now < deadline)
     };
-    if accounts.iter().any(is_awaited) {
+    if accounts.iter().any(is_awaited) || evictions() != evictions_before {
         return true;
     }
+    let candidates = candidates(&accounts);
+    let cached_bytes: usize = candidates.iter().map(|(bytes, _)| bytes).sum();
+    if cached_bytes < lacking_bytes / 2 {
+        return false;
+    }
     // Plans share their pages with what stays, so not all that is freed returns to the system.
-    let (wanted_bytes, mut coming_bytes) = (lacking_bytes.saturating_mul(2), 0);
-    for (bytes, account) in candidates(&accounts) {
+    // Asking for an eighth at least keeps the rounds few for a statement that goes on growing.
+    let (wanted_bytes, mut coming_bytes) = (lacking_bytes.saturating_mul(2).max(cached_bytes / 8), 0);
+    for (bytes, account) in candidates {
         if ask(account) && can_answer(account) {
             coming_bytes += bytes;
         }
@@ -141,8 +164,7 @@ fn candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)> {
     let mut candidates = Vec::new();
     for account in accounts {
         let cached_bytes = account.kept_bytes() - account.caches.floor_bytes.load(Relaxed);
-        let is_asked = account.caches.deadline.lock().is_some();
-        if is_asked {
+        if account.caches.is_asked.load(SeqCst) {
             account.owner().wake();
         } else if cached_bytes >= REPORT_BYTES {
             candidates.push((cached_bytes as usize, account));
@@ -152,13 +174,13 @@ fn candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)> {
     candidates
 }
 
-/// Returns false if the session cannot be woken, and so evicts only before its next statement.
+/// Returns false if the session cannot be woken, as the server's own cannot.
 fn ask(account: &Account) -> bool {
-    let now = Instant::now();
-    *account.caches.deadline.lock() = Some(now + EVICTION_TIMEOUT);
+    *account.caches.deadline.lock() = Some(Instant::now() + EVICTION_TIMEOUT);
+    account.caches.is_asked.store(true, SeqCst);
     let is_woken = account.owner().wake();
-    if !is_woken && let Some(deadline) = &mut *account.caches.deadline.lock() {
-        *deadline = now;
+    if !is_woken {
+        *account.caches.deadline.lock() = None;
     }
     is_woken
 }

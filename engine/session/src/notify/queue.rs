@@ -99,6 +99,10 @@ impl Queue {
         }
     }
 
+    pub fn channel_count(&self, process_id: i32) -> usize {
+        self.listeners.get(&process_id).map_or(0, |listener| listener.channels.len())
+    }
+
     /// In the order of their names.
     pub fn channels_of(&self, process_id: i32) -> Vec<ChannelKey> {
         self.listeners.get(&process_id).iter().flat_map(|listener| &listener.channels).cloned().collect()
@@ -223,7 +227,7 @@ mod tests {
         assert_eq!(queue.bytes(), 0);
         (1..=100).for_each(|process_id| queue.listen(process_id, key("a")));
         push(&mut queue, "a", "1");
-        assert!(queue.bytes() < 100);
+        assert_eq!(queue.bytes(), 64 + 1);
         for process_id in 1..=100 {
             assert!(queue.bytes() > 0);
             assert_eq!(read(&mut queue, process_id, usize::MAX), "a1");
