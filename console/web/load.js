@@ -15,13 +15,19 @@ const CHARTS = {
   storage_reads_per_s: ['Storage reads per second', count],
   lag_ms: ['Reader lag', milliseconds],
   free_disk_bytes: ['Free disk', bytes],
+  backlog_ms: ['Write backlog', milliseconds],
+  throttled_by_quorum: ['Sessions throttled by the quorum', count],
+  throttled_by_coalescing: ['Sessions throttled by coalescing', count],
+  throttled_by_reader: ['Sessions throttled by a reader', count],
+  throttled_by_archive: ['Sessions throttled by the archive', count],
 };
 const CHART_WIDTH = 340;
 const PALETTE = ['#3b7dd8', '#e8833a', '#3fa66b', '#8d79d6', '#e9b949', '#39b8cf', '#d64545', '#c265b5', '#27508c'];
 const GREY = '#a9b3bd';
 // By event, or else by its type.
 const WAIT_COLOURS = {
-  CPU: '#3fa66b', 'IO:QuorumCommit': '#3b7dd8', 'IO:PageFetch': '#39b8cf', IO: '#27508c', 'Lock:transactionid': '#e8833a',
+  CPU: '#3fa66b', 'IO:QuorumCommit': '#3b7dd8', 'IO:PageFetch': '#39b8cf', 'IO:WriteThrottle': '#9cc2f0',
+  IO: '#27508c', 'Lock:transactionid': '#e8833a',
   'Lock:tuple': '#e9b949', Lock: '#d64545', IPC: '#c265b5', Timeout: '#8d79d6', Client: '#8b97a3',
 };
 const waitColour = wait => WAIT_COLOURS[wait] ?? WAIT_COLOURS[wait.split(':')[0]] ?? GREY;
@@ -44,7 +50,8 @@ function metricsSection(period, charts, width) {
   if (!charts) return section('Instances', empty('These charts are for members of pg_read_all_stats.'));
   const linesOf = key => Object.entries(charts[key]).filter(([, values]) => values.some(value => value != null))
     .map(([name, values]) => ({ name, values, colour: instanceColour(name) }));
-  const shown = Object.keys(CHARTS).filter(key => key !== 'lag_ms' || linesOf(key).length);
+  const isQuiet = key => /^(backlog|throttled)_/.test(key) && !linesOf(key).some(({ values }) => values.some(value => value > 0));
+  const shown = Object.keys(CHARTS).filter(key => key === 'lag_ms' ? linesOf(key).length : !isQuiet(key));
   const rows = Math.ceil(shown.length / Math.max(1, Math.floor(width / CHART_WIDTH)));
   const each = Math.floor(width / Math.ceil(shown.length / rows));
   return section('Instances', element('div.charts', {}, shown.map(key => lineChart(period, ...CHARTS[key], linesOf(key), each))),

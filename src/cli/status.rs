@@ -78,6 +78,12 @@ fn summary(status: &Status, writer: &WriterStatus) -> String {
     out.extend(writer.copies.map(|copies| row("copies", copies)));
     out.extend(writer.tolerates.map(|left| row("survives", survival(status.mode, writer.copies, left))));
     out += &row("durable", format!("up to LSN {}", lsn(writer.vdl)));
+    if let Some(cause) = &writer.throttled_by {
+        out += &row(
+            "throttle",
+            format!("bulk writes wait for: {cause}; the backlog is {} ms", writer.backlog_ms),
+        );
+    }
     if writer.damaged_reads > 0 {
         out += &row(
             "damage",

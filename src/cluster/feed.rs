@@ -7,7 +7,7 @@ use super::stream::{self, ToReader, ToWriter};
 use super::warming;
 use crate::error::Result;
 use crate::instance::caches::{self, Upstream};
-use redoubt_client::{Follower, Volume};
+use redoubt_client::{Backpressure, Follower, Volume};
 use redoubt_page::Lsn;
 use redoubt_protocol::{Floors, Roster};
 use redoubt_session::cluster::{Cluster as _, Goal, Sender, now_us};
@@ -71,7 +71,11 @@ impl Log {
             let stretch = self.follower.records(after, upto)?;
             let stretch =
                 stretch.ok_or_else(|| format!("the records after LSN {after} are no longer kept"))?;
-            records.extend(stretch.records);
+            if records.is_empty() {
+                records = stretch.records;
+            } else {
+                records.extend(stretch.records);
+            }
             after = stretch.upto;
         }
         Ok(records)
@@ -373,6 +377,8 @@ impl Feed {
         self.roster.on_streamed(self.head, records.len() as u64);
         self.log.follower.forget(vdl);
         self.log.follower.hold_read_floor(self.roster.floors().read_point);
+        let pressure = self.roster.pressure(self.state.now_ms());
+        self.log.follower.set_backpressure(pressure.map(Backpressure::Measured), 5 * IDLE);
         for reader in self.roster.overdue(self.state.now_ms()) {
             tracing::warn!("a reader is silent or too far behind, and is dropped");
             self.evict(reader);

@@ -60,6 +60,14 @@ impl PageVolume for ReaderVolume {
         self.writer()?.try_reserve(records, bytes)
     }
 
+    fn request_admission(&self) -> Option<redoubt_client::ThrottleWait<'_>> {
+        PageVolume::request_admission(self.state.written.get()?)
+    }
+
+    fn throttle_status(&self) -> Option<redoubt_client::ThrottleStatus> {
+        self.state.written.get().map(Volume::throttle_status)
+    }
+
     fn append(
         &self,
         budget: Budget,

@@ -220,6 +220,12 @@ impl Sources {
         counter!("redoubt_damaged_reads_total").absolute(status.damaged_reads);
         gauge!("redoubt_vdl").set(status.vdl.get() as f64);
         gauge!("redoubt_unacked_bytes").set(status.unacked_bytes as f64);
+        let throttle = self.volume.get().map(Volume::throttle_status).unwrap_or_default();
+        gauge!("redoubt_write_backlog_seconds").set(throttle.backlog_us as f64 / 1e6);
+        for (cause, waited_us) in redoubt_client::ThrottleCause::ALL.into_iter().zip(throttle.waited_us) {
+            counter!("redoubt_write_throttled_milliseconds_total", "cause" => cause.name())
+                .absolute(waited_us / 1000);
+        }
         for group in &status.groups {
             for segment in &group.segments {
                 let labels = [("pg", group.pg.get().to_string()), ("node", segment.node.get().to_string())];

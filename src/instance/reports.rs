@@ -24,6 +24,10 @@ pub(crate) struct WriterStatus {
     pub(crate) next_lsn: u64,
     pub(crate) read_floor: u64,
     pub(crate) unacked_bytes: u64,
+    /// For how long the oldest bulk write that is not durable has been waiting.
+    pub(crate) backlog_ms: u64,
+    /// What a throttled session has waited for within the last second.
+    pub(crate) throttled_by: Option<String>,
     /// Writes fail for want of space.
     pub(crate) disk_full: bool,
     /// As [`NodeProcess::io_method`], where the nodes run in the writer's process.
@@ -209,6 +213,7 @@ impl WriterStatus {
                 segments: segments.collect(),
             }
         });
+        let throttle = volume.throttle_status();
         WriterStatus {
             pid: std::process::id(),
             port,
@@ -219,6 +224,8 @@ impl WriterStatus {
             next_lsn: status.next_lsn.get(),
             read_floor: status.read_floor.get(),
             unacked_bytes: status.unacked_bytes,
+            backlog_ms: throttle.backlog_us / 1000,
+            throttled_by: throttle.cause.map(|cause| cause.name().into()),
             disk_full: matches!(
                 volume.reserve_while_moving(1, 0),
                 Err(redoubt_client::VolumeError::DiskFull)

@@ -17,7 +17,7 @@ const MAX_LAYERS: usize = 9;
 const MAX_STATEMENTS: usize = 25;
 
 /// Each chart is one measure over another, times a factor.
-const CHARTS: [(&str, Measure, Measure, f64); 9] = [
+const CHARTS: [(&str, Measure, Measure, f64); 14] = [
     ("commits_per_s", Measure::Commits, Measure::ElapsedMs, 1e3),
     ("statement_ms", Measure::CallUs, Measure::Calls, 1e-3),
     ("commit_ms", Measure::CommitWaitUs, Measure::CommitWaits, 1e-3),
@@ -27,6 +27,11 @@ const CHARTS: [(&str, Measure, Measure, f64); 9] = [
     ("storage_reads_per_s", Measure::StorageReads, Measure::ElapsedMs, 1e3),
     ("lag_ms", Measure::LagUs, Measure::ReaderSeconds, 1e-3),
     ("free_disk_bytes", Measure::FreeDiskMb, Measure::Seconds, 1_048_576.0),
+    ("backlog_ms", Measure::BacklogUs, Measure::WriterSeconds, 1e-3),
+    ("throttled_by_quorum", Measure::QuorumThrottleUs, Measure::ElapsedMs, 1e-3),
+    ("throttled_by_coalescing", Measure::CoalescingThrottleUs, Measure::ElapsedMs, 1e-3),
+    ("throttled_by_reader", Measure::ReaderThrottleUs, Measure::ElapsedMs, 1e-3),
+    ("throttled_by_archive", Measure::ArchiveThrottleUs, Measure::ElapsedMs, 1e-3),
 ];
 
 #[derive(Deserialize)]

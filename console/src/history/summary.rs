@@ -58,6 +58,18 @@ pub enum Measure {
     LagUs,
     /// Room on the data directory's file system.
     FreeDiskMb,
+    /// One for each measurement on a writer.
+    WriterSeconds,
+    /// For how long the oldest bulk write that is not durable has been waiting.
+    BacklogUs,
+    /// Time that sessions were throttled until earlier records were durable.
+    QuorumThrottleUs,
+    /// Time that they were throttled because the nodes' logs were filling.
+    CoalescingThrottleUs,
+    /// Time that they were throttled because a reader was behind.
+    ReaderThrottleUs,
+    /// Time that they were throttled because the archive was behind.
+    ArchiveThrottleUs,
 }
 
 /// Of one statement.

@@ -135,7 +135,7 @@ impl BTree {
     }
 
     #[inline]
-    fn pool(&self) -> &BufferPool {
+    pub(crate) fn pool(&self) -> &BufferPool {
         self.space.pool()
     }
 

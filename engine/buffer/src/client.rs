@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use redoubt_client::{Filtering, StartedRead, Volume, VolumeError};
+use redoubt_client::{Filtering, StartedRead, ThrottleStatus, ThrottleWait, Volume, VolumeError};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_interrupts::memory::uncharged;
 use redoubt_page::{Lsn, Page, PageId};
@@ -35,6 +35,14 @@ impl PageVolume for Volume {
     fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<Budget>> {
         let reservation = Volume::try_reserve(self, records, bytes).map_err(report)?;
         Ok(reservation.map(|reservation| Budget { records, bytes, reservation: Some(reservation) }))
+    }
+
+    fn request_admission(&self) -> Option<ThrottleWait<'_>> {
+        uncharged(|| Volume::request_admission(self))
+    }
+
+    fn throttle_status(&self) -> Option<ThrottleStatus> {
+        Some(Volume::throttle_status(self))
     }
 
     fn append(

@@ -30,6 +30,7 @@ mod pool;
 mod read_ahead;
 mod space;
 mod striped;
+mod throttle;
 mod usage;
 mod volume;
 mod wait;
@@ -55,5 +56,5 @@ pub use volume::{Appended, Budget, PageChange, PageVolume, PendingPages};
 pub use wait::{Wait, WaitSign};
 pub use wait_totals::WaitTotals;
 
-pub use redoubt_client::{DeferredThrottle, Filtering, FreeingSpace};
+pub use redoubt_client::{DeferredThrottle, Filtering, FreeingSpace, SessionWrites};
 pub use redoubt_page::{Lsn, PageId};

@@ -7,7 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::mem;
 
-use redoubt_client::{DeferredThrottle, throttled_until};
+use redoubt_client::is_throttle_overdue;
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, MAX_MTR_BYTES, MAX_MTR_PAGES, Op, Page, apply_op, encode_delta, finish};
 
@@ -61,17 +61,16 @@ thread_local! {
     static SPARE: RefCell<(Vec<LatchedPage>, Vec<PageChange>)> = const { RefCell::new((Vec::new(), Vec::new())) };
 }
 
-impl BufferPool {
-    /// Waits for the archive's throttle now, so as not to wait under a mutex that is taken next.
-    ///
-    /// # Errors
-    /// What the volume says.
-    pub fn defer_throttle(&self) -> PgResult<DeferredThrottle> {
-        if throttled_until().is_some() {
-            Wait::WalWrite.blocking(|| self.volume().reserve(1, 1))?;
+/// The reservation of a mini-transaction that has to wait for the throttle, or for room in the log.
+#[cold]
+fn wait_for_budget(pool: &BufferPool, records: u32, bytes: u32) -> PgResult<Budget> {
+    if is_throttle_overdue() {
+        pool.wait_for_admission()?;
+        if let Some(budget) = pool.volume().try_reserve(records, bytes)? {
+            return Ok(budget);
         }
-        Ok(DeferredThrottle::begin())
     }
+    Wait::WalWrite.blocking(|| pool.volume().reserve(records, bytes))
 }
 
 impl<'p> Mtr<'p> {
@@ -84,7 +83,7 @@ impl<'p> Mtr<'p> {
         let (records, bytes) = (max_records as u32, max_bytes as u32);
         let budget = match volume.try_reserve(records, bytes)? {
             Some(budget) => budget,
-            None => Wait::WalWrite.blocking(|| volume.reserve(records, bytes))?,
+            None => wait_for_budget(pool, records, bytes)?,
         };
         let (pages, changes) = SPARE.with(|spare| mem::take(&mut *spare.borrow_mut()));
         Ok(Self {

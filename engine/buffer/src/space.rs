@@ -327,7 +327,7 @@ impl Space {
         kind: PageKind,
         special: &[u8],
     ) -> PgResult<(BlockNo, PinnedPage)> {
-        let _deferred = self.pool.defer_throttle()?;
+        let _deferred = crate::DeferredThrottle::begin();
         let _tail = relation.tail.lock();
         let block = relation.nblocks();
         let fresh = extents::ensure_extent(self, relation, block)?;

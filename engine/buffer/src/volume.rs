@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use redoubt_client::Filtering;
+use redoubt_client::{Filtering, ThrottleStatus, ThrottleWait};
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, Page, PageId};
 
@@ -65,6 +65,16 @@ pub trait PageVolume: Send + Sync + 'static {
     /// As [`PageVolume::reserve`].
     fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<Budget>> {
         self.reserve(records, bytes).map(Some)
+    }
+
+    /// Asks the throttle to admit this thread's session. Returns nothing if the session may go on at once.
+    fn request_admission(&self) -> Option<ThrottleWait<'_>> {
+        None
+    }
+
+    /// What the throttle reports; nothing on an instance that does not write.
+    fn throttle_status(&self) -> Option<ThrottleStatus> {
+        None
     }
 
     /// Appends one mini-transaction. Calls `stamp(i, lsn)` for each record in order, before the log's durable end

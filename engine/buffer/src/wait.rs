@@ -32,6 +32,8 @@ pub enum Wait {
     ClientRead,
     /// The client, to take its answers.
     ClientWrite,
+    /// The throttle, after a session has written much.
+    WriteThrottle,
 }
 
 thread_local! {
@@ -40,7 +42,7 @@ thread_local! {
 
 impl Wait {
     /// Every event, with what is waited for.
-    pub const ALL: [(Wait, &'static str); 12] = [
+    pub const ALL: [(Wait, &'static str); 13] = [
         (Wait::QuorumCommit, "a write quorum to have a commit"),
         (Wait::PageFetch, "a page from a storage node"),
         (Wait::DataFileRead, "a page from the file cache"),
@@ -53,6 +55,7 @@ impl Wait {
         (Wait::PgSleep, "the end of pg_sleep"),
         (Wait::ClientRead, "bytes from the client"),
         (Wait::ClientWrite, "the client to take its answers"),
+        (Wait::WriteThrottle, "its turn to write more, while the log is behind"),
     ];
 
     /// `wait_event_type` and `wait_event`.
@@ -70,6 +73,7 @@ impl Wait {
             Wait::PgSleep => ("Timeout", "PgSleep"),
             Wait::ClientRead => ("Client", "ClientRead"),
             Wait::ClientWrite => ("Client", "ClientWrite"),
+            Wait::WriteThrottle => ("IO", "WriteThrottle"),
         }
     }
 

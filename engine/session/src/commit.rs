@@ -159,6 +159,9 @@ impl Session {
                 if has_written && synchronous == SynchronousCommit::RemoteApply {
                     self.wait_for_readers(lsn);
                 }
+                if has_written {
+                    self.txns().space().pool().throttle_after_transaction();
+                }
                 Ok(lsn)
             }
             Err(error) => {

@@ -4,7 +4,7 @@ use crate::history::calls::SessionCalls;
 use crate::instance::SharedWaker;
 use crate::instance::statistics::Total;
 use parking_lot::Mutex;
-use redoubt_buffer::{Usage, Wait, WaitSign};
+use redoubt_buffer::{SessionWrites, Usage, Wait, WaitSign};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts::Interruptible;
 use redoubt_functions::memory::{Account, Owner};
@@ -23,6 +23,7 @@ struct Shared {
     check_after: Mutex<Duration>,
     terminated: AtomicBool,
     wait: WaitSign,
+    writes: SessionWrites,
     used: Mutex<Usage>,
     total: Mutex<Total>,
     calls: Mutex<SessionCalls>,
@@ -74,6 +75,7 @@ impl Lifeline {
             check_after: Mutex::default(),
             terminated: AtomicBool::new(false),
             wait: WaitSign::default(),
+            writes: SessionWrites::default(),
             used: Mutex::default(),
             total: Mutex::default(),
             calls: Mutex::default(),
@@ -93,11 +95,11 @@ impl Lifeline {
         self.0.interrupts.raise(interrupt);
     }
 
-    /// Runs a piece of the session's work, so that its interrupts reach into functions and its memory is counted.
+    /// Runs a piece of the session's work, so that its interrupts reach into functions and its memory and writes are counted.
     pub fn attend<T>(self, run: impl FnOnce() -> T) -> T {
         let before = Usage::so_far();
         let heeded = || redoubt_functions::interrupts::heeding(self.0.clone(), run);
-        let result = self.0.memory.run_statement(|| self.0.wait.attend(heeded));
+        let result = self.0.writes.charge(|| self.0.memory.run_statement(|| self.0.wait.attend(heeded)));
         self.0.used.lock().add_since(&before);
         result
     }

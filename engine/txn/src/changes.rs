@@ -258,7 +258,7 @@ impl ChangeLog {
         time_us: i64,
         append: impl FnOnce(&NewItem<'_>, &LoggedCommit) -> PgResult<Lsn>,
     ) -> PgResult<Lsn> {
-        let _deferred = self.space.pool().defer_throttle()?;
+        let _deferred = redoubt_buffer::DeferredThrottle::begin();
         let (mut state, mut done) = (self.state.lock(), 0);
         // A failure here fails the transaction; a prepared one, which may be tried again, has no buffer.
         while self.make_room(&mut state)? < pending.buffer.len() - done {

@@ -2,6 +2,7 @@
 
 use crate::datadir::topology::Topology;
 use redoubt_buffer::{BufferPool, PoolStats};
+use redoubt_client::ThrottleCause;
 use redoubt_console::history::{
     Figures, History, Measure, PAGE_BYTES, Second, Source, StatementKey, Summary, TextKey, now_s,
 };
@@ -55,8 +56,12 @@ pub(super) fn start(
         .name("redoubt-history".into())
         .stack_size(redoubt_wire::STACK_BYTES)
         .spawn(run)?;
-    let mut meter =
-        Meter { pool: pool.clone(), directory: directory.into(), last: (Instant::now(), pool.stats()) };
+    let mut meter = Meter {
+        pool: pool.clone(),
+        directory: directory.into(),
+        last: (Instant::now(), pool.stats()),
+        throttled_us: [0; 4],
+    };
     Ok(Box::new(move |instance, observation| {
         let measures = meter.read(instance, &observation);
         let _lost = queue.try_send((now_s(), observation, measures));
@@ -67,6 +72,8 @@ struct Meter {
     pool: BufferPool,
     directory: PathBuf,
     last: (Instant, PoolStats),
+    /// The throttle's totals at that time.
+    throttled_us: [u64; 4],
 }
 
 impl Meter {
@@ -78,7 +85,7 @@ impl Meter {
         let reader =
             instance.cluster().map(|cluster| cluster.status().own).filter(|own| own.role == Role::Reader);
         let disk = rustix::fs::statvfs(&self.directory);
-        vec![
+        let mut measures = vec![
             (Measure::Seconds, 1),
             (Measure::ElapsedMs, (*now - then).as_millis() as u64),
             (Measure::Commits, seen.commits),
@@ -94,7 +101,21 @@ impl Meter {
             (Measure::ReaderSeconds, reader.is_some().into()),
             (Measure::LagUs, reader.map_or(0, |own| own.lag_us)),
             (Measure::FreeDiskMb, disk.map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize) >> 20)),
-        ]
+        ];
+        if let Some(throttle) = self.pool.volume().throttle_status() {
+            let before_us = std::mem::replace(&mut self.throttled_us, throttle.waited_us);
+            let since_us =
+                |cause: ThrottleCause| throttle.waited_us[cause as usize] - before_us[cause as usize];
+            measures.extend([
+                (Measure::WriterSeconds, 1),
+                (Measure::BacklogUs, throttle.backlog_us),
+                (Measure::QuorumThrottleUs, since_us(ThrottleCause::Quorum)),
+                (Measure::CoalescingThrottleUs, since_us(ThrottleCause::Coalescing)),
+                (Measure::ReaderThrottleUs, since_us(ThrottleCause::Reader)),
+                (Measure::ArchiveThrottleUs, since_us(ThrottleCause::Archive)),
+            ]);
+        }
+        measures
     }
 }
 

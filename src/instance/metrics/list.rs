@@ -83,7 +83,9 @@ pub(crate) const METRICS: &[(&str, &[Metric])] = &[
         ("redoubt_segment_ready", Gauge, "Whether a node's segment takes records: 1 or 0. Labels: pg, node."),
         ("redoubt_unacked_bytes", Gauge, "Bytes of redo above the volume durable LSN."),
         ("redoubt_vdl", Gauge, "The durable end of the log (VDL), an LSN."),
+        ("redoubt_write_backlog_seconds", Gauge, "For how long the oldest bulk write that is not durable has been waiting."),
         ("redoubt_write_failures_tolerated", Gauge, "Further nodes that may fail while commits go on."),
+        ("redoubt_write_throttled_milliseconds_total", Counter, "Time that sessions have waited for the write throttle. Labels: cause."),
     ]),
 ];
 

@@ -11,7 +11,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use redoubt_client::{Follower, Throttle, Volume};
+use redoubt_client::{Backpressure, Follower, ThrottleCause, Volume};
 use redoubt_page::{Lsn, Page};
 use redoubt_protocol::{ArchiveWriter, ClockWatch, ClusterHome, Stamp};
 
@@ -343,13 +343,14 @@ impl Worker {
 
     /// For whenever the store is seen to work.
     fn renew_throttle(&self) {
-        let (rate, expires) = (self.host.throttle_bytes_per_s(), Instant::now() + THROTTLE_LEASE);
-        self.follower.set_throttle(rate.map(|bytes_per_s| Throttle { bytes_per_s, expires }));
-        self.status.lock().throttled = self.follower.throttled();
+        self.follower
+            .set_backpressure(self.host.throttle_bytes_per_s().map(Backpressure::Archive), THROTTLE_LEASE);
+        let waited_us = self.volume.throttle_status().waited_us[ThrottleCause::Archive as usize];
+        self.status.lock().throttled = Duration::from_micros(waited_us);
     }
 
     fn note_failure(&self, error: &ArchiveError, logged: &mut Option<Instant>) {
-        self.follower.set_throttle(None);
+        self.follower.set_backpressure(None, THROTTLE_LEASE);
         if logged.is_none_or(|at| at.elapsed() >= REMINDER) {
             tracing::error!(%error, "archiving has failed and is tried again; writes go on");
             *logged = Some(Instant::now());

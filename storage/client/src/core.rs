@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, PgId};
@@ -21,6 +22,7 @@ use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::reads::Reads;
 use crate::stock::Stock;
 use crate::tail::Tail;
+use crate::throttle::{Throttling, unlock_and_notify};
 use crate::transport::{Load, Transport};
 use crate::waiters::{Due, Waiters};
 
@@ -114,6 +116,7 @@ pub(crate) struct Writing {
     pub(crate) unreachable: Unreachable,
     pub(crate) tail: Tail,
     pub(crate) disk_full: DiskFull,
+    pub(crate) throttling: Throttling,
 }
 
 impl Writing {
@@ -142,6 +145,11 @@ impl Writing {
     /// Whether there are records that nobody has asked to be sent.
     pub(crate) fn has_gathered(&self) -> bool {
         self.gathered_bytes > 0
+    }
+
+    /// As `has_gathered`, for a caller that has them sent.
+    pub(crate) fn take_gathered(&mut self) -> bool {
+        std::mem::take(&mut self.gathered_bytes) > 0
     }
 
     fn mark_awake(&mut self) {
@@ -205,6 +213,7 @@ impl Core {
     ) -> Self {
         let (vdl, floor, groups) = (writer.vdl(), writer.read_floor(), writer.group_count());
         let mut writing = Writing {
+            throttling: Throttling::new(writer.max_unacked_bytes()),
             writer,
             stocked: Vec::new(),
             nodes: BTreeMap::new(),
@@ -450,8 +459,20 @@ impl Core {
             due = self.waiters.advance(after.0);
             self.announce_if_wanted(&mut writing);
         }
+        let mut admitted = None;
+        if after.0 > before.0 && writing.throttling.machine.is_active() {
+            let now_us = writing.throttling.time_us(Instant::now());
+            let awaited = Lsn::new(self.awaited.load(Ordering::SeqCst));
+            writing.throttling.machine.on_durable(now_us, after.0, awaited);
+            // The rest of what the throttle measures may have waited for the batch that is durable now.
+            wake |= writing.throttling.machine.is_active();
+            admitted = writing.throttling.next_sleeper();
+        }
         drop(writing);
         due.wake();
+        if let Some(admitted) = admitted {
+            admitted.notify_one();
+        }
         messages.clear();
         if after != before {
             self.room.notify_all();
@@ -485,6 +506,10 @@ impl Core {
             self.note_disk_low();
             return true;
         }
+        if let Some(permille) = redoubt_protocol::log_fill_of(message) {
+            self.note_log_fill(message.address(), permille);
+            return true;
+        }
         if request.get() & READ_REQUEST != 0 {
             self.reads.answer(request, message);
             return true;
@@ -509,7 +534,7 @@ impl Core {
         self.waiters.end(error.clone());
         self.reads.end(&error);
         // Those who wait for room look under this lock whether the end has come.
-        drop(self.writing.lock());
+        unlock_and_notify(self.writing.lock());
         self.room.notify_all();
     }
 }

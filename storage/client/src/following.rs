@@ -16,7 +16,7 @@ use crate::error::VolumeError;
 use crate::metadata::MetadataStore;
 use crate::ranges;
 use crate::tail::Wants;
-use crate::throttle::Throttle;
+use crate::throttle::{Backpressure, unlock_and_notify};
 
 /// A stretch ends with the mini-transactions that bring it to about this size.
 pub const STRETCH_BYTES: usize = 4 << 20;
@@ -57,7 +57,7 @@ impl Follower {
             .lock()
             .tail
             .followers
-            .insert(id, Wants { after: Lsn::ZERO, limit_bytes, floor: Lsn::MAX, throttle: None, bell });
+            .insert(id, Wants { after: Lsn::ZERO, limit_bytes, floor: Lsn::MAX, backpressure: None, bell });
         Self { core, id, patience: Mutex::new(PATIENCE) }
     }
 
@@ -89,15 +89,12 @@ impl Follower {
         tail.trim();
     }
 
-    /// Replaces this follower's throttle, and has the writers that wait look again.
-    pub fn set_throttle(&self, throttle: Option<Throttle>) {
-        self.core.writing.lock().tail.followers.entry(self.id).and_modify(|wants| wants.throttle = throttle);
-        self.core.room.notify_all();
-    }
-
-    /// How long writers have waited for throttles, added up.
-    pub fn throttled(&self) -> Duration {
-        self.core.writing.lock().tail.throttled
+    /// Says how this follower slows writers. That ends after `lease`, because a follower that hangs must slow nobody.
+    pub fn set_backpressure(&self, backpressure: Option<Backpressure>, lease: Duration) {
+        let backpressure = backpressure.map(|backpressure| (backpressure, Instant::now() + lease));
+        let mut writing = self.core.writing.lock();
+        writing.tail.followers.entry(self.id).and_modify(|wants| wants.backpressure = backpressure);
+        unlock_and_notify(writing);
     }
 
     /// About how much is kept for it.

@@ -40,7 +40,12 @@ pub use opening::{OpenOptions, Receiver, VolumeShape, WriterOptions};
 pub use placement::Placement;
 pub use ranges::{Filtering, StartedRead};
 pub use read_only::ReadOnlyVolume;
-pub use redoubt_protocol::{ChangeStatus, ChangeStep, ReaderCore, StreamError};
-pub use throttle::{DeferredThrottle, Throttle, throttled_until};
+pub use redoubt_protocol::{
+    ChangeStatus, ChangeStep, ReaderCore, StreamError, ThrottleCause, ThrottleStatus,
+};
+pub use throttle::{
+    Backpressure, DeferredThrottle, SessionWrites, ThrottleWait, is_throttle_due, is_throttle_overdue,
+    throttle_between_transactions,
+};
 pub use transport::{Load, Transport};
 pub use volume::{AppendedMtr, GroupStatus, PendingRecord, Reservation, SegmentStatus, Volume, VolumeStatus};

@@ -127,8 +127,10 @@ impl Receiver {
             }
             messages.retain(|message| !core.take_while_recovering(message));
         }
-        // It answers nothing that an opening has asked, and is repeated.
-        messages.retain(|message| !crate::disk_full::is_low_notice(message));
+        // These notices answer nothing that an opening has asked, and are repeated.
+        messages.retain(|message| {
+            !crate::disk_full::is_low_notice(message) && redoubt_protocol::log_fill_of(message).is_none()
+        });
         self.shared.early.lock().extend(messages.drain(..));
         self.shared.arrived.notify_all();
     }

@@ -1,12 +1,13 @@
 //! The records that were appended last, of all groups in one order, kept for those who follow the log.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use redoubt_page::{Lsn, PgId, RecordFlags, RecordHeader, encode_record};
+use redoubt_protocol::Pressure;
 
 use crate::following::{STRETCH_BYTES, Stretch};
-use crate::throttle::{self, RESUME_AT, Throttle};
+use crate::throttle::Backpressure;
 use crate::volume::PendingRecord;
 
 /// About so much is allocated, copied under the volume's lock, and freed at a time.
@@ -20,8 +21,8 @@ pub(crate) struct Wants {
     pub(crate) limit_bytes: usize,
     /// The read floor is to stay at or below this.
     pub(crate) floor: Lsn,
-    /// It applies from three quarters of the limit on.
-    pub(crate) throttle: Option<Throttle>,
+    /// How it slows writers, and until when.
+    pub(crate) backpressure: Option<(Backpressure, Instant)>,
     pub(crate) bell: Box<dyn Fn() + Send>,
 }
 
@@ -34,10 +35,6 @@ pub(crate) struct Tail {
     /// All that was ever appended.
     appended_bytes: u64,
     unrung_bytes: usize,
-    /// Under a throttle, when all that was appended so far is paid for.
-    paid_at: Option<Instant>,
-    /// How long writers have waited for throttles, added up.
-    pub(crate) throttled: Duration,
 }
 
 /// Whole mini-transactions.
@@ -90,28 +87,21 @@ impl Tail {
         self.bytes += bytes;
         self.appended_bytes += bytes as u64;
         self.unrung_bytes += bytes;
-        if let Some(portion_bytes) = throttle::take_portion(bytes) {
-            RESUME_AT.set(self.charge(portion_bytes, Instant::now()));
-        }
         if self.unrung_bytes >= STRETCH_BYTES {
             self.unrung_bytes = 0;
             self.followers.values().for_each(|wants| (wants.bell)());
         }
     }
 
-    /// Until when the writer of so many bytes has to wait.
-    fn charge(&mut self, bytes: usize, now: Instant) -> Option<Instant> {
-        let from = self.paid_at.map_or(now, |paid_at| paid_at.max(now));
-        self.paid_at = self.throttle(now).map(|throttle| from + throttle.time_for(bytes));
-        self.paid_at
-    }
-
-    /// The throttle of a follower that is behind.
-    pub(crate) fn throttle(&self, now: Instant) -> Option<Throttle> {
-        self.followers.values().find_map(|wants| {
-            let most_bytes = wants.limit_bytes / 4 * 3;
-            let is_behind = || self.bytes > most_bytes && self.bytes_above(wants.after) > most_bytes;
-            wants.throttle.filter(|throttle| now < throttle.expires && is_behind())
+    /// How the followers that are behind slow writers.
+    pub(crate) fn pressures(&self, now: Instant) -> impl Iterator<Item = Pressure> {
+        self.followers.values().filter_map(move |wants| {
+            match wants.backpressure.filter(|(_, expires)| now < *expires)?.0 {
+                Backpressure::Archive(rate) => {
+                    Pressure::of_archive(self.bytes_above(wants.after) as u64, wants.limit_bytes as u64, rate)
+                }
+                Backpressure::Measured(pressure) => Some(pressure),
+            }
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use redoubt_page::{Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{Address, ChangeStatus, Copies, NewRecord, NodeId, SegmentView};
@@ -13,12 +13,12 @@ use crate::following::Follower;
 use crate::ranges::{self, Filtering};
 use crate::reads::Source;
 use crate::stock::Reserved;
-use crate::throttle::{RESUME_AT, throttled_until};
+use crate::throttle::{count_appended, is_throttle_overdue};
 
 pub use redoubt_protocol::AppendedMtr;
 
 /// A log in which nothing has become durable for so long stands still.
-const STANDSTILL: Duration = Duration::from_millis(80);
+pub(crate) const STANDSTILL: Duration = Duration::from_millis(80);
 
 /// A record of a mini-transaction before it has a number: the page, the version of the page it changes, and
 /// what it changes.
@@ -130,6 +130,11 @@ impl Volume {
     /// # Errors
     /// When this instance is fenced, its volume has failed, or the nodes' disks have been full for too long.
     pub fn reserve(&self, records: u32, bytes: u32) -> Result<Reservation, VolumeError> {
+        if is_throttle_overdue()
+            && let Some(mut wait) = self.request_admission()
+        {
+            while !wait.wait_briefly() {}
+        }
         loop {
             if let Some(reservation) = self.reserve_while_moving(records, bytes)? {
                 return Ok(reservation);
@@ -137,14 +142,12 @@ impl Volume {
         }
     }
 
-    /// As `reserve`, but nothing when the log has stood still for a moment: the caller may have a reason to give up.
+    /// As `reserve`, but nothing when the log has stood still for a moment: the caller may have a reason to give up. The
+    /// caller also asks the throttle itself.
     ///
     /// # Errors
     /// As `reserve`.
     pub fn reserve_while_moving(&self, records: u32, bytes: u32) -> Result<Option<Reservation>, VolumeError> {
-        if !self.wait_for_throttle() {
-            return self.core.waiters.ended().map_or(Ok(None), Err);
-        }
         let mut writing = self.core.writing.lock();
         loop {
             if let Some(error) = self.core.waiters.ended() {
@@ -166,24 +169,6 @@ impl Volume {
         }
     }
 
-    /// Waits for a moment at most. Returns whether this thread may append again.
-    fn wait_for_throttle(&self) -> bool {
-        let Some(resume_at) = throttled_until() else { return true };
-        RESUME_AT.set(None);
-        let (mut writing, begun) = (self.core.writing.lock(), Instant::now());
-        let mut now = begun;
-        while now < resume_at && writing.tail.throttle(now).is_some() {
-            if now >= begun + STANDSTILL {
-                RESUME_AT.set(Some(resume_at));
-                break;
-            }
-            self.core.room.wait_until(&mut writing, resume_at.min(begun + STANDSTILL));
-            now = Instant::now();
-        }
-        writing.tail.throttled += now - begun;
-        RESUME_AT.get().is_none()
-    }
-
     /// Sets how long reservations and commits wait while the nodes' disks are full.
     pub fn set_disk_full_patience(&self, patience: Duration) {
         self.core.writing.lock().disk_full.patience = patience;
@@ -197,7 +182,7 @@ impl Volume {
         if let Some(error) = self.core.waiters.ended() {
             return Err(error);
         }
-        if throttled_until().is_some() {
+        if is_throttle_overdue() {
             return Ok(None);
         }
         let (stock, bytes) = (&self.core.stock, self.room_bytes(records, bytes));
@@ -249,7 +234,9 @@ impl Volume {
             ops: record.ops.as_bytes(),
         });
         let budget = budget.into_budget(&mut writing);
+        let before_bytes = writing.writer.unacked_bytes();
         let appended = writing.writer.append(budget, new, stamp);
+        count_appended(writing.writer.unacked_bytes() - before_bytes);
         self.core.stock.refill(&mut writing);
         writing.disk_full.note_need(appended.cpl);
         if !writing.tail.followers.is_empty() {
@@ -264,7 +251,7 @@ impl Volume {
     }
 
     /// Has up to `limit_bytes` of what is appended from now on kept in memory, until the follower forgets it. No append waits
-    /// for a follower, unless it sets a throttle. `bell` is rung under the volume's lock after every [`crate::STRETCH_BYTES`].
+    /// for a follower, unless it sets backpressure. `bell` is rung under the volume's lock after every [`crate::STRETCH_BYTES`].
     pub fn follow(&self, limit_bytes: usize, bell: impl Fn() + Send + 'static) -> Follower {
         Follower::new(Arc::clone(&self.core), limit_bytes, Box::new(bell))
     }

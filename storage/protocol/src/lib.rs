@@ -42,6 +42,7 @@ mod stored_page;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod throttle;
 mod wall_clock;
 mod wire;
 mod writer;
@@ -75,13 +76,20 @@ pub use quorum::{MAX_QUORUM_DEPTH, MAX_QUORUM_SEGMENTS, MAX_QUORUM_TERMS, Quorum
 pub use read_balancer::ReadBalancer;
 pub use reader::{Accepted, ReaderCore, StreamError};
 pub use recovery::{Decision, GroupReports, Undecided, decide};
-pub use refusal::{DISK_FULL_NOTICE, DISK_LOW_NOTICE, Refusal, USE_RESERVE_FOR, USE_RESERVE_REQUEST};
+pub use refusal::{
+    DISK_FULL_NOTICE, DISK_LOW_NOTICE, Refusal, USE_RESERVE_FOR, USE_RESERVE_REQUEST, log_fill_notice,
+    log_fill_of,
+};
 pub use replacement::{NewSegment, ReplacementCore, ReplacementState};
 pub use roster::{Floors, Roster};
 pub use segment::{CompactOutput, ImageProgress, Output, Positions, RecordsFor, RestorePoint, SegmentCore};
 pub use served_page::{Decompress, PageParts, served_page};
 pub use stored_page::{MAX_STORED_PAGES, PageImages, StoredBlob, StoredPage};
 pub use survey::{StoredLayout, SurveyCore, Surveyed, VolumeLayout};
+pub use throttle::{
+    Admission, Backlog, PORTION_BYTES, Portion, Pressure, RecentWrites, Throttle, ThrottleCause,
+    ThrottleStatus, Ticket,
+};
 pub use wall_clock::{ClockWatch, Crossing, Located, Stamp, elapsed_us, locate_time};
 pub use wire::{FRAME_HEADER_BYTES, MAX_BODY_BYTES, PROTOCOL_VERSION, body_length};
 pub use writer::{

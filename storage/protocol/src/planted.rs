@@ -152,6 +152,14 @@ pub enum Planted {
     LeaseCutShort,
     /// A deposed writer's lease is renewed.
     DeposedRenewed,
+    /// Heavy sessions may fill the log up to a fixed number of bytes.
+    WindowInBytes,
+    /// The throttle keeps the base delay of a disk that was slow once.
+    BaseDelayNeverRenewed,
+    /// Light sessions queue with the heavy ones.
+    LightSessionsThrottled,
+    /// A reader, the archive or a node that falls behind slows nobody.
+    PressureIgnored,
 }
 
 /// Which wrong variant is in force.

@@ -3,6 +3,7 @@
 use redoubt_page::{Lsn, MembershipEpoch, VolumeEpoch};
 
 use crate::ids::RequestId;
+use crate::message::{Address, Message, Refused};
 
 /// The request number of a refusal that answers nothing: the node has records that its disk has no room for.
 pub const DISK_FULL_NOTICE: RequestId = RequestId::new(1 << 59);
@@ -88,4 +89,20 @@ pub enum Refusal {
         /// The record up to which links are no longer known one by one.
         linked: Lsn,
     },
+}
+
+/// The request number of a refusal that answers nothing, and has the fill of the node's log in its low 16 bits. The highest
+/// bit marks answers to reads, so writers of releases up to 0.5.0 drop it as one that nobody waits for.
+const LOG_FILL_NOTICE: u64 = 1 << 63 | 1 << 55;
+
+/// Tells a writer how full a node's log is: 0 up to its lazy share, and 1000 when records find no room.
+pub fn log_fill_notice(from: Address, permille: u16) -> Message {
+    let request = RequestId::new(LOG_FILL_NOTICE | u64::from(permille));
+    Message::Refused(Refused { from, request, reason: Refusal::OutOfSpace })
+}
+
+/// The fill that a message reports, if it is a [`log_fill_notice`].
+pub fn log_fill_of(message: &Message) -> Option<u16> {
+    let Message::Refused(refused) = message else { return None };
+    u16::try_from(refused.request.get() ^ LOG_FILL_NOTICE).ok()
 }

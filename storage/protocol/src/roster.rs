@@ -8,6 +8,10 @@ use alloc::vec::Vec;
 use redoubt_page::Lsn;
 
 use crate::planted::{Bugs, Planted};
+use crate::throttle::Pressure;
+
+/// A reader that has applied nothing for so long slows writers no more.
+const PROGRESS_MS: u64 = 1000;
 
 /// The oldest things that an instance may still ask for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,6 +39,8 @@ impl Floors {
 struct Entry {
     floors: Floors,
     heard_ms: u64,
+    /// When its read point last rose.
+    advanced_ms: Option<u64>,
 }
 
 /// See the module. Readers are named by a number that each start of a process draws anew.
@@ -85,12 +91,12 @@ impl Roster {
 
     /// A new reader begins at the end of the stream.
     pub fn attach(&mut self, reader: u64, now_ms: u64) {
-        self.readers.insert(reader, Entry { floors: self.head, heard_ms: now_ms });
+        self.readers.insert(reader, Entry { floors: self.head, heard_ms: now_ms, advanced_ms: None });
     }
 
     /// A reader of the writer before may need anything, until it reports.
     pub fn inherit(&mut self, reader: u64, now_ms: u64) {
-        self.readers.insert(reader, Entry { floors: Floors::default(), heard_ms: now_ms });
+        self.readers.insert(reader, Entry { floors: Floors::default(), heard_ms: now_ms, advanced_ms: None });
     }
 
     /// Whether a reader's floors count.
@@ -106,7 +112,9 @@ impl Roster {
     /// A reader says what it needs.
     pub fn on_report(&mut self, reader: u64, floors: Floors, now_ms: u64) {
         if let Some(entry) = self.readers.get_mut(&reader) {
-            *entry = Entry { floors, heard_ms: now_ms };
+            let has_advanced = floors.read_point > entry.floors.read_point;
+            let advanced_ms = if has_advanced { Some(now_ms) } else { entry.advanced_ms };
+            *entry = Entry { floors, heard_ms: now_ms, advanced_ms };
         }
     }
 
@@ -126,6 +134,14 @@ impl Roster {
 
     fn marks_up_to(&self, lsn: Lsn) -> usize {
         self.marks.partition_point(|(mark, _)| *mark <= lsn)
+    }
+
+    /// How much the readers that are behind, and still make progress, slow heavy sessions.
+    pub fn pressure(&self, now_ms: u64) -> Option<Pressure> {
+        let advancing = |entry: &&Entry| entry.advanced_ms.is_some_and(|at_ms| now_ms < at_ms + PROGRESS_MS);
+        let lags =
+            self.readers.values().filter(advancing).map(|entry| self.bytes_above(entry.floors.read_point));
+        Pressure::of_reader(lags.max()?, self.max_lag_bytes)
     }
 
     /// Readers that are silent or too far behind. They count until [`Roster::remove`].

@@ -58,6 +58,19 @@ fn wrong_choices_of_a_node_are_caught() {
 }
 
 #[test]
+fn wrong_throttles_are_caught() {
+    for planted in [
+        Planted::WindowInBytes,
+        Planted::BaseDelayNeverRenewed,
+        Planted::LightSessionsThrottled,
+        Planted::PressureIgnored,
+    ] {
+        let wrong = Wrong { planted, flush: FlushBug::None };
+        assert!(redoubt_sim::run_throttling(0, wrong).is_err(), "{planted:?} is not caught");
+    }
+}
+
+#[test]
 fn wrong_machines_are_caught() {
     let by_chance = [
         Planted::SclOverGaps,

@@ -160,6 +160,7 @@ impl BulkBuilder {
     }
 
     fn write(&self, level: usize, right: BlockNo, high: &[u8]) -> PgResult<()> {
+        self.tree.pool().throttle()?;
         let filling = &self.levels[level];
         let mut mtr = self.tree.pool().begin_mtr(1, 2 * PAGE_BYTES)?;
         let page = mtr.latch(&filling.pin);

@@ -133,6 +133,7 @@ impl BTree {
         heap.keep_dead(&mut rows, &self.txns.horizon());
         // Queries come here too, and must go on while the log has no room.
         if rows.len() < enough
+            || self.pool().is_throttled()
             || !matches!(self.pool().volume().try_reserve(4, 2 * EDIT_BYTES as u32), Ok(Some(_)))
         {
             return Ok(false);

@@ -127,6 +127,7 @@ impl BTree {
         new: NewEntry<'_>,
         hint: &mut LeafHint,
     ) -> PgResult<()> {
+        self.pool().throttle()?;
         let entry = &Entry::new(new.key, new.tid, new.payload)?;
         let mut steps = LinkSteps::default();
         let mut found = self.find_near(entry.full(), hint)?;

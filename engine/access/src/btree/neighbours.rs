@@ -31,6 +31,7 @@ impl BTree {
         else {
             return Ok(0);
         };
+        self.pool().throttle()?;
         let found = self.find(&floor, 0)?;
         let mut mtr = self.pool().begin_mtr(1, 2 * PAGE_BYTES)?;
         let page = mtr.latch(&found.pin);

@@ -261,6 +261,7 @@ impl BTree {
 
     /// Latches all leaves that can hold entries with this key. `found` are those that did so last.
     fn latch_run(&self, key: &[u8], found: &mut Vec<Found>, mtr_bytes: usize) -> PgResult<Run<'_>> {
+        self.pool().throttle()?;
         let mut steps = LinkSteps::default();
         loop {
             let mut mtr = self.pool().begin_mtr(1, mtr_bytes)?;

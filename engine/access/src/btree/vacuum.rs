@@ -48,6 +48,7 @@ impl BTree {
         // right links from the first leaf meets every entry that was there at the start.
         loop {
             interrupts::check()?;
+            self.pool().throttle()?;
             let right = self.vacuum_leaf(&at, is_dead, &mut stats)?;
             if let Some(visited) = visited.get_mut(at.block as usize) {
                 *visited = true;

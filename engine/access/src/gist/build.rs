@@ -72,6 +72,7 @@ impl<'a> GistBuilder<'a> {
     fn write_node(&self, pin: &PinnedPage, level: usize) -> PgResult<()> {
         let (items, _) = &self.levels[level];
         check_room(items)?;
+        self.tree.pool().throttle()?;
         let mut mtr = self.tree.pool().begin_mtr(1, 2 * PAGE_BYTES)?;
         let page = mtr.latch(pin);
         write(&mut mtr, page, Links::at_level(level as u16), items);

@@ -33,6 +33,7 @@ impl Gist {
     /// `54000` when the entry is too long, `XX002` when the index is damaged, or what the volume says.
     pub fn insert(&self, columns: &GistColumns, key: &[u8], tid: Tid, spare_bytes: usize) -> PgResult<()> {
         let item = checked_item(tid, key)?;
+        self.pool().throttle()?;
         if self.insert_into_leaf(columns, key, &item, spare_bytes)? {
             return Ok(());
         }

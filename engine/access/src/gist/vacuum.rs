@@ -63,6 +63,7 @@ impl Gist {
         is_dead: &mut dyn FnMut(Tid) -> bool,
         stats: &mut IndexVacuum,
     ) -> PgResult<u64> {
+        self.pool().throttle()?;
         let mut mtr = self.pool().begin_mtr(1, PAGE_BYTES)?;
         let page = mtr.latch(&visit.pin);
         // The root may have become an inner node; it is walked through then.

@@ -50,6 +50,7 @@ impl Heap {
 
     /// Deletes the row version if nothing stands in the way; returns what it referred to.
     fn try_delete(&self, txn: &Txn, tid: Tid, successor: Tid, xid: Xid) -> Result<Vec<Reference>, Stop> {
+        self.pool().throttle()?;
         let target = self.pin_for_change(tid.block)?;
         let mut mtr = self.pool().begin_mtr(2, 128)?;
         let page = target.latch(&mut mtr)?;

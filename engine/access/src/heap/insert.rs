@@ -190,6 +190,7 @@ impl Heap {
         rows: usize,
         needs_map: bool,
     ) -> PgResult<Roomy<'_>> {
+        self.pool().throttle()?;
         let reserve = options.reserve_bytes(len);
         let mut tried = None;
         loop {

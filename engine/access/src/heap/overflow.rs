@@ -162,6 +162,7 @@ impl Heap {
 
     /// Marks one piece as ended, and returns the next.
     fn end_piece(&self, txn: &Txn, xid: Xid, at: Tid, more_pieces: usize) -> PgResult<Tid> {
+        self.pool().throttle()?;
         let pin = self.pin_piece(at.block, more_pieces)?;
         let mut mtr = self.pool().begin_mtr(1, 128)?;
         let page = mtr.latch(&pin);

@@ -107,6 +107,7 @@ impl Heap {
         mut options: UpdateOptions,
         wait: LockWait,
     ) -> PgResult<Updated> {
+        self.pool().throttle()?;
         let RowQueue { txn, tid, .. } = *queue;
         let xid = self.xid_of(txn)?;
         let held = self.txns.row_locks().held_by(txn, self.row_key(tid));

@@ -217,6 +217,7 @@ impl Vacuum<'_> {
     /// Removes dead versions from a page and notes the stubs that are left.
     fn prune(&mut self, block: BlockNo) -> PgResult<()> {
         let heap = self.heap;
+        heap.pool().throttle()?;
         let pin = heap.pin_for(block, self.access)?;
         let map = if heap.is_overflow { None } else { Some(heap.pin_map(block)?) };
         let (mut mtr, page, plan, mut content) = loop {
@@ -320,6 +321,7 @@ impl Vacuum<'_> {
 
     fn remove_stubs_of(&mut self, block: BlockNo, slots: &[u16]) -> PgResult<()> {
         let heap = self.heap;
+        heap.pool().throttle()?;
         let (pin, map) = (heap.pin(block)?, heap.pin_map(block)?);
         let (mut mtr, page, content) = loop {
             let mut mtr = heap.pool().begin_mtr(2, PRUNING_BYTES)?;

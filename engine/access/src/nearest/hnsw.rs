@@ -53,6 +53,7 @@ impl GraphLocks {
 impl Nearest {
     pub(super) fn add_to_graph(&mut self, bytes: &[u8], row: Tid, m: usize, width: usize) -> PgResult<()> {
         let (tree, mut node) = (self.tree.clone(), hash_of(bytes));
+        let _deferred = tree.pool().defer_throttle()?;
         let locks = &tree.graph_locks;
         let (shared, exclusive);
         self.doomed = if self.entrance()?.is_some_and(|(_, level)| level >= level_of(node, m)) {
@@ -135,6 +136,7 @@ impl Nearest {
 
     fn add_links(&mut self, from: u64, level: u8, to: &[u64], m: usize, drops_doomed: bool) -> PgResult<()> {
         let tree = self.tree.clone();
+        let _deferred = tree.pool().defer_throttle()?;
         let _alone = lock_for(&tree.graph_locks.links, from);
         let (version, old) = self.newest_links(from, level)?;
         let kept = old.iter().filter(|link| !(drops_doomed && self.is_doomed(**link)));

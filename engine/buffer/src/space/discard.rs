@@ -111,6 +111,7 @@ impl Space {
 
     /// One mini-transaction's worth of free extents.
     fn discard_some(&self, discarded: &mut Vec<PageId>) -> PgResult<Lsn> {
+        self.pool.throttle()?;
         // Before the lock: sessions that wait for that cannot be cancelled.
         let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, MTR_BYTES)?;
         let mut allocator = self.allocator.lock();

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use redoubt_client::{DeferredThrottle, Follower, Throttle, Volume};
+use redoubt_client::{
+    Backpressure, DeferredThrottle, Follower, SessionWrites, ThrottleCause, Volume, is_throttle_due,
+};
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::forgetting::ForgettingStorage;
 use redoubt_page::{Lsn, Page, PageId, apply, records};
@@ -35,38 +37,56 @@ fn replay(follower: &Follower, upto: Lsn) -> Option<BTreeMap<PageId, Page>> {
     Some(pages)
 }
 
-/// Writes until a follower's throttle holds this thread back, which `release` must end.
-fn check_throttle_ends(release: impl Fn(&Follower, Lsn, Throttle)) {
+/// Writes until a follower's backpressure holds this thread back, which `release` must end.
+fn check_throttle_ends(release: impl Fn(&Follower, Lsn, Backpressure)) {
     const LIMIT_BYTES: usize = 1 << 20;
     let (volume, _cluster) =
         EmbeddedCluster::create_on(ForgettingStorage::new(), small_options()).expect("a new cluster");
     let (follower, mut model) = (volume.follow(LIMIT_BYTES, || {}), Model::default());
-    let throttle =
-        Throttle { bytes_per_s: NonZeroU64::MIN, expires: Instant::now() + Duration::from_secs(3600) };
-    follower.set_throttle(Some(throttle));
-    let may_write = || volume.reserve_while_moving(1, 100).expect("not fenced").is_some();
-    for round in (0..).take_while(|_| may_write()) {
-        assert!(round * 1800 < LIMIT_BYTES, "the follower loses records");
-        write(&mut model, &volume, 1);
-    }
-    assert!(follower.kept_bytes() > LIMIT_BYTES / 2 && follower.throttled() > Duration::ZERO);
-    assert!(volume.try_reserve(1, 100).expect("not fenced").is_none());
-    assert!(std::thread::scope(|scope| scope.spawn(may_write).join().expect("no panic")), "others go on");
-    let deferred = DeferredThrottle::begin();
-    assert!(may_write());
-    drop(deferred);
-    assert!(!may_write(), "it pays afterwards");
-    release(&follower, volume.vdl(), throttle);
-    assert!(may_write());
+    let backpressure = Backpressure::Archive(NonZeroU64::MIN);
+    follower.set_backpressure(Some(backpressure), Duration::from_secs(3600));
+    let session = SessionWrites::default();
+    let mut wait = session.charge(|| {
+        loop {
+            assert!(follower.kept_bytes() < LIMIT_BYTES, "the follower loses records");
+            write(&mut model, &volume, 1);
+            if let Some(wait) = is_throttle_due().then(|| volume.request_admission()).flatten() {
+                break wait;
+            }
+        }
+    });
+    assert!(!is_throttle_due(), "the debt is the session's, and not the thread's");
+    session.charge(|| {
+        assert!(!wait.wait_briefly() && follower.kept_bytes() > LIMIT_BYTES / 2);
+        let status = volume.throttle_status();
+        assert!(status.waited_us[ThrottleCause::Archive as usize] > 0, "{status:?}");
+        let deferred = DeferredThrottle::begin();
+        assert!(!is_throttle_due());
+        drop(deferred);
+        assert!(is_throttle_due(), "it pays afterwards");
+        release(&follower, volume.vdl(), backpressure);
+        assert!(wait.wait_briefly() && !is_throttle_due());
+    });
 }
 
 #[test]
 fn a_throttle_ends_when_the_follower_catches_up_fails_or_hangs() {
     check_throttle_ends(|follower, vdl, _| follower.forget(vdl));
-    check_throttle_ends(|follower, _, _| follower.set_throttle(None));
-    check_throttle_ends(|follower, _, old| {
-        follower.set_throttle(Some(Throttle { expires: Instant::now(), ..old }))
-    });
+    check_throttle_ends(|follower, _, _| follower.set_backpressure(None, Duration::from_secs(3600)));
+    check_throttle_ends(|follower, _, old| follower.set_backpressure(Some(old), Duration::ZERO));
+}
+
+#[test]
+fn a_writer_that_never_asks_for_admission_gets_no_quick_reservation() {
+    let (volume, _cluster) =
+        EmbeddedCluster::create_on(ForgettingStorage::new(), small_options()).expect("a new cluster");
+    let mut model = Model::default();
+    while volume.try_reserve(1, 100).expect("not fenced").is_some() {
+        assert!(volume.status().redo_bytes < 2 << 20, "the fast path ignores the throttle");
+        write(&mut model, &volume, 1);
+    }
+    drop(volume.reserve(1, 100).expect("it is admitted"));
+    assert!(volume.try_reserve(1, 100).expect("not fenced").is_some());
 }
 
 #[test]

@@ -76,6 +76,7 @@ fn a_full_log_holds_writers_back_and_loses_nothing() {
     volume.wait_durable_blocking(last).expect("durable");
     // The floor stays here, so nothing can be made into an image, until the writer is held back.
     let floor = last;
+    let _unthrottled = redoubt_client::DeferredThrottle::begin();
     while let Some(_room) = volume.try_reserve(2, 8000).expect("not fenced") {
         drop(_room);
         let text = vec![b'x'; 1 + random.below(900) as usize];

@@ -4,6 +4,7 @@ use super::*;
 
 use crate::geometry::Member;
 use crate::ids::SegmentId;
+use crate::throttle::Backlog;
 
 /// What a writer knows of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +61,16 @@ impl WriterCore {
     /// Bytes of the records above VDL, including those that their own group has acknowledged.
     pub fn unacked_bytes(&self) -> u64 {
         self.unacked_bytes
+    }
+
+    /// The records above VDL.
+    pub fn backlog(&self) -> Backlog {
+        Backlog { last: self.last, bytes: self.unacked_bytes }
+    }
+
+    /// The cap on [`WriterCore::unacked_bytes`].
+    pub fn max_unacked_bytes(&self) -> u64 {
+        self.max_unacked_bytes
     }
 
     /// How many protection groups there are.

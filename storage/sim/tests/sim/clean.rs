@@ -52,6 +52,13 @@ fn reads_go_to_the_best_node() {
     }
 }
 
+#[test]
+fn small_commits_stay_quick_beside_bulk_writers() {
+    for seed in 0..4 {
+        assert_eq!(redoubt_sim::run_throttling(seed, Default::default()), Ok(()), "seed {seed}");
+    }
+}
+
 fn check_seeds(seeds: Range<u64>) {
     let mut total = Coverage::default();
     for seed in seeds {

@@ -1,0 +1,60 @@
+//! Where sessions wait for the volume's throttle, which keeps bulk writes from delaying commits (decision 86).
+//!
+//! A session waits only where it holds no latch and no shared mutex: before it changes a row or an index entry, and after a
+//! transaction. Code that writes a megabyte without passing such a place waits in [`BufferPool::begin_mtr`].
+
+use redoubt_client::{DeferredThrottle, is_throttle_due, throttle_between_transactions};
+use redoubt_error::PgResult;
+
+use crate::Wait;
+use crate::pool::BufferPool;
+
+impl BufferPool {
+    /// Waits if the session has written much and the log is behind. It costs a comparison otherwise.
+    ///
+    /// # Errors
+    /// The interrupt that ends the statement.
+    #[inline]
+    pub fn throttle(&self) -> PgResult<()> {
+        if is_throttle_due() { self.wait_for_admission() } else { Ok(()) }
+    }
+
+    /// Waits for the throttle now, so as not to wait under a mutex that is taken next.
+    ///
+    /// # Errors
+    /// As [`BufferPool::throttle`].
+    pub fn defer_throttle(&self) -> PgResult<DeferredThrottle> {
+        self.throttle()?;
+        Ok(DeferredThrottle::begin())
+    }
+
+    /// Whether [`BufferPool::throttle`] would wait. For writes that can be left out.
+    pub fn is_throttled(&self) -> bool {
+        is_throttle_due() && self.volume().request_admission().is_some()
+    }
+
+    /// For the end of a transaction, when the session holds no row locks. It cannot be cancelled there, so it waits only for
+    /// a moment. If that is not enough, a later transaction waits.
+    #[inline]
+    pub fn throttle_after_transaction(&self) {
+        throttle_between_transactions(|| self.wait_briefly_for_admission());
+    }
+
+    #[cold]
+    pub(crate) fn wait_for_admission(&self) -> PgResult<()> {
+        let Some(mut wait) = self.volume().request_admission() else { return Ok(()) };
+        Wait::WriteThrottle.blocking(|| {
+            while !wait.wait_briefly() {
+                redoubt_interrupts::check()?;
+            }
+            Ok(())
+        })
+    }
+
+    #[cold]
+    fn wait_briefly_for_admission(&self) {
+        if let Some(mut wait) = self.volume().request_admission() {
+            Wait::WriteThrottle.blocking(|| wait.wait_briefly());
+        }
+    }
+}

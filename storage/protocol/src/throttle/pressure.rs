@@ -1,0 +1,80 @@
+//! How much a reader, the archive or a node slows writers when it falls behind.
+
+use core::num::NonZeroU64;
+use core::ops::Range;
+
+use super::ThrottleCause;
+
+const FULL: u64 = 1000;
+/// A node's log slows writers between these fills, in thousandths of what lies above its lazy share.
+const LOG_FILL: Range<u64> = 300..900;
+const LOG_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(1 << 20).expect("not zero");
+/// A reader slows writers between these lags, unless it would be dropped before.
+const READER_LAG_BYTES: Range<u64> = (4 << 20)..(36 << 20);
+const READER_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 << 20).expect("not zero");
+
+/// A limit on the rate of writes. It has no effect where a lag begins to count, and falls with the square of the lag to
+/// a least rate. So writers settle at the rate of the slow party, and are never stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pressure {
+    /// Who is behind.
+    pub cause: ThrottleCause,
+    permille: u64,
+    min_bytes_per_s: NonZeroU64,
+}
+
+impl Pressure {
+    fn new(cause: ThrottleCause, lag: u64, range: Range<u64>, min_bytes_per_s: NonZeroU64) -> Option<Self> {
+        let above = lag.min(range.end).checked_sub(range.start)?;
+        let permille = (above * FULL).checked_div(range.end - range.start)?;
+        (permille > 0).then_some(Self { cause, permille, min_bytes_per_s })
+    }
+
+    /// The pressure of a node that has reported this fill of its log.
+    pub fn of_log(fill_permille: u16) -> Option<Self> {
+        Self::new(ThrottleCause::Coalescing, fill_permille.into(), LOG_FILL, LOG_MIN_BYTES_PER_S)
+    }
+
+    /// The pressure of a reader that is dropped when it is `max_lag_bytes` behind.
+    pub fn of_reader(lag_bytes: u64, max_lag_bytes: u64) -> Option<Self> {
+        let end = READER_LAG_BYTES.end.min(max_lag_bytes / 2);
+        let range = READER_LAG_BYTES.start.min(end / 2)..end;
+        Self::new(ThrottleCause::Reader, lag_bytes, range, READER_MIN_BYTES_PER_S)
+    }
+
+    /// The pressure of the archive. It begins at half of the archiver's buffers, and is full at three quarters.
+    pub fn of_archive(lag_bytes: u64, buffer_bytes: u64, min_bytes_per_s: NonZeroU64) -> Option<Self> {
+        Self::new(ThrottleCause::Archive, lag_bytes, buffer_bytes / 2..buffer_bytes / 4 * 3, min_bytes_per_s)
+    }
+
+    /// The one that allows the lowest rate.
+    pub fn strongest(all: impl IntoIterator<Item = Self>) -> Option<Self> {
+        all.into_iter().max_by_key(|pressure| pressure.time_us(1 << 20))
+    }
+
+    /// How long it takes to write so much at the allowed rate.
+    pub(super) fn time_us(self, bytes: u32) -> u64 {
+        // The two factors of a thousand make microseconds of seconds.
+        u64::from(bytes) * self.permille * self.permille / self.min_bytes_per_s
+    }
+
+    /// Only the archive does, when it is about to lose records.
+    pub(super) fn slows_light_sessions(self) -> bool {
+        self.cause == ThrottleCause::Archive && self.permille == FULL
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rate_falls_gradually_to_its_least() {
+        let rate = NonZeroU64::new(4 << 20).expect("not zero");
+        let time_us =
+            |lag_mb: u64| Pressure::of_archive(lag_mb << 20, 64 << 20, rate).map(|p| p.time_us(4 << 20));
+        assert_eq!([0, 32].map(time_us), [None, None]);
+        assert_eq!([36, 40, 48, 640].map(time_us), [62_500, 250_000, 1_000_000, 1_000_000].map(Some));
+        assert_eq!(Pressure::of_archive(1 << 20, 0, rate), None);
+    }
+}

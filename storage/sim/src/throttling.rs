@@ -1,0 +1,252 @@
+//! Small commits beside bulk writers, under the protocol's [`Throttle`].
+//!
+//! The volume is a model: one write loop with a flush time and a bandwidth, behind a round trip. An LSN is a count of bytes.
+
+use std::collections::VecDeque;
+use std::num::NonZeroU64;
+
+use redoubt_page::Lsn;
+use redoubt_protocol::{Admission, Backlog, Pressure, RecentWrites, Throttle, Ticket};
+
+use crate::rng::Rng;
+use crate::run::Wrong;
+
+const MB: u64 = 1 << 20;
+const STEP_US: u64 = 50;
+/// A phase is judged after the first of these times, for the second.
+const SETTLING_US: u64 = 7_000_000;
+const JUDGED_US: u64 = 5_000_000;
+const MAX_UNACKED_BYTES: u64 = 32 * MB;
+const MAX_WRITE_BYTES: u64 = 4 * MB;
+/// A bulk writer could append 320 MB a second, and a small transaction is made every 2 ms.
+const BULK_STEP_BYTES: u64 = 16 << 10;
+const SMALL_BYTES: u64 = 600;
+const SMALL_INTERVAL_US: u64 = 2_000;
+const ARCHIVE_BUFFER_BYTES: u64 = 64 * MB;
+const ARCHIVE_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 * MB).expect("not zero");
+
+/// The conditions for some seconds, and what must hold under them.
+#[derive(Clone, Copy)]
+struct Phase {
+    name: &'static str,
+    trip_us: u64,
+    flush_us: u64,
+    disk_mb_per_s: u64,
+    /// One write in fifty first waits so long for other work of the node.
+    pause_us: u64,
+    archive_mb_per_s: u64,
+    bulk_writers: usize,
+    has_commits: bool,
+    /// The bound on the 99th percentile of small commits.
+    p99_us: u64,
+    /// What the bulk writers get at least, in percent of the slower of disk and archive.
+    bulk_percent: u64,
+}
+
+const USUAL: Phase = Phase {
+    name: "usual",
+    trip_us: 100,
+    flush_us: 400,
+    disk_mb_per_s: 100,
+    pause_us: 0,
+    archive_mb_per_s: 1000,
+    bulk_writers: 1,
+    has_commits: true,
+    p99_us: 15_000,
+    bulk_percent: 80,
+};
+
+const PHASES: [Phase; 8] = [
+    USUAL,
+    Phase {
+        name: "no commits",
+        has_commits: false,
+        trip_us: 1_000,
+        flush_us: 3_000,
+        bulk_percent: 90,
+        ..USUAL
+    },
+    Phase { name: "eight bulk writers", bulk_writers: 8, ..USUAL },
+    Phase {
+        name: "slow disk",
+        flush_us: 10_000,
+        disk_mb_per_s: 20,
+        p99_us: 90_000,
+        bulk_percent: 50,
+        ..USUAL
+    },
+    Phase { name: "disk recovered", ..USUAL },
+    Phase { name: "lost zone", trip_us: 2_000, p99_us: 25_000, bulk_percent: 75, ..USUAL },
+    Phase { name: "repair", disk_mb_per_s: 40, pause_us: 5_000, p99_us: 25_000, ..USUAL },
+    Phase {
+        name: "slow archive",
+        archive_mb_per_s: 10,
+        bulk_writers: 2,
+        p99_us: 5_000,
+        bulk_percent: 90,
+        ..USUAL
+    },
+];
+
+#[derive(Default)]
+struct Session {
+    writes: RecentWrites,
+    ticket: Option<Ticket>,
+    appended_bytes: u64,
+}
+
+struct Model {
+    rng: Rng,
+    throttle: Throttle,
+    now_us: u64,
+    appended: u64,
+    /// How far the log has been sent, taken by the write loop, acknowledged, and archived.
+    sent: u64,
+    written: u64,
+    vdl: u64,
+    archived: u64,
+    awaited: u64,
+    disk_free_us: u64,
+    /// When each write's acknowledgement arrives, and where the write ends.
+    acknowledgements: VecDeque<(u64, u64)>,
+    /// When each small transaction began, and where its commit ends.
+    commits: VecDeque<(u64, u64)>,
+    next_commit_us: u64,
+    latencies_us: Vec<u64>,
+}
+
+impl Model {
+    fn backlog(&self) -> Backlog {
+        Backlog { last: Lsn::new(self.appended), bytes: self.appended - self.vdl }
+    }
+
+    fn pressure(&self) -> Option<Pressure> {
+        Pressure::of_archive(self.appended - self.archived, ARCHIVE_BUFFER_BYTES, ARCHIVE_MIN_BYTES_PER_S)
+    }
+
+    /// Asks for admission if that is due. Returns whether the session may append.
+    fn admits(&mut self, session: &mut Session, is_due: bool) -> bool {
+        if is_due && session.ticket.is_none() {
+            let portion = session.writes.portion(self.now_us);
+            session.ticket =
+                Some(self.throttle.request(self.now_us, self.backlog(), portion, self.pressure()));
+            self.sent = self.appended;
+        }
+        if let Some(ticket) = &session.ticket {
+            if self.throttle.poll(self.now_us, self.backlog().bytes, ticket, self.pressure())
+                != Admission::Granted
+            {
+                return false;
+            }
+            (session.writes, session.ticket) = (RecentWrites::admitted(self.now_us), None);
+        }
+        self.backlog().bytes < MAX_UNACKED_BYTES
+    }
+
+    fn append(&mut self, session: &mut Session, bytes: u64) {
+        session.writes = session.writes.appended(bytes as u32);
+        session.appended_bytes += bytes;
+        self.appended += bytes;
+    }
+
+    fn step(&mut self, phase: &Phase, bulk: &mut [Session], small: &mut Session) {
+        self.now_us += STEP_US;
+        for session in bulk {
+            if self.admits(session, session.writes.is_due()) {
+                self.append(session, BULK_STEP_BYTES);
+            }
+        }
+        if !phase.has_commits {
+            self.next_commit_us = self.now_us;
+        }
+        if self.admits(small, small.writes.is_due_between_transactions()) && self.next_commit_us < self.now_us
+        {
+            self.append(small, SMALL_BYTES);
+            small.writes = small.writes.transaction_ended();
+            (self.sent, self.awaited) = (self.appended, self.appended);
+            self.commits.push_back((self.next_commit_us, self.appended));
+            self.next_commit_us += self.rng.between(SMALL_INTERVAL_US / 2, SMALL_INTERVAL_US * 3 / 2);
+        }
+        self.step_storage(phase);
+    }
+
+    fn step_storage(&mut self, phase: &Phase) {
+        if self.disk_free_us <= self.now_us && self.written < self.sent {
+            let bytes = (self.sent - self.written).min(MAX_WRITE_BYTES);
+            let pause_us = if self.rng.permille(20) { phase.pause_us } else { 0 };
+            let flush_us = self.rng.between(phase.flush_us * 9 / 10, phase.flush_us * 11 / 10);
+            self.written += bytes;
+            self.disk_free_us =
+                self.now_us + pause_us + flush_us + bytes * 1_000_000 / (phase.disk_mb_per_s * MB);
+            self.acknowledgements.push_back((self.disk_free_us + phase.trip_us, self.written));
+        }
+        while let Some((_, vdl)) = self.acknowledgements.pop_front_if(|(at_us, _)| *at_us <= self.now_us) {
+            self.vdl = vdl;
+            if self.throttle.is_active() {
+                self.throttle.on_durable(self.now_us, Lsn::new(vdl), Lsn::new(self.awaited));
+            }
+        }
+        while let Some((begun_us, _)) = self.commits.pop_front_if(|(_, end)| *end <= self.vdl) {
+            self.latencies_us.push(self.now_us - begun_us);
+        }
+        self.archived = self.vdl.min(self.archived + phase.archive_mb_per_s * MB * STEP_US / 1_000_000);
+    }
+
+    fn run_phase(&mut self, phase: &Phase, small: &mut Session) -> Result<(), String> {
+        let mut bulk: Vec<_> = (0..phase.bulk_writers).map(|_| Session::default()).collect();
+        (0..SETTLING_US / STEP_US).for_each(|_| self.step(phase, &mut bulk, small));
+        self.latencies_us.clear();
+        bulk.iter_mut().for_each(|session| session.appended_bytes = 0);
+        (0..JUDGED_US / STEP_US).for_each(|_| self.step(phase, &mut bulk, small));
+        let mut shares: Vec<_> = bulk.iter().map(|session| session.appended_bytes).collect();
+        bulk.into_iter()
+            .filter_map(|session| session.ticket)
+            .for_each(|ticket| self.throttle.withdraw(ticket));
+        shares.sort_unstable();
+        self.latencies_us.sort_unstable();
+        let p99_us = self.latencies_us.get(self.latencies_us.len() * 99 / 100);
+        let possible_bytes = phase.disk_mb_per_s.min(phase.archive_mb_per_s) * MB * JUDGED_US / 1_000_000;
+        let percent = shares.iter().sum::<u64>() * 100 / possible_bytes;
+        if phase.has_commits && p99_us.is_none_or(|p99_us| *p99_us > phase.p99_us) {
+            Err(format!("small commits take {p99_us:?} us"))
+        } else if percent < phase.bulk_percent {
+            Err(format!("bulk writers get {percent} % of the bandwidth"))
+        } else if shares[0] * 10 < shares[shares.len() - 1] * 9 {
+            Err(format!("bulk writers get unequal shares: {shares:?}"))
+        } else if self.appended - self.archived > ARCHIVE_BUFFER_BYTES {
+            Err("the archive has lost records".into())
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// One seed.
+///
+/// # Errors
+/// The first phase in which small commits were too slow, or bulk writers got too little.
+#[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables, reason = "planted only"))]
+pub fn run_throttling(seed: u64, wrong: Wrong) -> Result<(), String> {
+    let mut model = Model {
+        rng: Rng::new(seed, 0),
+        throttle: Throttle::new(MAX_UNACKED_BYTES),
+        now_us: 0,
+        appended: 0,
+        sent: 0,
+        written: 0,
+        vdl: 0,
+        archived: 0,
+        awaited: 0,
+        disk_free_us: 0,
+        acknowledgements: VecDeque::new(),
+        commits: VecDeque::new(),
+        next_commit_us: 0,
+        latencies_us: Vec::new(),
+    };
+    #[cfg(feature = "planted-bugs")]
+    model.throttle.plant(wrong.planted);
+    let mut small = Session::default();
+    PHASES.iter().try_for_each(|phase| {
+        model.run_phase(phase, &mut small).map_err(|problem| format!("{}: {problem}", phase.name))
+    })
+}
