@@ -54,7 +54,7 @@ struct Arguments {
     /// Only cells and peers with one of these words in their names, separated by commas: `tpcb/simple/8`,
     /// `select`, `redoubt-embedded`; or the sets of cells `headline` and `contended`.
     /// Peers that are not named take part if no peer is. The scenarios `archive`, `bulk`,
-    /// `costs`, `hnsw`, `postgis`, `readers`, `serverless`, `storage`, `volume` and `zones` run only if they are named here.
+    /// `costs`, `hnsw`, `mixed`, `postgis`, `readers`, `serverless`, `storage`, `volume` and `zones` run only if they are named here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Seconds of one round of one cell on one peer.

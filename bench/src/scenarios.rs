@@ -5,6 +5,7 @@ mod bulk;
 mod costs;
 mod hnsw;
 mod import;
+mod mixed;
 mod pair;
 mod postgis;
 mod readers;
@@ -25,12 +26,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// All of them.
-pub const SCENARIOS: [Scenario; 11] = [
+pub const SCENARIOS: [Scenario; 12] = [
     archive::SCENARIO,
     bulk::SCENARIO,
     costs::SCENARIO,
     hnsw::SCENARIO,
     import::SCENARIO,
+    mixed::SCENARIO,
     postgis::SCENARIO,
     readers::SCENARIO,
     serverless::SCENARIO,

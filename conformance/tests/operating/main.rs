@@ -7,6 +7,7 @@ mod data_api;
 mod insights;
 mod ldap;
 mod logins;
+mod throttle;
 
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
 use serde_json::Value;
