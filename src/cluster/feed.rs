@@ -170,6 +170,8 @@ fn log_barriers(
     done: &mpsc::Sender<Event>,
 ) {
     while !state.wait(Goal::Promoted, IDLE) {}
+    // Barriers are small, and must not queue behind bulk jobs.
+    let _unthrottled = redoubt_client::DeferredThrottle::begin();
     for () in requests {
         let mut mtr = loop {
             match txns.space().pool().begin_mtr(1, 32) {

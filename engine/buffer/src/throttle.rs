@@ -33,11 +33,11 @@ impl BufferPool {
         is_throttle_due() && self.volume().request_admission().is_some()
     }
 
-    /// For the end of a transaction, when the session holds no row locks. It cannot be cancelled there, so it waits only for
-    /// a moment. If that is not enough, a later transaction waits.
+    /// For the end of a transaction, when the session holds no row locks and cannot fail. A long wait asks `gives_up` now
+    /// and then.
     #[inline]
-    pub fn throttle_after_transaction(&self) {
-        throttle_between_transactions(|| self.wait_briefly_for_admission());
+    pub fn throttle_after_transaction(&self, gives_up: impl Fn() -> bool) {
+        throttle_between_transactions(|| self.wait_for_admission_unless(&gives_up));
     }
 
     #[cold]
@@ -52,9 +52,9 @@ impl BufferPool {
     }
 
     #[cold]
-    fn wait_briefly_for_admission(&self) {
+    fn wait_for_admission_unless(&self, gives_up: &dyn Fn() -> bool) {
         if let Some(mut wait) = self.volume().request_admission() {
-            Wait::WriteThrottle.blocking(|| wait.wait_briefly());
+            Wait::WriteThrottle.blocking(|| while !wait.wait_briefly() && !gives_up() {});
         }
     }
 }

@@ -169,6 +169,7 @@ fn copy_relation(engine: &Engine, txn: &Txn, forks: &[RelKey], from: RelNode, to
         let source = space.existing_relation(key)?;
         let target = space.create_relation(RelKey { node: to, fork: key.fork }, txn.xid()?.get())?;
         visit_blocks(space, &source, 0..source.nblocks(), Access::Once, |block, page| {
+            space.pool().throttle()?;
             let (at, pin) = space.extend(&target, page.kind(), page.special())?;
             assert_eq!(at, block, "nobody else extends a new relation");
             copy_items(engine, page, &pin)

@@ -159,17 +159,22 @@ impl Session {
                 if has_written && synchronous == SynchronousCommit::RemoteApply {
                     self.wait_for_readers(lsn);
                 }
-                if has_written {
-                    self.txns().space().pool().throttle_after_transaction();
-                }
+                self.throttle_after_transaction(has_written);
                 Ok(lsn)
             }
             Err(error) => {
-                drop(pending);
+                drop((pending, order));
                 self.undo(level);
                 Err(error)
             }
         }
+    }
+
+    /// A query or a rollback waits only for a moment, because it must end also while the log stands still.
+    #[inline]
+    pub(crate) fn throttle_after_transaction(&self, has_committed_writes: bool) {
+        let gives_up = || !has_committed_writes || self.facts.backend.interrupts().is_pending();
+        self.txns().space().pool().throttle_after_transaction(gives_up);
     }
 
     /// Nobody waits for such commits, but the row versions that they leave behind are pruned only once they are durable.

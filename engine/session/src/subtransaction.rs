@@ -37,7 +37,7 @@ impl Session {
         self.tx().publish_changes(0, false);
         self.catalog.transaction_ended();
         self.end_settings_level(level, false);
-        self.txns().space().pool().throttle_after_transaction();
+        self.throttle_after_transaction(false);
     }
 }
 

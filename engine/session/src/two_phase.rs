@@ -34,6 +34,8 @@ impl Session {
         self.catalog.transaction_ended();
         self.said.borrow_mut().clear();
         self.end_settings_level(0, true);
+        // The prepared transaction keeps its locks until this session has answered.
+        self.throttle_after_transaction(false);
         Ok("PREPARE TRANSACTION".into())
     }
 

@@ -31,6 +31,8 @@ impl VolumePages {
     }
 
     fn change(&self, relation: &Relation, block: BlockNo, op: &Op<'_>, bytes: usize) -> PgResult<()> {
+        // The history is small, and must not queue behind bulk jobs.
+        let _unthrottled = redoubt_buffer::DeferredThrottle::begin();
         let pin = self.0.space().pin_for(relation, block, Access::Once)?;
         let mut mtr = self.0.pool().begin_mtr(1, 64 + bytes)?;
         let page = mtr.latch(&pin);

@@ -177,7 +177,7 @@ impl Core {
         let (now_us, pressure) = (writing.throttling.time_us(now), self.pressure(&mut writing, now));
         let (backlog, portion) = (writing.writer.backlog(), WRITES.get().portion(now_us));
         let ticket = writing.throttling.machine.request(now_us, backlog, portion, pressure);
-        let must_send = portion.is_heavy && writing.take_gathered();
+        let must_send = ticket.is_heavy() && writing.take_gathered();
         drop(writing);
         if must_send {
             self.ring();
@@ -192,10 +192,10 @@ impl Core {
         let deadline = now + timeout;
         loop {
             let now_us = writing.throttling.time_us(now);
-            // The reservation fails or waits in these cases, and work that frees space must not wait.
+            // The reservation fails or waits in the first two cases. Work that frees space must not wait while that is short.
             if self.waiters.ended().is_some()
                 || writing.disk_full.since.is_some()
-                || FreeingSpace::is_active()
+                || FreeingSpace::is_active() && !writing.disk_full.admits_all()
             {
                 writing.throttling.machine.withdraw(ticket);
             } else {

@@ -23,6 +23,8 @@ use window::Window;
 
 /// An admitted session is expected to append its next portion within this time, or not at all.
 const ADMISSION_US: u64 = 2_000;
+/// A session that writes faster than this is heavy.
+const LIGHT_BYTES_PER_MS: u32 = 1 << 10;
 /// A wait is reported as the present cause for so long.
 const RECENT_US: u64 = 1_000_000;
 
@@ -75,6 +77,11 @@ pub struct Ticket {
 }
 
 impl Ticket {
+    /// Whether the session was judged heavy.
+    pub fn is_heavy(&self) -> bool {
+        self.is_heavy
+    }
+
     /// Unique among the tickets of one throttle.
     pub fn number(&self) -> u64 {
         self.number
@@ -147,7 +154,7 @@ impl Throttle {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// A session has appended a portion and wants to go on. If the portion is heavy, the driver sends the backlog now.
+    /// A session has appended a portion and wants to go on. If the ticket is heavy, the driver sends the backlog now.
     pub fn request(
         &mut self,
         now_us: u64,
@@ -155,7 +162,8 @@ impl Throttle {
         portion: Portion,
         pressure: Option<Pressure>,
     ) -> Ticket {
-        let is_heavy = portion.is_heavy || self.bugs.has(Planted::LightSessionsThrottled);
+        let light_bytes_per_ms = pressure.map_or(LIGHT_BYTES_PER_MS, Pressure::light_bytes_per_ms);
+        let is_heavy = portion.is_heavy(light_bytes_per_ms) || self.bugs.has(Planted::LightSessionsThrottled);
         self.tickets += 1;
         if is_heavy {
             self.window.start_probe(now_us, backlog);
@@ -194,7 +202,9 @@ impl Throttle {
         }
         let wait = |until_us| Admission::Wait { cause: ThrottleCause::Quorum, until_us };
         let window_bytes = self.window.bytes(now_us, self.bugs);
-        if self.queue.front() != Some(&ticket.number) || backlog_bytes > window_bytes {
+        // Light sessions may fill the window by themselves. Heavy ones then get a portion for each round trip.
+        let is_full = backlog_bytes > window_bytes && self.window.has_probes();
+        if self.queue.front() != Some(&ticket.number) || is_full {
             return wait(None);
         }
         let expected_bytes = if now_us < self.expected_until_us { self.expected_bytes } else { 0 };
@@ -207,7 +217,7 @@ impl Throttle {
         Admission::Granted
     }
 
-    /// A session has stopped waiting without an admission. It pays for the same portion when it asks again.
+    /// A session has stopped waiting without an admission.
     pub fn withdraw(&mut self, ticket: Ticket) {
         self.queue.retain(|number| *number != ticket.number);
         self.next_heavy_us = self.next_heavy_us.saturating_sub(ticket.cost_us);

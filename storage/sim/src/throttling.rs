@@ -37,6 +37,8 @@ struct Phase {
     archive_mb_per_s: u64,
     bulk_writers: usize,
     has_commits: bool,
+    /// What further light sessions append in each step, all together.
+    crowd_bytes: u64,
     /// The bound on the 99th percentile of small commits.
     p99_us: u64,
     /// What the bulk writers get at least, in percent of the slower of disk and archive.
@@ -52,11 +54,12 @@ const USUAL: Phase = Phase {
     archive_mb_per_s: 1000,
     bulk_writers: 1,
     has_commits: true,
+    crowd_bytes: 0,
     p99_us: 15_000,
     bulk_percent: 80,
 };
 
-const PHASES: [Phase; 8] = [
+const PHASES: [Phase; 9] = [
     USUAL,
     Phase {
         name: "no commits",
@@ -84,6 +87,14 @@ const PHASES: [Phase; 8] = [
         bulk_writers: 2,
         p99_us: 5_000,
         bulk_percent: 90,
+        ..USUAL
+    },
+    Phase {
+        name: "light sessions fill the window",
+        flush_us: 20_000,
+        crowd_bytes: 1 << 10,
+        p99_us: 100_000,
+        bulk_percent: 0,
         ..USUAL
     },
 ];
@@ -156,6 +167,7 @@ impl Model {
                 self.append(session, BULK_STEP_BYTES);
             }
         }
+        self.appended += phase.crowd_bytes;
         if !phase.has_commits {
             self.next_commit_us = self.now_us;
         }
@@ -209,7 +221,7 @@ impl Model {
         let percent = shares.iter().sum::<u64>() * 100 / possible_bytes;
         if phase.has_commits && p99_us.is_none_or(|p99_us| *p99_us > phase.p99_us) {
             Err(format!("small commits take {p99_us:?} us"))
-        } else if percent < phase.bulk_percent {
+        } else if percent < phase.bulk_percent || shares[0] < MB {
             Err(format!("bulk writers get {percent} % of the bandwidth"))
         } else if shares[0] * 10 < shares[shares.len() - 1] * 9 {
             Err(format!("bulk writers get unequal shares: {shares:?}"))

@@ -80,6 +80,7 @@ impl Gist {
 
     /// Takes leaves out of the tree that are empty still; how many.
     fn delete_leaves(&self, empty: &[BlockNo]) -> PgResult<u32> {
+        let _deferred = self.pool().defer_throttle()?;
         let _structure = match self.structure.try_lock() {
             Some(guard) => guard,
             None => blocking(|| self.structure.lock()),

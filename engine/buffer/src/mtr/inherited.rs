@@ -35,6 +35,7 @@ impl BufferPool {
     pub fn take_over(&self, ids: &[PageId]) -> PgResult<Lsn> {
         self.fetch_ahead(ids, Access::Once);
         ids.iter().try_fold(Lsn::ZERO, |highest, id| {
+            self.throttle()?;
             let pin = self.pin_for(*id, Access::Once)?;
             let mut mtr = self.begin_mtr(1, PAGE_BYTES + 16)?;
             let latched = mtr.latch(&pin);

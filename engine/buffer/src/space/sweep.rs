@@ -66,6 +66,7 @@ fn free_with_forks(space: &Space, key: RelKey) -> PgResult<usize> {
 
 /// Frees a relation fork, if there is such a one.
 fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
+    let _deferred = crate::DeferredThrottle::begin();
     // Under the lock from the beginning: of two who free it, the second would shorten what has a new owner.
     let mut allocator = space.allocator.lock();
     let Some(relation) = space.relation(key)? else { return Ok(false) };

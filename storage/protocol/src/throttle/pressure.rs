@@ -3,7 +3,7 @@
 use core::num::NonZeroU64;
 use core::ops::Range;
 
-use super::ThrottleCause;
+use super::{LIGHT_BYTES_PER_MS, ThrottleCause};
 
 const FULL: u64 = 1000;
 /// A node's log slows writers between these fills, in thousandths of what lies above its lazy share.
@@ -56,6 +56,14 @@ impl Pressure {
     pub(super) fn time_us(self, bytes: u32) -> u64 {
         // The two factors of a thousand make microseconds of seconds.
         u64::from(bytes) * self.permille * self.permille / self.min_bytes_per_s
+    }
+
+    /// The rate up to which a session is light. It falls to a sixteenth as a log fills, because many light sessions can fill it too.
+    pub(super) fn light_bytes_per_ms(self) -> u32 {
+        match self.cause {
+            ThrottleCause::Coalescing => LIGHT_BYTES_PER_MS >> (4 * self.permille / FULL),
+            _ => LIGHT_BYTES_PER_MS,
+        }
     }
 
     /// Only the archive does, when it is about to lose records.

@@ -2,8 +2,6 @@
 
 /// A session asks for admission when it has appended so much.
 pub const PORTION_BYTES: u32 = 64 << 10;
-/// A session that writes faster than this is heavy.
-const LIGHT_BYTES_PER_MS: u32 = 1 << 10;
 /// Times are kept in milliseconds, in so many bits. When they wrap, one light portion may count as heavy.
 const TIME_MASK: u32 = u32::MAX >> 1;
 
@@ -12,8 +10,15 @@ const TIME_MASK: u32 = u32::MAX >> 1;
 pub struct Portion {
     /// Its size.
     pub bytes: u32,
-    /// It was written fast, or by a transaction that had already written a portion.
-    pub is_heavy: bool,
+    elapsed_ms: u32,
+    /// The same transaction has written the portion before.
+    is_in_large_transaction: bool,
+}
+
+impl Portion {
+    pub(super) fn is_heavy(self, light_bytes_per_ms: u32) -> bool {
+        self.is_in_large_transaction || self.elapsed_ms < self.bytes / light_bytes_per_ms
+    }
 }
 
 /// One session's account with the throttle. It fits a `u64`, so that it can follow the session from thread to thread.
@@ -57,8 +62,7 @@ impl RecentWrites {
     /// What the session asks to be admitted with.
     pub fn portion(self, now_us: u64) -> Portion {
         let elapsed_ms = ((now_us / 1000) as u32).wrapping_sub(self.admitted >> 1) & TIME_MASK;
-        let is_fast = elapsed_ms < self.unpaid_bytes / LIGHT_BYTES_PER_MS;
-        Portion { bytes: self.unpaid_bytes, is_heavy: is_fast || self.admitted & 1 == 1 }
+        Portion { bytes: self.unpaid_bytes, elapsed_ms, is_in_large_transaction: self.admitted & 1 == 1 }
     }
 
     /// The account after an admission.
@@ -66,11 +70,13 @@ impl RecentWrites {
         Self { unpaid_bytes: 0, admitted: ((now_us / 1000) as u32) << 1 | 1 }
     }
 
-    /// The account after the end of a transaction.
+    /// The account after the end of a transaction. What is still due then is forgiven, or the next transaction would wait
+    /// for it while it holds locks.
     #[inline]
     #[must_use]
     pub fn transaction_ended(self) -> Self {
-        Self { admitted: self.admitted & !1, ..self }
+        let unpaid_bytes = if self.is_due_between_transactions() { 0 } else { self.unpaid_bytes };
+        Self { unpaid_bytes, admitted: self.admitted & !1 }
     }
 
     /// For [`RecentWrites::from_bits`].
@@ -105,7 +111,7 @@ mod tests {
             let writes = if has_committed { writes.transaction_ended() } else { writes };
             let writes = RecentWrites::from_bits(writes.appended(PORTION_BYTES).to_bits());
             let portion = writes.portion(admitted_us + after_ms * 1000);
-            assert_eq!(portion, Portion { bytes: PORTION_BYTES, is_heavy }, "{admitted_us} + {after_ms}");
+            assert_eq!(portion.is_heavy(1 << 10), is_heavy, "{admitted_us} + {after_ms}");
         }
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct Window {
     probes: VecDeque<Probe>,
     bytes_per_s: u64,
     /// The least base delay of the period before, and of the one that began at `period_started_us`.
-    base_us: [u64; 2],
+    base_us: Option<[u64; 2]>,
     period_started_us: u64,
     /// When the base delay was last measured, or the window was closed to measure it.
     base_checked_us: u64,
@@ -57,7 +57,7 @@ impl Window {
             max_bytes,
             probes: VecDeque::new(),
             bytes_per_s: INITIAL_BYTES_PER_S,
-            base_us: [0; 2],
+            base_us: None,
             period_started_us: 0,
             base_checked_us: 0,
             awaited: Lsn::ZERO,
@@ -70,7 +70,10 @@ impl Window {
         if bugs.has(Planted::WindowInBytes) {
             return self.max_bytes;
         }
-        if now_us >= self.base_checked_us + BASE_PERIOD_US && !bugs.has(Planted::BaseDelayNeverRenewed) {
+        let closed_us = self.base_checked_us + BASE_PERIOD_US;
+        if (closed_us..closed_us + BASE_ATTEMPT_US).contains(&now_us)
+            && !bugs.has(Planted::BaseDelayNeverRenewed)
+        {
             // One session is admitted behind at most a portion, and its next probe finds little more there.
             return MIN_BYTES;
         }
@@ -81,14 +84,14 @@ impl Window {
 
     fn target_us(&self, now_us: u64) -> u64 {
         let (fixed_us, multiple) = if now_us < self.shared_until_us { SHARED_TARGET } else { ALONE_TARGET };
-        fixed_us + multiple * self.base_us[0].min(self.base_us[1])
+        fixed_us + multiple * self.base_us.map_or(0, |[before, now]| before.min(now))
     }
 
     pub(super) fn start_probe(&mut self, now_us: u64, backlog: Backlog) {
         if backlog.bytes == 0 || self.probes.back().is_some_and(|probe| probe.backlog.last >= backlog.last) {
             return;
         }
-        // The window does not stay closed, because a session's portions may all be too large.
+        // An attempt fails if the backlog never gets short. The next one follows after a period.
         if now_us >= self.base_checked_us + BASE_PERIOD_US + BASE_ATTEMPT_US {
             self.base_checked_us = now_us;
         }
@@ -123,10 +126,11 @@ impl Window {
     }
 
     fn note_base(&mut self, now_us: u64, delay_us: u64) {
+        let base_us = self.base_us.get_or_insert([delay_us; 2]);
         if now_us >= self.period_started_us + BASE_PERIOD_US {
-            (self.base_us, self.period_started_us) = ([self.base_us[1], delay_us], now_us);
+            (*base_us, self.period_started_us) = ([base_us[1], delay_us], now_us);
         }
-        self.base_us[1] = self.base_us[1].min(delay_us);
+        base_us[1] = base_us[1].min(delay_us);
         self.base_checked_us = now_us;
     }
 }
