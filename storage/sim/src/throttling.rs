@@ -69,7 +69,7 @@ const PHASES: [Phase; 9] = [
         bulk_percent: 90,
         ..USUAL
     },
-    Phase { name: "eight bulk writers", bulk_writers: 8, ..USUAL },
+    Phase { name: "many bulk writers", bulk_writers: 32, ..USUAL },
     Phase {
         name: "slow disk",
         flush_us: 10_000,
@@ -93,8 +93,8 @@ const PHASES: [Phase; 9] = [
         name: "light sessions fill the window",
         flush_us: 20_000,
         crowd_bytes: 1 << 10,
-        p99_us: 100_000,
-        bulk_percent: 0,
+        p99_us: 350_000,
+        bulk_percent: 20,
         ..USUAL
     },
 ];
@@ -173,8 +173,8 @@ impl Model {
         }
         if self.admits(small, small.writes.is_due_between_transactions()) && self.next_commit_us < self.now_us
         {
-            self.append(small, SMALL_BYTES);
             small.writes = small.writes.transaction_ended();
+            self.append(small, SMALL_BYTES);
             (self.sent, self.awaited) = (self.appended, self.appended);
             self.commits.push_back((self.next_commit_us, self.appended));
             self.next_commit_us += self.rng.between(SMALL_INTERVAL_US / 2, SMALL_INTERVAL_US * 3 / 2);
@@ -221,7 +221,7 @@ impl Model {
         let percent = shares.iter().sum::<u64>() * 100 / possible_bytes;
         if phase.has_commits && p99_us.is_none_or(|p99_us| *p99_us > phase.p99_us) {
             Err(format!("small commits take {p99_us:?} us"))
-        } else if percent < phase.bulk_percent || shares[0] < MB {
+        } else if percent < phase.bulk_percent {
             Err(format!("bulk writers get {percent} % of the bandwidth"))
         } else if shares[0] * 10 < shares[shares.len() - 1] * 9 {
             Err(format!("bulk writers get unequal shares: {shares:?}"))

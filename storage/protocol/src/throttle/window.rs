@@ -2,7 +2,7 @@
 //!
 //! A *probe* notes the backlog at some moment, and ends when all of that is durable. Its duration is what a commit at that
 //! moment would have waited. The target is a few milliseconds plus a multiple of the *base delay*, which is what a write
-//! takes with no queue: a round trip and a flush.
+//! takes with no bulk records before it: a round trip and a flush.
 
 use alloc::collections::VecDeque;
 use redoubt_page::Lsn;
@@ -25,6 +25,8 @@ const BASE_BYTES: u64 = 3 * MIN_BYTES;
 const BASE_PERIOD_US: u64 = 2_000_000;
 /// The window is closed for at most so long.
 const BASE_ATTEMPT_US: u64 = 250_000;
+/// After so long, a backlog that is still long is taken to be that of light sessions.
+const DRAIN_US: u64 = 20_000;
 const INITIAL_BYTES_PER_S: u64 = 32 << 20;
 /// Each measurement moves the rate by this fraction of the difference.
 const SMOOTHING: u64 = 4;
@@ -34,6 +36,8 @@ const US_PER_S: u64 = 1_000_000;
 struct Probe {
     started_us: u64,
     backlog: Backlog,
+    /// The backlog was short, or had no earlier portion of a heavy session.
+    measures_base: bool,
 }
 
 #[derive(Debug)]
@@ -95,7 +99,10 @@ impl Window {
         if now_us >= self.base_checked_us + BASE_PERIOD_US + BASE_ATTEMPT_US {
             self.base_checked_us = now_us;
         }
-        self.probes.push_back(Probe { started_us: now_us, backlog });
+        // Sessions that were admitted before the window closed have appended their portions by then.
+        let is_drained = self.probes.is_empty() && now_us >= self.base_checked_us + BASE_PERIOD_US + DRAIN_US;
+        let measures_base = backlog.bytes <= BASE_BYTES || is_drained;
+        self.probes.push_back(Probe { started_us: now_us, backlog, measures_base });
     }
 
     #[inline]
@@ -115,7 +122,7 @@ impl Window {
         let ended = self.probes.partition_point(|probe| probe.backlog.last <= vdl);
         let Some(probe) = self.probes.drain(..ended).next_back() else { return };
         let (bytes, delay_us) = (probe.backlog.bytes, now_us.saturating_sub(probe.started_us).max(1));
-        if bytes <= BASE_BYTES {
+        if probe.measures_base {
             self.note_base(now_us, delay_us);
         }
         let measured = bytes * US_PER_S / delay_us;
