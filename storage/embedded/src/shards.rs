@@ -82,7 +82,7 @@ impl Shards {
         let mut executors: Vec<Vec<_>> = (0..plan.executors).map(|_| Vec::new()).collect();
         let work = PageWork::for_threads(plan.executors);
         for (number, storage) in shard_storages(storage, plan.executors)?.into_iter().enumerate() {
-            let handle = ShardHandle::sharing(work[number % plan.executors].clone());
+            let handle = ShardHandle::sharing(work[number % plan.executors].clone()).with_clock();
             shards.handles.push(handle.clone());
             executors[number % plan.executors].push(Unopened {
                 storage,

@@ -17,6 +17,7 @@ use redoubt_protocol::{ImageProgress, Message, NodeId, Origin, SegmentId, Status
 
 use crate::page_work::PageWork;
 use crate::signal::register_waker;
+use crate::slice::Slicing;
 
 /// Fewer bytes of records between two nudges are quiet.
 const QUIET_BYTES: u64 = 64 << 10;
@@ -74,6 +75,7 @@ pub struct ShardHandle {
     counters: Arc<Mutex<Counters>>,
     statuses: Arc<Mutex<Published>>,
     pub(crate) work: PageWork,
+    pub(crate) slicing: Slicing,
 }
 
 /// Set under the inbox's lock, and read without it in every turn of the write loop.
@@ -243,6 +245,12 @@ impl ShardHandle {
     /// The same for a shard that shares its work on pages with other threads.
     pub fn sharing(work: PageWork) -> Self {
         Self { work, ..Self::default() }
+    }
+
+    /// Has the shard divide its thread by the clock. Otherwise it counts steps, as a simulation needs.
+    #[must_use]
+    pub fn with_clock(self) -> Self {
+        Self { slicing: Slicing::Time, ..self }
     }
 
     /// Does work on pages for all shards of the node. One for each thread must run while its shards open or run.

@@ -15,6 +15,7 @@ pub mod pages;
 mod placement;
 mod shard;
 mod signal;
+mod slice;
 mod state;
 mod unreadable;
 

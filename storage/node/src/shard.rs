@@ -20,6 +20,7 @@ mod mending;
 mod open;
 mod outgoing;
 mod pending;
+mod pressure;
 mod ranges;
 mod read_loop;
 mod reclaim;
@@ -35,6 +36,7 @@ mod write_loop;
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -179,6 +181,8 @@ pub struct Shard<S: Storage> {
     reads_waiting: Signal,
     /// A chunk filled up, positions moved, space is short, or something is damaged.
     background_wanted: Signal,
+    /// The background loop had more to compute at the end of its last slice.
+    has_background_yielded: Cell<bool>,
     /// A chunk became free, or a repair is to be written.
     write_wanted: Signal,
     /// The write loop waits for space.
@@ -189,6 +193,7 @@ pub struct Shard<S: Storage> {
     is_store_full: Cell<bool>,
     /// The nudge at which writers were last told that the disk is full.
     disk_full_told_at: Cell<Option<u64>>,
+    fill_report: Cell<pressure::FillReport>,
     /// The nudge at which the free space was last looked at.
     disk_checked_at: Cell<Option<u64>>,
     /// Records that wait for a gap were given up for want of space, and none are taken for now.
@@ -257,10 +262,15 @@ impl<S: Storage> Shard<S> {
     async fn run_loops(&self) -> Result<(), ShardError> {
         self.is_running.set(true);
         self.count_lost_stores();
-        let write = self.write_loop();
-        let read = self.read_loop();
-        let background = self.background_loop();
-        futures_util::pin_mut!(write, read, background);
+        let (write, mut read, mut background) =
+            (pin!(self.write_loop()), pin!(self.read_loop()), pin!(self.background_loop()));
+        let slicing = self.handle.slicing;
+        let read = poll_fn(|context| slicing.poll(read.as_mut(), context).0);
+        let background = poll_fn(|context| {
+            let (polled, has_yielded) = slicing.poll(background.as_mut(), context);
+            self.has_background_yielded.set(has_yielded);
+            polled
+        });
         let mut loops = pin!(futures_util::future::try_join3(write, read, background));
         let turn = |context: &mut std::task::Context<'_>| {
             self.outbound.before_turn(context);
@@ -268,7 +278,7 @@ impl<S: Storage> Shard<S> {
             self.outbound.after_turn(context);
             polled
         };
-        std::future::poll_fn(turn).await.map(|_| ())
+        poll_fn(turn).await.map(|_| ())
     }
 
     /// The nodes that use the same page store as the one in this place, that one included.

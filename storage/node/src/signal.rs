@@ -52,6 +52,7 @@ pub async fn step_back() {
             return Poll::Ready(());
         }
         stepped = true;
+        crate::slice::note_yield();
         context.waker().wake_by_ref();
         Poll::Pending
     })

@@ -1,41 +1,71 @@
 //! Long batches travel compressed, in the blocks that the nodes' logs store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Weak};
 
-use redoubt_node::log::packing::{Packer, WORTHWHILE_BYTES, unpack_batch};
+use redoubt_node::log::packing::{WORTHWHILE_BYTES, unpack_batch};
 use redoubt_page::Lsn;
-use redoubt_protocol::{Append, DecodeError, Message, PackedAppend, SharedBytes};
+use redoubt_protocol::{
+    Append, BatchSummary, DecodeError, Message, NodeId, PackedAppend, RecordBatch, SharedBytes,
+};
 
-/// So much is kept for the segments that are sent a batch later. One that is further behind has it packed again.
+/// So much is kept for the segments that are sent a batch later.
 const KEPT_BYTES: usize = 16 << 20;
+/// The limit while the writer still holds the oldest batch. A segment that is further behind has its batches packed again.
+const MAX_KEPT_BYTES: usize = 64 << 20;
 
-/// Packs each batch once for all segments.
+/// Keeps messages in order while their batches are packed, each once for all segments. Its owner does the packing, without a lock.
 #[derive(Default)]
 pub(crate) struct Packing {
-    packer: Packer,
+    /// Messages from the first one on whose batch is not packed yet.
+    waiting: VecDeque<(NodeId, Message)>,
     /// By first and last record: no LSN is used twice.
-    kept: BTreeMap<(Lsn, Lsn), SharedBytes>,
+    kept: BTreeMap<(Lsn, Lsn), (SharedBytes, Weak<BatchSummary>)>,
     kept_bytes: usize,
 }
 
 impl Packing {
-    pub(crate) fn pack(&mut self, message: Message) -> Message {
-        let Message::Append(mut head) = message else { return message };
-        let Some(batch) = head.batch.take_if(|batch| batch.bytes().len() >= WORTHWHILE_BYTES) else {
-            return Message::Append(head);
-        };
-        while self.kept_bytes > KEPT_BYTES
-            && let Some((_, oldest)) = self.kept.pop_first()
-        {
-            self.kept_bytes -= oldest.len();
+    /// Returns the message as it travels, unless it has to wait.
+    pub(crate) fn push(&mut self, node: NodeId, message: Message) -> Option<Message> {
+        let message = self.with_kept_blocks(message);
+        if self.waiting.is_empty() && batch_to_pack(&message).is_none() {
+            return Some(message);
         }
-        let blocks =
-            self.kept.entry((batch.summary().first(), batch.summary().last())).or_insert_with(|| {
-                let blocks = self.packer.pack_batch(&batch);
-                self.kept_bytes += blocks.len();
-                blocks
-            });
-        Message::PackedAppend(Box::new(PackedAppend { head, blocks: blocks.clone() }))
+        self.waiting.push_back((node, message));
+        None
+    }
+
+    /// The next message that need not wait any longer.
+    pub(crate) fn pop(&mut self) -> Option<(NodeId, Message)> {
+        self.waiting.pop_front_if(|(_, message)| batch_to_pack(message).is_none())
+    }
+
+    /// The batch that the first message waits for.
+    pub(crate) fn next_batch(&self) -> Option<&RecordBatch> {
+        batch_to_pack(&self.waiting.front()?.1)
+    }
+
+    pub(crate) fn on_packed(&mut self, batch: &RecordBatch, blocks: SharedBytes) {
+        while let Some(oldest) = self.kept.first_entry()
+            && self.kept_bytes > if oldest.get().1.strong_count() > 0 { MAX_KEPT_BYTES } else { KEPT_BYTES }
+        {
+            self.kept_bytes -= oldest.remove().0.len();
+        }
+        self.kept_bytes += blocks.len();
+        let replaced = self.kept.insert(key(batch), (blocks, Arc::downgrade(batch.summary())));
+        self.kept_bytes -= replaced.map_or(0, |(blocks, _)| blocks.len());
+        let waiting = std::mem::take(&mut self.waiting).into_iter();
+        self.waiting = waiting.map(|(node, message)| (node, self.with_kept_blocks(message))).collect();
+    }
+
+    fn with_kept_blocks(&self, message: Message) -> Message {
+        match (batch_to_pack(&message).and_then(|batch| self.kept.get(&key(batch))), message) {
+            (Some((blocks, _)), Message::Append(append)) => {
+                let head = Append { batch: None, ..append };
+                Message::PackedAppend(Box::new(PackedAppend { head, blocks: blocks.clone() }))
+            }
+            (_, message) => message,
+        }
     }
 }
 
@@ -43,4 +73,85 @@ pub(crate) fn unpack(message: Message) -> Result<Message, DecodeError> {
     let Message::PackedAppend(packed) = message else { return Ok(message) };
     let damaged = DecodeError::OutOfRange { field: "packed records", value: packed.blocks.len() as u64 };
     Ok(Message::Append(Append { batch: Some(unpack_batch(packed.blocks).ok_or(damaged)?), ..packed.head }))
+}
+
+fn batch_to_pack(message: &Message) -> Option<&RecordBatch> {
+    let Message::Append(append) = message else { return None };
+    append.batch.as_ref().filter(|batch| batch.bytes().len() >= WORTHWHILE_BYTES)
+}
+
+fn key(batch: &RecordBatch) -> (Lsn, Lsn) {
+    (batch.summary().first(), batch.summary().last())
+}
+
+#[cfg(test)]
+mod tests {
+    use redoubt_node::log::packing::Packer;
+    use redoubt_page::{
+        MembershipEpoch, Op, OpsBuf, PageId, PageKind, PgId, RecordFlags, RecordHeader, VolumeEpoch,
+    };
+    use redoubt_protocol::{Address, BatchBuilder, Epochs, SegmentId};
+
+    use super::*;
+
+    fn batch(first: u64, count: u64) -> RecordBatch {
+        let (mut ops, mut batch) = (OpsBuf::default(), BatchBuilder::default());
+        ops.push(&Op::Initialise { kind: PageKind::new(1), special: &[] });
+        for lsn in first..first + count {
+            let header = RecordHeader {
+                lsn: Lsn::new(lsn),
+                page_id: PageId::new(lsn),
+                pg: PgId::new(0),
+                prev_pg_lsn: Lsn::new(lsn - 1),
+                prev_page_lsn: Lsn::ZERO,
+                prev_volume_lsn: Lsn::new(lsn - 1),
+                flags: RecordFlags::CPL,
+            };
+            batch.push(&header, ops.as_bytes());
+        }
+        batch.take().expect("a record was pushed")
+    }
+
+    fn append(batch: &RecordBatch) -> Message {
+        Message::Append(Append {
+            to: Address { pg: PgId::new(0), segment: SegmentId::new(1) },
+            epochs: Epochs { volume: VolumeEpoch::new(1), membership: MembershipEpoch::new(1) },
+            vdl: Lsn::ZERO,
+            pg_tail: Lsn::ZERO,
+            read_floor: Lsn::ZERO,
+            batch: Some(batch.clone()),
+        })
+    }
+
+    #[test]
+    fn messages_keep_their_order_and_a_batch_is_packed_once() {
+        let (mut packing, node) = (Packing::default(), NodeId::new(1));
+        let (long, short, second) = (batch(1, 2000), batch(2001, 1), batch(2002, 2000));
+        assert_eq!(packing.push(node, append(&short)), Some(append(&short)));
+        let sent = [&long, &short, &second, &long, &second];
+        sent.iter().for_each(|batch| assert_eq!(packing.push(node, append(batch)), None));
+        assert_eq!(packing.pop(), None);
+        let (mut packed, mut received) = (0, Vec::new());
+        while let Some(batch) = packing.next_batch().cloned() {
+            packing.on_packed(&batch, Packer::default().pack_batch(&batch));
+            packed += 1;
+            while let Some((_, message)) = packing.pop() {
+                let Ok(Message::Append(append)) = unpack(message) else { panic!("an append was sent") };
+                received.extend(append.batch.map(|batch| batch.bytes().clone()));
+            }
+        }
+        assert_eq!((packed, received), (2, sent.map(|batch| batch.bytes().clone()).to_vec()));
+        assert!(matches!(packing.push(node, append(&long)), Some(Message::PackedAppend(_))));
+    }
+
+    #[test]
+    fn more_is_kept_while_the_writer_holds_the_batches() {
+        let (mut packing, blocks) = (Packing::default(), SharedBytes::from(vec![0; 1 << 20]));
+        let held: Vec<_> = (1..100).map(|lsn| batch(lsn, 1)).collect();
+        held.iter().for_each(|batch| packing.on_packed(batch, blocks.clone()));
+        assert_eq!(packing.kept_bytes, MAX_KEPT_BYTES + blocks.len());
+        drop(held);
+        packing.on_packed(&batch(100, 1), blocks.clone());
+        assert_eq!(packing.kept_bytes, KEPT_BYTES + blocks.len());
+    }
 }

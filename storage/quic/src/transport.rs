@@ -1,9 +1,11 @@
 //! The writer's side: one socket, and a connection to each shard of each node.
 //!
 //! Whoever has something to send makes the datagrams and sends them on its own thread. One thread receives, keeps the
-//! timers and dials. The lock on the connections comes before the volume's, and is not held during a system call.
+//! timers and dials, and another packs long batches. The lock on the connections comes before the volume's, and is not held
+//! during a system call or while a batch is packed.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
@@ -13,9 +15,10 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_client::{Load, Receiver, Transport};
 use redoubt_io::{Watch, drive_by_poll};
+use redoubt_node::log::packing::Packer;
 use redoubt_protocol::{FillSource, Message, NodeId, Pace};
 
 use crate::addresses::{Addresses, Resolver};
@@ -29,6 +32,8 @@ use crate::tls::Identity;
 
 /// The most records fetched at once, every copy counted.
 const LOAD_BYTES: usize = 4 << 20;
+/// Whoever fetches records packs up to so many bytes of them, which takes about as long as waking the packing thread.
+const INLINE_PACK_BYTES: usize = 32 << 10;
 /// Messages that may wait for a connection to one node.
 const MAX_WAITING: usize = 16 * 1024;
 /// How often positions that moved are announced, and the fencing of this writer is looked for.
@@ -52,13 +57,15 @@ thread_local! {
 /// See the module.
 pub struct QuicTransport {
     shared: Arc<Shared>,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 struct Shared {
     socket: Socket,
     receiver: Receiver,
     connections: Mutex<Connections>,
+    /// Wakes the packing thread.
+    packing_wanted: Condvar,
     thread: AtomicWaker,
     /// How many batches a group may have under way.
     batches: AtomicUsize,
@@ -75,7 +82,11 @@ struct Connections {
     /// When the thread wakes by itself; nothing while it is awake.
     wake_at: Option<Instant>,
     loaded: Vec<(NodeId, Message)>,
+    /// The fetches that are due. They wait while a batch has to be packed, so that the volume's batches fill meanwhile.
+    due: VecDeque<Pace>,
     packing: Packing,
+    /// Absent while a thread packs with it.
+    packer: Option<Packer>,
 }
 
 impl QuicTransport {
@@ -97,12 +108,15 @@ impl QuicTransport {
             trail_at: None,
             wake_at: None,
             loaded: Vec::new(),
+            due: VecDeque::new(),
             packing: Packing::default(),
+            packer: Some(Packer::default()),
         });
         let shared = Arc::new(Shared {
             socket,
             receiver: receiver.clone(),
             connections,
+            packing_wanted: Condvar::new(),
             thread: AtomicWaker::new(),
             batches: 1.into(),
             is_rung: false.into(),
@@ -115,7 +129,11 @@ impl QuicTransport {
             }
             own.connections.lock().endpoint.close(&own.socket);
         })?;
-        Ok(Arc::new(Self { shared, thread: Mutex::new(Some(thread)) }))
+        let own = Arc::clone(&shared);
+        let transport = Self { shared, threads: Mutex::new(vec![thread]) };
+        let packing = thread::Builder::new().name("redoubt-pack".into()).spawn(move || own.run_packing())?;
+        transport.threads.lock().push(packing);
+        Ok(Arc::new(transport))
     }
 
     /// Whether there is a connection to a node at the moment.
@@ -132,8 +150,11 @@ impl QuicTransport {
     pub fn stop(&self) {
         self.shared.is_stopped.store(true, Ordering::Release);
         self.shared.thread.wake();
-        let thread = self.thread.lock().take();
-        if let Some(thread) = thread.filter(|thread| thread.thread().id() != thread::current().id()) {
+        // The packing thread looks at the flag under this lock.
+        drop(self.shared.connections.lock());
+        self.shared.packing_wanted.notify_one();
+        let threads = std::mem::take(&mut *self.threads.lock());
+        for thread in threads.into_iter().filter(|thread| thread.thread().id() != thread::current().id()) {
             // A panic was reported when it happened.
             let _ = thread.join();
         }
@@ -148,7 +169,7 @@ impl Drop for QuicTransport {
 
 impl Transport for QuicTransport {
     fn send(&self, node: NodeId, message: Message) {
-        self.shared.transmit(|connections| connections.queue(node, message));
+        self.shared.transmit(0, |connections| connections.queue(node, message));
     }
 
     fn send_reads(&self, messages: Vec<(NodeId, Message)>) {
@@ -156,7 +177,7 @@ impl Transport for QuicTransport {
     }
 
     fn send_all(&self, messages: Vec<(NodeId, Message)>) {
-        self.shared.transmit(|connections| {
+        self.shared.transmit(0, |connections| {
             messages.into_iter().for_each(|(node, message)| connections.queue(node, message))
         });
     }
@@ -174,7 +195,7 @@ impl Transport for QuicTransport {
     }
 
     fn ring_and_lend_thread(&self) {
-        self.shared.transmit(|connections| self.shared.load(connections, self.shared.pace()));
+        self.shared.transmit(INLINE_PACK_BYTES, |connections| connections.want_fetch(self.shared.pace()));
     }
 }
 
@@ -192,10 +213,11 @@ impl Shared {
     }
 
     /// Sends what `queue` adds, and wakes the thread if that has set a timer which it would sleep through.
-    fn transmit(&self, queue: impl FnOnce(&mut Connections)) {
+    fn transmit(&self, pack_bytes: usize, queue: impl FnOnce(&mut MutexGuard<'_, Connections>)) {
         OUTGOING.with_borrow_mut(|outgoing| {
             let mut connections = self.connections.lock();
             queue(&mut connections);
+            self.fetch_and_pack(&mut connections, pack_bytes);
             let latest = connections.wake_at.unwrap_or_else(Instant::now);
             let deadline = connections.transmit(&self.socket, outgoing, latest);
             let is_sooner = connections.wake_at.take_if(|wake_at| deadline < *wake_at).is_some();
@@ -207,34 +229,89 @@ impl Shared {
         });
     }
 
-    /// Fetches batches for the connections that have room.
-    fn load(&self, connections: &mut Connections, pace: Pace) {
-        let mut loaded = std::mem::take(&mut connections.loaded);
-        let mut is_left = true;
-        while is_left {
-            let Connections { nodes, endpoint, .. } = &*connections;
-            let wanted = |node, pg| {
-                let link = nodes
-                    .iter()
-                    .find(|(dialler, _)| dialler.node == node)
-                    .and_then(|(dialler, _)| dialler.link_for(pg));
-                link.and_then(|link| endpoint.links.get(link))
-                    .is_some_and(|link| !link.is_blocked(Lane::Changes))
-            };
-            let load = Load { wanted: &wanted, pace, max_bytes: LOAD_BYTES };
-            is_left = self.receiver.load(load, &mut |node, message| loaded.push((node, message)));
-            if !loaded.is_empty() || connections.blocked_links() > 0 {
-                connections.trail_at.get_or_insert_with(|| Instant::now() + TRAIL);
+    /// Does the fetches that are due, and packs up to `pack_bytes`. The thread that packs the rest goes on from there.
+    fn fetch_and_pack(&self, connections: &mut MutexGuard<'_, Connections>, mut pack_bytes: usize) {
+        while connections.packer.is_some() {
+            if let Some(batch) = connections.packing.next_batch() {
+                let Some(left_bytes) = pack_bytes.checked_sub(batch.bytes().len()) else {
+                    self.packing_wanted.notify_one();
+                    return;
+                };
+                pack_bytes = left_bytes;
+                pack_next(connections);
+            } else if let Some(pace) = connections.due.pop_front() {
+                self.fetch(connections, pace);
+            } else {
+                return;
             }
-            loaded.drain(..).for_each(|(node, message)| connections.queue(node, message));
-            connections.write();
         }
+    }
+
+    /// Fetches batches for the connections that have room.
+    fn fetch(&self, connections: &mut Connections, pace: Pace) {
+        let mut loaded = std::mem::take(&mut connections.loaded);
+        let Connections { nodes, endpoint, .. } = &*connections;
+        let wanted = |node, pg| {
+            let link = nodes
+                .iter()
+                .find(|(dialler, _)| dialler.node == node)
+                .and_then(|(dialler, _)| dialler.link_for(pg));
+            link.and_then(|link| endpoint.links.get(link)).is_some_and(|link| !link.is_blocked(Lane::Changes))
+        };
+        let load = Load { wanted: &wanted, pace, max_bytes: LOAD_BYTES };
+        if self.receiver.load(load, &mut |node, message| loaded.push((node, message))) {
+            connections.want_fetch(pace);
+        }
+        if !loaded.is_empty() || connections.blocked_links() > 0 {
+            connections.trail_at.get_or_insert_with(|| Instant::now() + TRAIL);
+        }
+        loaded.drain(..).for_each(|(node, message)| connections.queue(node, message));
+        connections.write();
         connections.loaded = loaded;
+    }
+
+    /// The packing thread. It sends each batch before it packs the next.
+    fn run_packing(&self) {
+        let is_stopped = || self.is_stopped.load(Ordering::Acquire);
+        while !is_stopped() {
+            self.transmit(0, pack_next);
+            self.packing_wanted.wait_while(&mut self.connections.lock(), |connections| {
+                !is_stopped() && (connections.packer.is_none() || connections.packing.next_batch().is_none())
+            });
+        }
     }
 }
 
+/// Packs the batch that messages wait for, unless another thread does, and queues them. The lock is released meanwhile.
+fn pack_next(connections: &mut MutexGuard<'_, Connections>) {
+    let Some(batch) = connections.packing.next_batch().cloned() else { return };
+    let Some(mut packer) = connections.packer.take() else { return };
+    let blocks = MutexGuard::unlocked(connections, || packer.pack_batch(&batch));
+    connections.packer = Some(packer);
+    connections.packing.on_packed(&batch, blocks);
+    while let Some((node, message)) = connections.packing.pop() {
+        connections.queue_packed(node, message);
+    }
+    connections.write();
+}
+
 impl Connections {
+    fn want_fetch(&mut self, pace: Pace) {
+        if !self.due.contains(&pace) {
+            self.due.push_back(pace);
+        }
+    }
+
+    /// Reads overtake batches that are being packed.
     fn queue(&mut self, node: NodeId, message: Message) {
+        if matches!(message, Message::ReadPage(_) | Message::ReadRange(_)) {
+            self.queue_packed(node, message);
+        } else if let Some(message) = self.packing.push(node, message) {
+            self.queue_packed(node, message);
+        }
+    }
+
+    fn queue_packed(&mut self, node: NodeId, message: Message) {
         let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.node == node) else {
             // It has joined the cluster since this transport started.
             return self.nodes.push((Dialler::new(node), vec![message]));
@@ -243,7 +320,7 @@ impl Connections {
         match (link, &message) {
             (Some(link), Message::ReadPage(_)) => link.send(Lane::Reads, &message),
             (Some(link), Message::ReadRange(_)) => link.send(link.lane_for_ranges, &message),
-            (Some(link), _) => link.send(Lane::Changes, &self.packing.pack(message)),
+            (Some(link), _) => link.send(Lane::Changes, &message),
             // Asked elsewhere, or again; by the time there is a connection nobody waits for the answer.
             (None, Message::ReadPage(_) | Message::ReadRange(_) | Message::AskStatus(_)) => {}
             (None, _) if waiting.len() < MAX_WAITING => waiting.push(message),
@@ -292,7 +369,7 @@ impl Connections {
             match news {
                 News::Opened(_) if dialler.on_opened(&self.endpoint) => {
                     tracing::info!(node = node.get(), "connected to storage node");
-                    std::mem::take(waiting).into_iter().for_each(|message| self.queue(node, message));
+                    std::mem::take(waiting).into_iter().for_each(|message| self.queue_packed(node, message));
                     receiver.connected(node);
                 }
                 News::Closed(ended) if dialler.hang_up(&mut self.endpoint, now) => {
@@ -385,11 +462,12 @@ impl Listener<'_> {
             self.shared.batches.store(connections.batches_per_round_trip(), Ordering::Relaxed);
         }
         if connections.trail_at.take_if(|trail_at| *trail_at <= now).is_some() {
-            self.shared.load(&mut connections, Pace::Trailing);
+            connections.want_fetch(Pace::Trailing);
         }
         if self.shared.is_rung.swap(false, Ordering::AcqRel) || is_tick {
-            self.shared.load(&mut connections, if is_tick { Pace::All } else { self.shared.pace() });
+            connections.want_fetch(if is_tick { Pace::All } else { self.shared.pace() });
         }
+        self.shared.fetch_and_pack(&mut connections, INLINE_PACK_BYTES);
         let deadline = connections.transmit(&self.shared.socket, &mut self.outgoing, self.tick_at);
         connections.wake_at = Some(deadline);
         drop(connections);

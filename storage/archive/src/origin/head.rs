@@ -37,6 +37,8 @@ const COMPRESSION: u64 = 4;
 
 /// A move may outlive the shift that began it.
 static MOVING: Mutex<()> = Mutex::new(());
+/// Leaves the thread that moves a head about a tenth of a busy core.
+const NICE_INCREMENT: i32 = 10;
 
 /// Where the head of a base backup or a hold is.
 pub(crate) fn location(archive: &Location, base: &Name) -> Location {
@@ -128,6 +130,7 @@ impl HeadKeeper {
         };
         let (archive, catalog) = (self.archive.clone(), catalog.clone());
         let work = move || {
+            lower_priority();
             let _alone = MOVING.lock();
             if let Err(error) = Store::open(archive)
                 .map(Store::uncached)
@@ -143,6 +146,12 @@ impl HeadKeeper {
             self.changed_parts.clear();
         }
     }
+}
+
+/// Lets sessions and the archiver go first. The calling thread, and those that it starts, must take none of their locks.
+fn lower_priority() {
+    // On Linux this is a property of the thread. If it is refused, the work only competes as an equal.
+    let _ = rustix::process::nice(NICE_INCREMENT);
 }
 
 struct Move {

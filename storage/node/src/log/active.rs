@@ -67,6 +67,11 @@ impl ActiveIndex {
         }
     }
 
+    /// The entries from the one that was added in this place on.
+    pub fn entries_from(&self, first: usize) -> impl Iterator<Item = IndexEntry> {
+        self.entries[first..].iter().map(|(entry, _)| *entry)
+    }
+
     /// The entries by page and, within a page, by record number.
     pub fn sorted(&self) -> Vec<IndexEntry> {
         self.sorted_in(&(0..u64::MAX))
@@ -74,11 +79,16 @@ impl ActiveIndex {
 
     /// Those of some pages.
     pub fn sorted_in(&self, pages: &std::ops::Range<u64>) -> Vec<IndexEntry> {
-        let all = self.entries.iter().map(|(entry, _)| *entry);
+        let all = self.entries_from(0);
         let mut entries: Vec<IndexEntry> = all.filter(|entry| pages.contains(&entry.page.get())).collect();
-        entries.sort_unstable_by_key(|entry| (entry.page, entry.lsn, entry.first_sector));
+        entries.sort_unstable_by_key(index_order);
         entries
     }
+}
+
+/// The key by which an index is sorted.
+pub fn index_order(entry: &IndexEntry) -> (PageId, Lsn, u32) {
+    (entry.page, entry.lsn, entry.first_sector)
 }
 
 /// Takes a record number into a group's range.

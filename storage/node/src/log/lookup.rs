@@ -11,14 +11,16 @@ use redoubt_io::{IoBuf, LogDevice, Storage, Stretch, is_bad_sector};
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::NodeId;
 
+use super::active::LsnRanges;
 use super::block::{BlockError, BlockHeader, HEADER_BYTES, decrypt};
 use super::boxcar::{Part, parts, records_at};
 use super::entry::IndexEntry;
 use super::error::LogError;
 use super::packing::unpack;
 use super::position::{Lap, LogId};
-use super::ring::{CHUNKS_AT_ONCE, Chunk, ChunkIndex, Log};
+use super::ring::{CHUNKS_AT_ONCE, COPY_STEP_BYTES, Chunk, ChunkIndex, Log};
 use super::sealed::{INDEX_BLOCK_BYTES, read_index_block};
+use crate::slice::yield_if_due;
 
 /// A record that was found: the chunk it lies in, which stays as it is while this exists, and where.
 #[derive(Clone, Debug)]
@@ -123,6 +125,7 @@ impl<S: Storage> Log<S> {
         };
         let mut entries = Vec::new();
         for block in blocks {
+            yield_if_due().await;
             let all = self.index_block(chunk, block).await?;
             entries.extend(all.iter().filter(|entry| pages.contains(&entry.page.get())));
         }
@@ -172,6 +175,7 @@ impl<S: Storage> Log<S> {
         entry: &IndexEntry,
         slot: usize,
     ) -> Result<Rc<BlockCopy>, LogError> {
+        yield_if_due().await;
         let (written, device) = (self.written(chunk, entry, slot), self.device(chunk));
         let (at, len) = (entry.block_at(slot), HEADER_BYTES + entry.payload_bytes as usize);
         let read = async move { written.check(device.read_at(at as u64, len).await.ok()?).ok() };
@@ -208,10 +212,12 @@ impl<S: Storage> Log<S> {
             }
             read => read.map_err(LogError::Unreadable)?,
         };
-        let check = |(entry, bytes): (&IndexEntry, Vec<u8>)| {
-            self.written(chunk, entry, slot).check(IoBuf::from_slice(&bytes)).map(Rc::new)
-        };
-        Ok(entries.iter().zip(read).map(check).collect())
+        let mut copies = Vec::with_capacity(entries.len());
+        for (entry, bytes) in entries.iter().zip(read) {
+            yield_if_due().await;
+            copies.push(self.written(chunk, entry, slot).check(IoBuf::from_slice(&bytes)).map(Rc::new));
+        }
+        Ok(copies)
     }
 
     /// What the block that an entry leads to says of itself.
@@ -271,6 +277,21 @@ impl Chunk {
         matches!(&*self.index.borrow(), ChunkIndex::Sealed(_))
     }
 
+    /// The unsorted entries and the ranges of a full chunk, unless it is sealed.
+    pub(super) async fn copy_open_index(&self) -> Option<(Vec<IndexEntry>, LsnRanges)> {
+        let mut entries = Vec::new();
+        loop {
+            yield_if_due().await;
+            let ChunkIndex::Open(index) = &*self.index.borrow() else { return None };
+            let copied = entries.len();
+            if copied == index.entry_count() {
+                return Some((entries, index.ranges().clone()));
+            }
+            entries.reserve_exact(index.entry_count() - copied);
+            entries.extend(index.entries_from(copied).take(COPY_STEP_BYTES / size_of::<IndexEntry>()));
+        }
+    }
+
     /// The lowest and highest record of a group in the chunk.
     pub fn range_of(&self, pg: PgId) -> Option<(Lsn, Lsn)> {
         match &*self.index.borrow() {
@@ -281,9 +302,7 @@ impl Chunk {
 
     /// The lowest and highest record of every group in the chunk.
     pub fn ranges(&self) -> Vec<(PgId, Lsn, Lsn)> {
-        let list = |ranges: &super::active::LsnRanges| {
-            ranges.iter().map(|(pg, (low, high))| (*pg, *low, *high)).collect()
-        };
+        let list = |ranges: &LsnRanges| ranges.iter().map(|(pg, (low, high))| (*pg, *low, *high)).collect();
         match &*self.index.borrow() {
             ChunkIndex::Open(index) => list(index.ranges()),
             ChunkIndex::Sealed(index) => list(index.ranges()),

@@ -82,7 +82,9 @@ impl Packer {
 
 /// Undoes [`Packer::pack_batch`]; nothing when the bytes are anything else.
 pub fn unpack_batch(blocks: SharedBytes) -> Option<RecordBatch> {
-    let (mut rest, mut records) = (blocks.clone(), Vec::new());
+    let mut rest = blocks.clone();
+    let plain_bytes: usize = std::iter::from_fn(|| take_block(&mut rest)).map(|(bytes, _)| bytes).sum();
+    let (mut rest, mut records) = (blocks.clone(), Vec::with_capacity(plain_bytes.min(MAX_BATCH_BYTES)));
     while !rest.is_empty() {
         let start = records.len();
         let (plain_bytes, stored) =

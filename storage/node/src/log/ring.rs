@@ -23,6 +23,7 @@ use super::lookup::BlockCopy;
 use super::position::{Lap, LogId, LogPosition};
 use super::recent::Recent;
 use super::sealed::{Footer, SealedIndex, build, index_room};
+use crate::slice::yield_if_due;
 
 /// The most payload that is put into one block, unless a single record is longer: what one damaged sector
 /// can cost a node, and what reading one record reads.
@@ -37,6 +38,9 @@ pub(crate) const KEPT_CAPACITY: usize = 1024;
 /// While writes are this long on average, new files are not filled with zeroes first. The file system then has to note each
 /// write, which costs less than writing everything twice.
 const BULK_WRITE_BYTES: usize = 64 << 10;
+
+/// So much of an index is copied in one step.
+pub(super) const COPY_STEP_BYTES: usize = 64 << 10;
 
 /// What a log is made with; the same ever after, except for the cap.
 #[derive(Clone, Debug)]
@@ -109,6 +113,8 @@ pub(super) struct Cursor {
     pub end: usize,
     /// A moving average over the last writes, those of earlier laps included.
     pub usual_write_bytes: usize,
+    /// See [`Log::appended_bytes`].
+    pub appended_bytes: u64,
     pub flushed: LogPosition,
     pub node_blocks: [u32; MAX_NODES],
     pub flushed_blocks: [u32; MAX_NODES],
@@ -277,7 +283,12 @@ impl<S: Storage> Log<S> {
             slots.for_each(|slot| cursor.node_blocks[slot] += 1);
         }
         ring.cursor.end += buffer.len();
-        ring.cursor.usual_write_bytes = (ring.cursor.usual_write_bytes * 15 + buffer.len()) / 16;
+        let count = layout.blocks.last().map_or(0, |block| block.groups.end);
+        let plain_bytes: usize = groups[..count].iter().map(|group| group.body.len()).sum();
+        ring.cursor.appended_bytes += plain_bytes as u64;
+        // A paced load stays a load, however well its records are packed.
+        ring.cursor.usual_write_bytes =
+            (ring.cursor.usual_write_bytes * 15 + buffer.len().max(plain_bytes)) / 16;
         buffer
     }
 
@@ -342,9 +353,13 @@ impl<S: Storage> Log<S> {
                 sealing: Cell::new(false),
             }));
             ring.writable = true;
-            let usual_write_bytes = ring.cursor.usual_write_bytes;
-            ring.cursor =
-                Cursor { flushed: self.position(ring.next_lap, 0), usual_write_bytes, ..Cursor::default() };
+            let Cursor { usual_write_bytes, appended_bytes, .. } = ring.cursor;
+            ring.cursor = Cursor {
+                flushed: self.position(ring.next_lap, 0),
+                usual_write_bytes,
+                appended_bytes,
+                ..Cursor::default()
+            };
             self.encode(ring, &groups, &layout)
         };
         self.write_and_flush(0, buffer).await
@@ -411,16 +426,19 @@ impl<S: Storage> Log<S> {
             summary_bytes: 0,
             node_blocks: chunk.node_blocks.get(),
         };
-        let built = match &*chunk.index.borrow() {
-            ChunkIndex::Open(index) => build(index, self.shape.chunk_bytes, &footer),
-            ChunkIndex::Sealed(_) => return Ok(Some(Vec::new())),
-        };
+        let Some((entries, ranges)) = chunk.copy_open_index().await else { return Ok(Some(Vec::new())) };
+        let built = build(entries, ranges, self.shape.chunk_bytes, &footer).await;
         // After damage a scan may find more entries than there is room for; such a chunk keeps its index in
         // memory until it is recycled.
         let Some(built) = built else { return Ok(Some(Vec::new())) };
         let device = self.device(&chunk);
         let at = (self.shape.chunk_bytes - built.bytes.len()) as u64;
-        device.write_at_and_flush(at, IoBuf::from_slice(&built.bytes)).await.map_err(LogError::Failed)?;
+        let mut buffer = IoBuf::with_capacity(built.bytes.len());
+        for part in built.bytes.chunks(COPY_STEP_BYTES) {
+            yield_if_due().await;
+            buffer.extend_from_slice(part);
+        }
+        device.write_at_and_flush(at, buffer).await.map_err(LogError::Failed)?;
         *chunk.index.borrow_mut() = ChunkIndex::Sealed(built.index);
         Ok(Some(built.busy))
     }
@@ -445,6 +463,17 @@ impl<S: Storage> Log<S> {
         let ring = self.ring.borrow();
         let full = ring.chunks.len() - usize::from(ring.writable);
         ring.chunks.iter().take(full).map(Rc::clone).collect()
+    }
+
+    /// How many chunks are full.
+    pub fn full_chunk_count(&self) -> usize {
+        let ring = self.ring.borrow();
+        ring.chunks.len() - usize::from(ring.writable)
+    }
+
+    /// Bytes that were appended since the opening, before packing and without copies.
+    pub fn appended_bytes(&self) -> u64 {
+        self.ring.borrow().cursor.appended_bytes
     }
 
     /// All chunks, oldest first.

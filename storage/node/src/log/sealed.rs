@@ -6,12 +6,13 @@
 
 use redoubt_page::{Lsn, PageId, PgId};
 
-use super::active::{ActiveIndex, LsnRanges};
+use super::active::{LsnRanges, index_order};
 use super::block::{MAX_NODES, SECTOR_BYTES};
 use super::bytes::{u32_at, u64_at};
 use super::entry::{ENTRY_BYTES, IndexEntry};
 use super::page_hash::page_bits;
 use super::position::{Lap, LogId};
+use crate::slice::{sort_by_key, yield_if_due};
 
 /// Bytes of an index block: what one look-up reads.
 pub const INDEX_BLOCK_BYTES: usize = 4096;
@@ -87,26 +88,35 @@ pub struct Built {
 pub const BUSY_RECORDS: u32 = 8;
 
 /// Makes the index of a full chunk. Nothing when it does not fit behind the blocks.
-pub fn build(index: &ActiveIndex, chunk_bytes: usize, footer: &Footer) -> Option<Built> {
-    let entries = index.sorted();
+pub async fn build(
+    mut entries: Vec<IndexEntry>,
+    ranges: LsnRanges,
+    chunk_bytes: usize,
+    footer: &Footer,
+) -> Option<Built> {
+    sort_by_key(&mut entries, index_order).await;
     let (mut pages, mut busy) = (0, Vec::new());
     for records in entries.chunk_by(|a, b| a.page == b.page) {
         pages += 1;
+        if pages % ENTRIES_PER_BLOCK == 0 {
+            yield_if_due().await;
+        }
         if records.len() >= BUSY_RECORDS as usize {
             busy.push((records[0].page, records.len() as u32));
         }
     }
     let mut filter = vec![0_u64; filter_bytes(pages) / 8];
     let mut fences = Vec::with_capacity(entries.len().div_ceil(ENTRIES_PER_BLOCK));
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(index_room(entries.len(), ranges.len()));
     for block in entries.chunks(ENTRIES_PER_BLOCK) {
+        yield_if_due().await;
         fences.push(block[0].page);
-        for entry in block {
-            filter_add(&mut filter, entry.page);
+        for records in block.chunk_by(|a, b| a.page == b.page) {
+            filter_add(&mut filter, records[0].page);
         }
         push_index_block(&mut bytes, block, footer);
     }
-    let sealed = SealedIndex { index_at: 0, fences, filter, ranges: index.ranges().clone() };
+    let sealed = SealedIndex { index_at: 0, fences, filter, ranges };
     let summary = sealed.encode_summary(footer);
     let used = bytes.len() + summary.len() + SECTOR_BYTES;
     let index_at = chunk_bytes.checked_sub(used)?;

@@ -16,7 +16,7 @@ use crate::log::bytes::u32_at;
 use crate::unreadable::salvage;
 
 /// The file is flushed after so many bytes, so that a commit never waits behind very much on the device.
-const FLUSH_BYTES: usize = 4 << 20;
+const FLUSH_BYTES: usize = 1 << 20;
 
 pub(super) struct BlobFile<D> {
     pub device: D,

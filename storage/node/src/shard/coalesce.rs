@@ -17,6 +17,7 @@ use crate::error::ShardError;
 use crate::log::ring::Chunk;
 use crate::pages::error::StoreError;
 use crate::signal::step_back;
+use crate::slice::yield_if_due;
 use crate::state::put_store;
 
 /// How far records may be made into images, per group of a chunk.
@@ -125,10 +126,8 @@ impl<S: Storage> Shard<S> {
     }
 
     fn take_urge(&self) -> Option<Urge> {
-        let full = self.log.full_chunks().len();
-        // Well before space is short: whether it can be freed may depend on what a writer has yet to say.
-        let lazy = self.options.lazy_chunks.min((full + self.log.chunks_left()) / 2);
-        if full > lazy || full > 0 && self.starved.get() {
+        let full = self.log.full_chunk_count();
+        if full > self.lazy_chunks() || full > 0 && self.starved.get() {
             return Some(Urge::Room);
         }
         // Others on this disk may need the space. A tail does not stand in for that, which would take more.
@@ -398,7 +397,10 @@ impl<S: Storage> Shard<S> {
                 continue;
             }
             step_back().await;
-            for entry in self.log.entries(&later).await? {
+            for (count, entry) in (1_usize..).zip(self.log.entries(&later).await?) {
+                if count.is_multiple_of(ENTRIES_PER_TURN) {
+                    yield_if_due().await;
+                }
                 let Some(pg) = group_of(entry.page) else { continue };
                 if is_lower(&pg, entry.lsn) && !self.is_voided_anywhere(pg, entry.lsn) {
                     want(entry.page, pg, entry.lsn);

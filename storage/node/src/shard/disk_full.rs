@@ -2,7 +2,7 @@
 
 use redoubt_io::Storage;
 use redoubt_protocol::{
-    DISK_FULL_NOTICE, DISK_LOW_NOTICE, Message, Refusal, Refused, RequestId, USE_RESERVE_FOR,
+    Address, DISK_FULL_NOTICE, DISK_LOW_NOTICE, Message, Refusal, Refused, RequestId, USE_RESERVE_FOR,
     USE_RESERVE_REQUEST,
 };
 
@@ -71,12 +71,16 @@ impl<S: Storage> Shard<S> {
     }
 
     fn tell_writers(&self, request: RequestId) {
+        self.send_notice(|from| Message::Refused(Refused { from, request, reason: Refusal::OutOfSpace }));
+    }
+
+    /// Sends a message about the whole shard, in the name of one segment, to all who are connected.
+    pub(super) fn send_notice(&self, notice: impl Fn(Address) -> Message) {
         let any_segment =
             |node: &super::Node<S>| node.segments.borrow().values().next().map(|core| core.control().address);
         let Some(from) = self.nodes.iter().find_map(any_segment) else { return };
-        let notice = Refused { from, request, reason: Refusal::OutOfSpace };
         for origin in self.handle.origins() {
-            self.outgoing.borrow_mut().push(origin, Message::Refused(notice));
+            self.outgoing.borrow_mut().push(origin, notice(from));
         }
     }
 }

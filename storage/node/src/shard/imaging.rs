@@ -17,6 +17,7 @@ use crate::pages::error::StoreError;
 use crate::pages::staging::{PageUpdate, Staged};
 use crate::pages::store::READS_AT_ONCE;
 use crate::signal::step_back;
+use crate::slice::yield_if_due;
 
 /// Updates are written to the stores when they have so many bytes, or are so many.
 const STAGE_BYTES: usize = 128 << 10;
@@ -72,7 +73,11 @@ impl<S: Storage> Shard<S> {
             bytes: 0,
         };
         let (mut outcome, mut any_unmakable) = (Outcome::All, false);
-        let make = async |(page, wanted)| (page, self.update_for_all(page, wanted).await);
+        let make = async |(page, wanted)| {
+            // While one page waits for the device, all those behind it would be made in the same turn.
+            yield_if_due().await;
+            (page, self.update_for_all(page, wanted).await)
+        };
         let work = &self.handle.work;
         let compress = async |(page, made): (PageId, Result<Made, ShardError>)| {
             Ok::<_, ShardError>((page, made?.compressed(work, page).await))

@@ -17,6 +17,7 @@ use crate::error::ShardError;
 use crate::log::entry::IndexEntry;
 use crate::log::lookup::Found;
 use crate::log::ring::Chunk;
+use crate::slice;
 
 /// No record is shorter than this.
 const LEAST_RECORD_BYTES: usize = 16;
@@ -118,7 +119,7 @@ impl<S: Storage> Shard<S> {
             }
         }
         // Of several places of one record the newest: an older one may have been replaced for being damaged.
-        entries.sort_by_key(|(at, entry)| (entry.lsn, Reverse(chunks[*at].lap)));
+        slice::sort_by_key(&mut entries, |(at, entry)| (entry.lsn, Reverse(chunks[*at].lap))).await;
         entries.dedup_by_key(|(_, entry)| entry.lsn);
         Ok(Listing { chunks, entries: entries.into() })
     }

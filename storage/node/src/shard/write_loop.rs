@@ -46,6 +46,7 @@ impl<S: Storage> Shard<S> {
             }
             let is_tick = changes.messages.is_empty();
             self.take_messages(&mut changes);
+            let appended_before = self.log.appended_bytes();
             if let Err(error) = self.persist(&mut completed).await {
                 self.die();
                 return Err(error);
@@ -62,8 +63,9 @@ impl<S: Storage> Shard<S> {
             self.forget_givings();
             self.listings.borrow_mut().expire(self.handle.looks());
             self.report_disk_full();
+            self.report_log_fill();
             self.deliver();
-            let is_idle = self.handle.is_quiet() && self.log.full_chunks().len() > 1
+            let is_idle = self.handle.is_quiet() && self.log.full_chunk_count() > 1
                 || is_tick && (self.chains.borrow().has_made() || self.pages_to_scrub() > 0);
             if self.awaits_progress.take() | self.was_filled.take() | self.starved.get() | is_idle {
                 self.background_wanted.set();
@@ -71,6 +73,7 @@ impl<S: Storage> Shard<S> {
             if self.is_reclaim_due() || self.are_filled_pages_due() {
                 self.background_wanted.set();
             }
+            self.pause_for_coalescing((self.log.appended_bytes() - appended_before) as usize).await;
         }
         self.closed.set(true);
         self.background_wanted.set();

@@ -1,0 +1,192 @@
+//! Time slices for what shares a shard's thread with the write loop.
+//!
+//! The read loop and the background loop each get one slice in a turn. Long computations call [`yield_if_due`] between
+//! small steps. Outside a slice, as when a shard is opened or inspected, that does nothing.
+
+use std::cell::Cell;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use crate::signal::step_back;
+
+/// The event loop looks for completed I/O after every second turn, so a flush is noticed within two slices.
+const SLICE: Duration = Duration::from_micros(250);
+/// The length of a slice without a clock.
+const STEPS_PER_SLICE: u32 = 64;
+/// Elements that are sorted or merged in one step.
+const SORT_STEP: usize = 2048;
+
+thread_local! {
+    /// These are valid only within one poll, so a shard may move to another thread between polls.
+    static REMAINING: Cell<Remaining> = const { Cell::new(Remaining::Unlimited) };
+    static HAS_YIELDED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// How slices are measured.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Slicing {
+    /// By counting steps, which is deterministic.
+    #[default]
+    Steps,
+    /// By the clock.
+    Time,
+}
+
+#[derive(Clone, Copy)]
+enum Remaining {
+    Unlimited,
+    Steps(u32),
+    /// The clock is first read at the first step, so that idle turns cost nothing.
+    Whole,
+    Until(Instant),
+}
+
+impl Slicing {
+    /// Polls a future for one slice. Also returns whether it has yielded, and so has more to compute.
+    pub(crate) fn poll<F: Future>(
+        self,
+        future: Pin<&mut F>,
+        context: &mut Context<'_>,
+    ) -> (Poll<F::Output>, bool) {
+        REMAINING.set(match self {
+            Self::Steps => Remaining::Steps(STEPS_PER_SLICE),
+            Self::Time => Remaining::Whole,
+        });
+        HAS_YIELDED.set(false);
+        let _end = EndOfSlice;
+        (future.poll(context), HAS_YIELDED.get())
+    }
+}
+
+/// Yields if the slice is used up. It does so only once, so that one read cannot starve another by using up every slice.
+pub(crate) async fn yield_if_due() {
+    if !take_step() {
+        step_back().await;
+        take_step();
+    }
+}
+
+/// Notes that the future which is being polled has more to compute.
+pub(crate) fn note_yield() {
+    HAS_YIELDED.set(true);
+}
+
+/// A stable merge sort that yields between steps.
+pub(crate) async fn sort_by_key<T: Copy, K: Ord>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
+    for run in items.chunks_mut(SORT_STEP) {
+        yield_if_due().await;
+        run.sort_by_key(&key);
+    }
+    let (mut merged, mut run_len) = (Vec::new(), SORT_STEP);
+    while run_len < items.len() {
+        merged.reserve_exact(items.len());
+        for pair in items.chunks(2 * run_len) {
+            let (mut left, mut right) = pair.split_at(run_len.min(pair.len()));
+            while !left.is_empty() || !right.is_empty() {
+                yield_if_due().await;
+                merge_step(&mut left, &mut right, &mut merged, &key);
+            }
+        }
+        std::mem::swap(items, &mut merged);
+        merged.clear();
+        run_len *= 2;
+    }
+}
+
+/// Moves the lowest elements of two sorted runs to `merged`.
+fn merge_step<'a, T: Copy, K: Ord>(
+    left: &mut &'a [T],
+    right: &mut &'a [T],
+    merged: &mut Vec<T>,
+    key: impl Fn(&T) -> K,
+) {
+    for _ in 0..SORT_STEP {
+        let lower = match (left.first(), right.first()) {
+            (Some(first), Some(second)) if key(first) <= key(second) => &mut *left,
+            (_, None) => &mut *left,
+            _ => &mut *right,
+        };
+        let Some(item) = lower.split_off_first() else { return };
+        merged.push(*item);
+    }
+}
+
+/// Whether the slice has room for another step.
+fn take_step() -> bool {
+    match REMAINING.get() {
+        Remaining::Unlimited => {}
+        Remaining::Steps(0) => return false,
+        Remaining::Steps(steps) => REMAINING.set(Remaining::Steps(steps - 1)),
+        Remaining::Whole => REMAINING.set(Remaining::Until(Instant::now() + SLICE)),
+        Remaining::Until(end) => return Instant::now() < end,
+    }
+    true
+}
+
+/// Ends the slice after a panic too.
+struct EndOfSlice;
+
+impl Drop for EndOfSlice {
+    fn drop(&mut self) {
+        REMAINING.set(Remaining::Unlimited);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::Waker;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    fn count_slices(slicing: Slicing, future: impl Future<Output = ()>) -> usize {
+        let (mut future, mut slices) = (pin!(future), 1);
+        while let (Poll::Pending, has_yielded) =
+            slicing.poll(future.as_mut(), &mut Context::from_waker(Waker::noop()))
+        {
+            assert!(has_yielded);
+            slices += 1;
+        }
+        slices
+    }
+
+    async fn take_steps(count: u32) {
+        for _ in 0..count {
+            yield_if_due().await;
+        }
+    }
+
+    #[test]
+    fn work_yields_only_within_a_slice() {
+        assert_eq!(count_slices(Slicing::Steps, take_steps(STEPS_PER_SLICE)), 1);
+        assert_eq!(count_slices(Slicing::Steps, take_steps(2 * STEPS_PER_SLICE + 1)), 3);
+        assert_eq!(take_steps(10 * STEPS_PER_SLICE).now_or_never(), Some(()));
+    }
+
+    #[test]
+    fn a_step_that_outlasts_its_slice_is_the_last_in_it() {
+        let slow_steps = async {
+            for _ in 0..3 {
+                yield_if_due().await;
+                let end = Instant::now() + SLICE;
+                while Instant::now() < end {}
+            }
+        };
+        assert_eq!(count_slices(Slicing::Time, slow_steps), 3);
+    }
+
+    #[test]
+    fn sorting_is_stable_and_a_long_one_yields() {
+        for len in [0, 1, SORT_STEP, SORT_STEP + 1, 3 * SORT_STEP, 21 * SORT_STEP + 5] {
+            let mut items: Vec<_> = (0..len).map(|at| (at * 7919 % 1009, at)).collect();
+            let mut expected = items.clone();
+            expected.sort_unstable();
+            let slices = count_slices(Slicing::Steps, sort_by_key(&mut items, |item| item.0));
+            assert_eq!(items, expected);
+            assert_eq!(slices > 1, len > 3 * SORT_STEP);
+        }
+    }
+}
