@@ -74,15 +74,14 @@ impl ActiveIndex {
 
     /// The entries by page and, within a page, by record number.
     pub fn sorted(&self) -> Vec<IndexEntry> {
-        self.sorted_in(&(0..u64::MAX))
-    }
-
-    /// Those of some pages.
-    pub fn sorted_in(&self, pages: &std::ops::Range<u64>) -> Vec<IndexEntry> {
-        let all = self.entries_from(0);
-        let mut entries: Vec<IndexEntry> = all.filter(|entry| pages.contains(&entry.page.get())).collect();
+        let mut entries: Vec<IndexEntry> = self.entries_from(0).collect();
         entries.sort_unstable_by_key(index_order);
         entries
+    }
+
+    /// The entries of some pages, unsorted.
+    pub fn entries_in(&self, pages: &std::ops::Range<u64>) -> Vec<IndexEntry> {
+        self.entries_from(0).filter(|entry| pages.contains(&entry.page.get())).collect()
     }
 }
 

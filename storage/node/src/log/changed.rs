@@ -46,11 +46,13 @@ impl<S: Storage> Log<S> {
         let mut blocks_read = 0_usize;
         for chunk in chunks {
             let blocks = match &*chunk.index.borrow() {
-                ChunkIndex::Sealed(index) => index.blocks_in(&changed.range),
-                ChunkIndex::Open(index) => {
-                    changed.add(index.sorted_in(&changed.range).iter().filter(&is_wanted), most);
-                    continue;
-                }
+                ChunkIndex::Sealed(index) => Some(index.blocks_in(&changed.range)),
+                ChunkIndex::Open(_) => None,
+            };
+            let Some(blocks) = blocks else {
+                let entries = self.entries_in(&chunk, &changed.range).await?;
+                changed.add(entries.iter().filter(&is_wanted), most);
+                continue;
             };
             for block in blocks {
                 let entries = self.index_block(&chunk, block).await?;

@@ -11,7 +11,7 @@ use redoubt_io::{IoBuf, LogDevice, Storage, Stretch, is_bad_sector};
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::NodeId;
 
-use super::active::LsnRanges;
+use super::active::{LsnRanges, index_order};
 use super::block::{BlockError, BlockHeader, HEADER_BYTES, decrypt};
 use super::boxcar::{Part, parts, records_at};
 use super::entry::IndexEntry;
@@ -20,7 +20,7 @@ use super::packing::unpack;
 use super::position::{Lap, LogId};
 use super::ring::{CHUNKS_AT_ONCE, COPY_STEP_BYTES, Chunk, ChunkIndex, Log};
 use super::sealed::{INDEX_BLOCK_BYTES, read_index_block};
-use crate::slice::yield_if_due;
+use crate::slice::{sort_by_key, yield_if_due};
 
 /// A record that was found: the chunk it lies in, which stays as it is while this exists, and where.
 #[derive(Clone, Debug)]
@@ -119,11 +119,11 @@ impl<S: Storage> Log<S> {
         chunk: &Rc<Chunk>,
         pages: &Range<u64>,
     ) -> Result<Vec<IndexEntry>, LogError> {
-        let blocks = match &*chunk.index.borrow() {
-            ChunkIndex::Open(index) => return Ok(index.sorted_in(pages)),
-            ChunkIndex::Sealed(index) => index.blocks_in(pages),
+        let (mut entries, blocks) = match &*chunk.index.borrow() {
+            ChunkIndex::Open(index) => (index.entries_in(pages), 0..0),
+            ChunkIndex::Sealed(index) => (Vec::new(), index.blocks_in(pages)),
         };
-        let mut entries = Vec::new();
+        sort_by_key(&mut entries, index_order).await;
         for block in blocks {
             yield_if_due().await;
             let all = self.index_block(chunk, block).await?;

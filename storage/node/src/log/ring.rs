@@ -286,7 +286,7 @@ impl<S: Storage> Log<S> {
         let count = layout.blocks.last().map_or(0, |block| block.groups.end);
         let plain_bytes: usize = groups[..count].iter().map(|group| group.body.len()).sum();
         ring.cursor.appended_bytes += plain_bytes as u64;
-        // A paced load stays a load, however well its records are packed.
+        // Unpacked bytes count too, so that the small, well-packed writes of a load still skip zero-filling.
         ring.cursor.usual_write_bytes =
             (ring.cursor.usual_write_bytes * 15 + buffer.len().max(plain_bytes)) / 16;
         buffer

@@ -219,6 +219,9 @@ impl<S: Storage> Shard<S> {
         let is_free = self.log.recycle(lap);
         if is_free {
             self.note_recycled();
+        } else {
+            // A read still holds the chunk. The next write has this tried again.
+            self.awaits_progress.set(true);
         }
         Ok(is_free)
     }

@@ -76,8 +76,12 @@ impl<S: Storage> Shard<S> {
 
     /// Sends a message about the whole shard, in the name of one segment, to all who are connected.
     pub(super) fn send_notice(&self, notice: impl Fn(Address) -> Message) {
-        let any_segment =
-            |node: &super::Node<S>| node.segments.borrow().values().next().map(|core| core.control().address);
+        // A writer does not know retired segments.
+        let any_segment = |node: &super::Node<S>| {
+            let segments = node.segments.borrow();
+            let member = segments.values().find(|core| !core.is_retired());
+            member.or_else(|| segments.values().next()).map(|core| core.control().address)
+        };
         let Some(from) = self.nodes.iter().find_map(any_segment) else { return };
         for origin in self.handle.origins() {
             self.outgoing.borrow_mut().push(origin, notice(from));

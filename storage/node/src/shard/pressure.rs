@@ -88,7 +88,7 @@ fn fill_permille(full: usize, left: usize, lazy: usize) -> u16 {
     (excess * usize::from(FULL_PERMILLE) / (excess + room)) as u16
 }
 
-/// It grows with the square of the fill, so that a small backlog costs commits next to nothing.
+/// The pause grows with the square of the fill, so that a small backlog costs commits next to nothing.
 fn pause(fill_permille: u16, written_bytes: usize) -> Duration {
     let fill = f64::from(fill_permille) / f64::from(FULL_PERMILLE);
     MAX_PAUSE.mul_f64(fill * fill * written_bytes.min(FULL_PAUSE_BYTES) as f64 / FULL_PAUSE_BYTES as f64)
