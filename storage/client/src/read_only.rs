@@ -138,7 +138,8 @@ impl ReadOnlyVolume {
             Message::PageReply(PageReply { request, .. })
             | Message::RangeReply(RangeReply { request, .. })
             | Message::Refused(Refused { request, .. })
-                if request.get() & READER_REQUEST != 0 =>
+                if request.get() & READER_REQUEST != 0
+                    && redoubt_protocol::log_fill_of(message).is_none() =>
             {
                 self.reads.answer(*request, message);
                 true

@@ -91,9 +91,9 @@ pub enum Refusal {
     },
 }
 
-/// The request number of a refusal that answers nothing, and has the fill of the node's log in its low 16 bits. The highest
-/// bit marks answers to reads, so writers of releases up to 0.5.0 drop it as one that nobody waits for.
-const LOG_FILL_NOTICE: u64 = 1 << 63 | 1 << 55;
+/// The request number of a refusal that answers nothing, and has the fill of the node's log in its low 16 bits. Bits 63
+/// and 60 mark answers to the reads of writers and readers, so those of releases up to 0.5.0 drop it as one that nobody waits for.
+const LOG_FILL_NOTICE: u64 = 1 << 63 | 1 << 60 | 1 << 55;
 
 /// Tells a writer how full a node's log is: 0 up to its lazy share, and 1000 when records find no room.
 pub fn log_fill_notice(from: Address, permille: u16) -> Message {
