@@ -63,6 +63,7 @@ impl Gist {
         is_dead: &mut dyn FnMut(Tid) -> bool,
         stats: &mut IndexVacuum,
     ) -> PgResult<u64> {
+        self.pool().throttle()?;
         let mut mtr = self.pool().begin_mtr(1, PAGE_BYTES)?;
         let page = mtr.latch(&visit.pin);
         // The root may have become an inner node; it is walked through then.
@@ -79,6 +80,7 @@ impl Gist {
 
     /// Takes leaves out of the tree that are empty still; how many.
     fn delete_leaves(&self, empty: &[BlockNo]) -> PgResult<u32> {
+        let _deferred = self.pool().defer_throttle()?;
         let _structure = match self.structure.try_lock() {
             Some(guard) => guard,
             None => blocking(|| self.structure.lock()),

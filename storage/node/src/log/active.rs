@@ -67,18 +67,27 @@ impl ActiveIndex {
         }
     }
 
-    /// The entries by page and, within a page, by record number.
-    pub fn sorted(&self) -> Vec<IndexEntry> {
-        self.sorted_in(&(0..u64::MAX))
+    /// The entries from the one that was added in this place on.
+    pub fn entries_from(&self, first: usize) -> impl Iterator<Item = IndexEntry> {
+        self.entries[first..].iter().map(|(entry, _)| *entry)
     }
 
-    /// Those of some pages.
-    pub fn sorted_in(&self, pages: &std::ops::Range<u64>) -> Vec<IndexEntry> {
-        let all = self.entries.iter().map(|(entry, _)| *entry);
-        let mut entries: Vec<IndexEntry> = all.filter(|entry| pages.contains(&entry.page.get())).collect();
-        entries.sort_unstable_by_key(|entry| (entry.page, entry.lsn, entry.first_sector));
+    /// The entries by page and, within a page, by record number.
+    pub fn sorted(&self) -> Vec<IndexEntry> {
+        let mut entries: Vec<IndexEntry> = self.entries_from(0).collect();
+        entries.sort_unstable_by_key(index_order);
         entries
     }
+
+    /// The entries of some pages, unsorted.
+    pub fn entries_in(&self, pages: &std::ops::Range<u64>) -> Vec<IndexEntry> {
+        self.entries_from(0).filter(|entry| pages.contains(&entry.page.get())).collect()
+    }
+}
+
+/// The key by which an index is sorted.
+pub fn index_order(entry: &IndexEntry) -> (PageId, Lsn, u32) {
+    (entry.page, entry.lsn, entry.first_sector)
 }
 
 /// Takes a record number into a group's range.
