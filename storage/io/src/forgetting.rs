@@ -138,6 +138,11 @@ impl ForgettingStorage {
         self.disk().written_bytes
     }
 
+    /// The bytes read from logs and page files so far.
+    pub fn read_bytes(&self) -> u64 {
+        self.disk().read_bytes
+    }
+
     fn disk(&self) -> MutexGuard<'_, Disk> {
         // A test that panics while it holds the lock fails anyway.
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
@@ -311,6 +316,7 @@ impl Handle {
             if disk.spoilt.iter().any(|(file, at)| file == name && range.contains(at)) {
                 return Err(rustix::io::Errno::IO.into());
             }
+            disk.read_bytes += len as u64;
             let bytes = disk.image(id).read(offset, len);
             bytes
                 .map(IoBuf::from_slice)
@@ -390,6 +396,7 @@ struct Disk {
     held: Vec<(Change, oneshot::Sender<io::Result<()>>)>,
     flush_count: u64,
     written_bytes: u64,
+    read_bytes: u64,
 }
 
 impl Disk {

@@ -20,6 +20,7 @@ mod mending;
 mod open;
 mod outgoing;
 mod pending;
+mod prefetch;
 mod pressure;
 mod ranges;
 mod read_loop;
@@ -193,6 +194,8 @@ pub struct Shard<S: Storage> {
     is_store_full: Cell<bool>,
     /// The nudge at which writers were last told that the disk is full.
     disk_full_told_at: Cell<Option<u64>>,
+    /// Records of the pages that are being made.
+    prefetched: RefCell<prefetch::Prefetched>,
     fill_report: Cell<pressure::FillReport>,
     /// The nudge at which the free space was last looked at.
     disk_checked_at: Cell<Option<u64>>,

@@ -52,6 +52,38 @@ fn files_stop_growing_and_pages_stay_right() {
 }
 
 #[test]
+fn coalescing_reads_a_block_once_however_many_pages_it_changes() {
+    const RECORDS: u64 = 2500;
+    const TEXT_BYTES: u64 = 200;
+    let (storage, mut model, mut random) = (ForgettingStorage::new(), Model::default(), Seeded::new(4));
+    let (volume, cluster) =
+        EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
+    // The read floor stays at the beginning, so nothing is coalesced yet. Flushes are held so that the blocks are full.
+    let mut last = model.put(&volume, &[PageId::new(0)], b"first");
+    storage.hold_flushes();
+    for _ in 0..RECORDS {
+        let text: Vec<u8> = (0..TEXT_BYTES).map(|_| random.below(256) as u8).collect();
+        last = model.put(&volume, &[PageId::new(random.below(16))], &text);
+    }
+    storage.release_flushes();
+    volume.wait_durable_blocking(last).expect("durable");
+    let (before_bytes, before) = (storage.read_bytes(), cluster.counters());
+    volume.set_read_floor(last);
+    while cluster.counters().images_written == before.images_written {
+        last = model.put(&volume, &[PageId::new(0)], b"more");
+        volume.wait_durable_blocking(last).expect("durable");
+    }
+    while cluster.counters().chunks_recycled == before.chunks_recycled {
+        std::thread::yield_now();
+    }
+    // Page by page, each of the sixteen would read every block.
+    let read_bytes = storage.read_bytes() - before_bytes;
+    assert!(read_bytes < 8 * RECORDS * TEXT_BYTES, "{read_bytes} bytes were read");
+    model.check_all(&volume, last);
+    cluster.shutdown().expect("a clean end");
+}
+
+#[test]
 fn an_idle_group_does_not_keep_the_log_from_going_round() {
     let (storage, mut model, mut random) = (ForgettingStorage::new(), Model::default(), Seeded::new(2));
     let (volume, cluster) =

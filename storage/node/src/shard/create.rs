@@ -189,6 +189,7 @@ impl<S: Storage> Shard<S> {
             write_wanted: Default::default(),
             is_store_full: Default::default(),
             disk_full_told_at: Default::default(),
+            prefetched: Default::default(),
             fill_report: Default::default(),
             disk_checked_at: Default::default(),
             are_stores_settled: Default::default(),

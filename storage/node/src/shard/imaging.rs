@@ -52,6 +52,10 @@ struct Imaging {
     staged: Vec<Option<Staged>>,
     updates: Vec<PageUpdate>,
     bytes: usize,
+    /// How many more pages may be updated in this pass.
+    images_left: usize,
+    /// Some page has no undamaged copy.
+    has_unmakable: bool,
 }
 
 impl<S: Storage> Shard<S> {
@@ -62,7 +66,7 @@ impl<S: Storage> Shard<S> {
         &self,
         pages: BTreeMap<PageId, Wanted>,
         applied: BTreeMap<PgId, Lsn>,
-        mut most_images: usize,
+        most_images: usize,
     ) -> Result<Outcome, ShardError> {
         let has_store = |(slot, node): (usize, &Node<S>)| {
             (node.keeper == slot && !node.needs_rebuild.get()).then(Staged::default)
@@ -71,8 +75,38 @@ impl<S: Storage> Shard<S> {
             staged: self.nodes.iter().enumerate().map(has_store).collect(),
             updates: Vec::new(),
             bytes: 0,
+            images_left: most_images,
+            has_unmakable: false,
         };
-        let (mut outcome, mut any_unmakable) = (Outcome::All, false);
+        let (mut pages, mut outcome) = (pages.into_iter(), Outcome::All);
+        while outcome == Outcome::All && imaging.images_left > 0 && pages.len() > 0 {
+            let batch = self.prefetch_records(&mut pages, imaging.images_left).await;
+            let made = self.make_batch(batch, &mut imaging).await;
+            self.prefetched.take();
+            outcome = made?;
+        }
+        if outcome == Outcome::All {
+            outcome = self.stage(&mut imaging).await?;
+        }
+        if outcome == Outcome::NotAll {
+            for (node, staged) in self.nodes.iter().zip(imaging.staged) {
+                staged.into_iter().for_each(|staged| node.store.borrow().abandon(staged));
+            }
+            return Ok(outcome);
+        }
+        if imaging.images_left == 0 || imaging.has_unmakable {
+            return self.switch(imaging.staged, &BTreeMap::new()).await.map(|_| Outcome::NotAll);
+        }
+        self.switch(imaging.staged, &applied).await
+    }
+
+    /// Makes the updates of some pages, and stages them whenever enough have gathered.
+    async fn make_batch(
+        &self,
+        pages: Vec<(PageId, Wanted)>,
+        imaging: &mut Imaging,
+    ) -> Result<Outcome, ShardError> {
+        let mut outcome = Outcome::All;
         let make = async |(page, wanted)| {
             // While one page waits for the device, all those behind it would be made in the same turn.
             yield_if_due().await;
@@ -89,38 +123,25 @@ impl<S: Storage> Shard<S> {
             .buffered(work.width())
             .enumerate();
         while outcome == Outcome::All
-            && most_images > 0
+            && imaging.images_left > 0
             && let Some((count, made)) = making.next().await
         {
             let (page, made) = made?;
             if matches!(made, Made::Image(_)) && !work.is_shared() || count.is_multiple_of(PAGES_PER_TURN) {
                 step_back().await;
             }
-            any_unmakable |= matches!(made, Made::Unmakable);
+            imaging.has_unmakable |= matches!(made, Made::Unmakable);
             let (Made::Image(update) | Made::Delta(update)) = made else { continue };
             self.chains.borrow_mut().forget(page);
             self.idle_work_left.update(|(nudges, left)| (nudges, left.saturating_sub(1)));
-            most_images -= 1;
+            imaging.images_left -= 1;
             imaging.bytes += update.stored_bytes();
             imaging.updates.push(update);
             if imaging.bytes >= STAGE_BYTES || imaging.updates.len() == STAGE_PAGES {
-                outcome = self.stage(&mut imaging).await?;
+                outcome = self.stage(imaging).await?;
             }
         }
-        drop(making);
-        if outcome == Outcome::All {
-            outcome = self.stage(&mut imaging).await?;
-        }
-        if outcome == Outcome::NotAll {
-            for (node, staged) in self.nodes.iter().zip(imaging.staged) {
-                staged.into_iter().for_each(|staged| node.store.borrow().abandon(staged));
-            }
-            return Ok(outcome);
-        }
-        if most_images == 0 || any_unmakable {
-            return self.switch(imaging.staged, &BTreeMap::new()).await.map(|_| Outcome::NotAll);
-        }
-        self.switch(imaging.staged, &applied).await
+        Ok(outcome)
     }
 
     /// The page as of the limit, unless all stores have what is needed. Made of the first node's

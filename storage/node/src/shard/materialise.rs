@@ -249,13 +249,20 @@ impl<S: Storage> Shard<S> {
         let count = wanted.len();
         let on_disk =
             wanted.iter().take_while(|copies| self.log.fresh_record(&copies[0], slot).is_none()).count();
-        let mut ahead = ReadAhead::new(&wanted[..on_disk], slot);
+        let is_unread =
+            |copies: &&[Found]| self.prefetched.borrow().record(copies[0].entry.lsn, slot).is_none();
+        let mut ahead = ReadAhead::new(wanted[..on_disk].iter().copied().filter(is_unread), slot);
         for (done, copies) in (1_usize..).zip(wanted) {
             if done.is_multiple_of(RECORDS_PER_TURN) {
                 step_back().await;
             }
             if let Some(bytes) = self.log.fresh_record(&copies[0], slot) {
                 let (record, _) = decode_record_prefix(&bytes).map_err(|_| MakeError::BrokenChain)?;
+                visit(&record)?;
+                continue;
+            }
+            if let Some(bytes) = self.prefetched.borrow().record(copies[0].entry.lsn, slot) {
+                let (record, _) = decode_record_prefix(bytes).map_err(|_| MakeError::BrokenChain)?;
                 visit(&record)?;
                 continue;
             }
@@ -350,10 +357,9 @@ struct ReadAhead {
 
 impl ReadAhead {
     /// For records with these places each, in order.
-    fn new(records: &[&[Found]], slot: usize) -> Self {
-        let first =
-            |places: &&[Found]| places.iter().find(|place| place.entry.copies.contains(slot)).cloned();
-        let mut foreseen: Vec<Found> = records.iter().filter_map(first).collect();
+    fn new<'a>(records: impl Iterator<Item = &'a [Found]>, slot: usize) -> Self {
+        let first = |places: &[Found]| places.iter().find(|place| place.entry.copies.contains(slot)).cloned();
+        let mut foreseen: Vec<Found> = records.filter_map(first).collect();
         foreseen.dedup_by_key(|place| block_of(place, slot));
         Self { foreseen, next: 0, blocks: BTreeMap::new() }
     }
