@@ -235,7 +235,7 @@ fn a_notification_is_stored_once_for_all_listeners() {
     bystander.query("BEGIN");
     let (before_mb, usage) = (peak_mb(&server), "SELECT pg_notification_queue_usage() BETWEEN 0.15 AND 0.16");
     server.psql(&format!(
-        "SELECT count(pg_notify(CASE g % 2 WHEN 0 THEN 'even' ELSE 'odd' END, lpad(g::text, 4000)))
+        "SELECT count(pg_notify(CASE g % 2 WHEN 0 THEN 'even' ELSE 'odd' END, repeat(' ', 3996) || g))
          FROM generate_series(1, {COUNT}) g"
     ));
     // 8 MB of 50.
@@ -279,7 +279,7 @@ fn a_full_queue_refuses_notifications_until_its_listener_leaves() {
     let [mut listener, mut sender] = [(); 2].map(|()| RawClient::session(server.port));
     listener.query("LISTEN news");
     listener.query("BEGIN");
-    let ten_mb = "SELECT count(pg_notify('news', lpad(g::text, 7000))) FROM generate_series(1, 1500) g";
+    let ten_mb = "SELECT count(pg_notify('news', repeat(' ', 7000) || g)) FROM generate_series(1, 1500) g";
     let outcomes = [(); 6].map(|()| outcome(&sender.query(ten_mb)));
     assert_eq!(outcomes, ["1500", "1500", "1500", "1500", "1500", "54000"]);
     assert_eq!(outcome(&sender.query("SELECT pg_notification_queue_usage()")), "1");
