@@ -2,6 +2,7 @@
 \pset format unaligned
 \pset tuples_only on
 \set VERBOSITY terse
+set redoubt.strict = on;
 create table jobs (id int primary key, state int);
 insert into jobs select g, 0 from generate_series(1, 70) g;
 create sequence computed;
@@ -22,9 +23,9 @@ call walk(0, true);
 call walk(3, true);
 call walk(2, false);
 begin; call walk(0, true); commit;
--- An endless query, and an error in a row that is not reached.
+-- Errors in rows that are not reached.
 do $$ declare n int; begin
-  for n in with recursive r(i) as (select 1 union all select i + 1 from r) table r loop call nothing(); exit when n = 5; end loop;
+  for n in with recursive r(i) as (select 1 union all select i + 1 + 0 / (1000 - i) from r) table r loop call nothing(); exit when n = 5; end loop;
   for n in select 6 / (3 - id) from jobs order by id loop call nothing(); exit; end loop;
   raise notice '%', n;
 end $$;
@@ -66,7 +67,6 @@ do $$ declare n int; begin
   commit;
 end $$;
 -- Until the first COMMIT the table is in use.
-set redoubt.strict = on;
 do $$ declare n int; begin for n in select id from jobs loop truncate jobs; commit; end loop; end $$;
 do $$ declare n int; begin for n in select id from jobs loop call nothing(); create index on jobs (state); end loop; end $$;
 do $$ declare n int; begin for n in update jobs set state = 2 returning id loop call ends(true); end loop; end $$;

@@ -38,6 +38,7 @@ begin
   if tg_op = 'INSERT' then
     raise notice 'inserted: %', (select md5(string_agg(to_jsonb(a)::text, '' order by id)) from added a) = (table digest);
   elsif tg_op = 'UPDATE' then
+    perform from source s where s.id in (select id from added) and s.m = 'calm' or s.id in (select id from added) and s.id = 2;
     execute 'select count(*) from (select a.body from added a join removed r using (id) where a.n = r.n + $1 order by a.body offset 0) s' into n using 1;
     raise notice 'updated: %, %', n, (select sum((select count(*) from added a where a.id < r.id)) from removed r where r.id % 500 = 0);
   else
@@ -51,6 +52,10 @@ create trigger d after delete on child referencing old table removed execute fun
 create trigger r after delete on target referencing old table removed for each row when (old.id < 3) execute function compare();
 with first as (insert into target select * from source where id <= 700) insert into target select * from source where id > 700;
 update target set n = n + 1;
+set plan_cache_mode = force_custom_plan;
+update target set n = n + 1;
+update target set n = n + 1;
+reset plan_cache_mode;
 insert into child select id, body from source;
 delete from target;
 delete from child;

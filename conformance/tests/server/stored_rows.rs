@@ -32,7 +32,7 @@ const HOLDERS: &[&str] = &[
     "INSERT INTO watched TABLE v; SHOW test.count",
     "BEGIN; DECLARE c NO SCROLL CURSOR WITH HOLD FOR TABLE v; COMMIT; FETCH ABSOLUTE $rows FROM c; CLOSE c",
     "DECLARE c SCROLL CURSOR FOR TABLE v; MOVE ALL c; MOVE BACKWARD ALL c; FETCH LAST c",
-    "DECLARE c CURSOR FOR TABLE v; MOVE ALL c; MOVE BACKWARD ALL c; FETCH LAST c",
+    "DECLARE c CURSOR FOR TABLE v; MOVE ALL c; SELECT looped('FETCH BACKWARD ALL c')",
     "DECLARE c CURSOR FOR TABLE v; SELECT looped('FETCH ALL c')",
     "SELECT count(*) FROM dblink('host=127.0.0.1 user=postgres dbname=postgres port=' || current_setting('port'), 'TABLE v')
          AS r(g int, w text)",

@@ -87,6 +87,26 @@ fn a_loop_that_may_commit_may_drop_the_table_that_it_reads() {
 }
 
 #[test]
+fn a_loop_that_may_commit_runs_no_effects_inside_a_statement_of_its_body() {
+    let server = Server::start(&scratch_dir("leniency").join("data"));
+    server.psql(
+        "CREATE TABLE c AS SELECT 0 AS n; CREATE TABLE t AS SELECT generate_series(1, 3) AS a; CREATE ROLE other SUPERUSER;
+         CREATE FUNCTION bump(i int) RETURNS int LANGUAGE sql AS 'UPDATE c SET n = n + 1 RETURNING i';
+         CREATE FUNCTION plus(i int) RETURNS int SECURITY DEFINER LANGUAGE plpgsql AS 'BEGIN RETURN i + 1; END'",
+    );
+    for (query, body) in [
+        ("SELECT bump(a) FROM t", ""),
+        ("SELECT a FROM t", ""),
+        ("SELECT a FROM t", "PERFORM set_config('role', 'other', true); TRUNCATE t;"),
+    ] {
+        server.psql(&format!(
+            "DO $$ DECLARE i int; BEGIN FOR i IN {query} LOOP {body} UPDATE c SET n = plus(n); COMMIT; END LOOP; END $$"
+        ));
+    }
+    assert_eq!(server.psql("TABLE c"), "12");
+}
+
+#[test]
 fn a_loop_does_not_fail_at_a_row_that_it_never_reaches() {
     let sql = "CREATE TABLE t AS SELECT generate_series(1, 5) AS a;
                CREATE FUNCTION inverse(a int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 2 / (3 - a); END';

@@ -5,6 +5,7 @@ use crate::analyzer::Analyzer;
 use crate::query::{ColumnType, Expr, RteKind};
 use crate::scope::{NsItem, SYSTEM_COLUMNS};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
@@ -83,6 +84,14 @@ impl Expr {
             Expr::Call(call) if call.returns_set && &*call.name == TRANSITION_TABLE => call.args.first(),
             _ => None,
         }
+    }
+
+    /// If this is such a call, gives it the table's number of rows as a second argument, for the planner.
+    pub(crate) fn note_transition_count(&mut self, values: &[Datum]) {
+        let Some(Expr::Param { number, .. }) = self.transition_rows() else { return };
+        let (Some(Datum::Table(table)), Expr::Call(call)) = (values.get(*number - 1), self) else { return };
+        let ty = ColumnType { type_oid: types::INT8, typmod: -1, collation: 0 };
+        call.args.push(Expr::Const { value: Datum::Int8(table.row_count() as i64), ty });
     }
 }
 

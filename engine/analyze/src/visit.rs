@@ -317,11 +317,13 @@ pub fn params_to_columns(expr: &mut Expr) {
     });
 }
 
-/// Puts their values in the places of parameters.
+/// Puts their values in the places of parameters. A transition table stays a parameter, and gets its number of rows.
 pub fn params_to_constants(query: &mut Query, values: &[redoubt_functions::Datum]) {
     rewrite_query(query, 0, &mut |node, _| {
+        node.note_transition_count(values);
         if let Expr::Param { number, ty } = node
             && let Some(value) = values.get(*number - 1)
+            && !matches!(value, redoubt_functions::Datum::Table(_))
         {
             *node = Expr::Const { value: value.clone(), ty: *ty };
         }

@@ -3,18 +3,29 @@
 use crate::context::ExecContext;
 use crate::spill::{TupleStore, Work};
 use redoubt_error::PgResult;
-use redoubt_functions::Datum;
+use redoubt_functions::{Datum, TableValue};
+use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The old or the new rows of one table, each as a record. A trigger's queries get it as a parameter, and so keep it alive:
 /// a cursor may outlive the trigger that opened it.
 #[derive(Debug, Default)]
-pub struct TransitionTable(Option<Arc<Mutex<TupleStore>>>);
+pub struct TransitionTable(Option<Arc<Shared>>);
+
+#[derive(Debug, Default)]
+struct Shared(Mutex<TupleStore>);
+
+impl TableValue for Shared {
+    fn row_count(&self) -> usize {
+        lock(self).len()
+    }
+}
 
 impl TransitionTable {
     /// The value of that parameter.
     pub fn to_datum(&self) -> Datum {
-        Datum::Table(self.0.clone().unwrap_or_default())
+        let shared: Arc<Shared> = self.0.clone().unwrap_or_default();
+        Datum::Table(shared)
     }
 
     /// Adds a row.
@@ -39,7 +50,7 @@ impl TransitionTable {
     /// A row of the table that a parameter holds, counted from 0; nothing behind the last.
     pub(crate) fn row_of(parameter: &Datum, row: usize) -> PgResult<Option<Datum>> {
         let store = match parameter {
-            Datum::Table(table) => table.downcast_ref::<Mutex<TupleStore>>(),
+            Datum::Table(table) => (&**table as &dyn Any).downcast_ref::<Shared>(),
             _ => None,
         };
         let mut store = lock(store.ok_or_else(|| parameter.mismatch("table"))?);
@@ -48,6 +59,6 @@ impl TransitionTable {
 }
 
 /// Only the session's own thread takes the lock, so after a panic nobody goes on reading.
-fn lock(store: &Mutex<TupleStore>) -> MutexGuard<'_, TupleStore> {
-    store.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(store: &Shared) -> MutexGuard<'_, TupleStore> {
+    store.0.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -99,7 +99,13 @@ pub enum Datum {
     /// only carries it in its slots, and reads it before any function or client sees it.
     Unread(UnreadValue),
     /// A trigger's transition table, as the parameter of a query. Only the executor's scan of it looks inside.
-    Table(Arc<dyn std::any::Any + Send + Sync>),
+    Table(Arc<dyn TableValue>),
+}
+
+/// What a [`Datum::Table`] holds.
+pub trait TableValue: std::any::Any + std::fmt::Debug + Send + Sync {
+    /// How many rows it has.
+    fn row_count(&self) -> usize;
 }
 
 /// Where a long value is stored.
@@ -262,9 +268,8 @@ impl Datum {
             Datum::Jsonb(value) => SHARED + value.held_bytes(),
             Datum::Geometry(value) => SHARED + geometry_bytes(value),
             Datum::TsVector(value) => SHARED + vector_bytes(value),
-            // These two count as short ones, which nearly all are.
-            Datum::TsQuery(_) => SHARED + size_of::<TsQuery>(),
-            Datum::JsonPath(_) => SHARED + size_of::<JsonPath>(),
+            Datum::TsQuery(value) => SHARED + value.count() * TREE_NODE_BYTES,
+            Datum::JsonPath(value) => SHARED + path_bytes(value),
             _ => 0,
         }
     }
@@ -320,6 +325,15 @@ impl Datum {
     pub fn mismatch(&self, expected: &'static str) -> PgError {
         PgError::internal(format!("expected a datum of kind {expected}, found {}", self.kind()))
     }
+}
+
+/// About what a node of a `tsquery` or a `jsonpath` takes.
+const TREE_NODE_BYTES: usize = 64;
+
+/// Estimated from its text, in which a node takes about four characters.
+#[inline(never)]
+fn path_bytes(value: &JsonPath) -> usize {
+    size_of::<JsonPath>() + value.to_string().len() * TREE_NODE_BYTES / 4
 }
 
 #[inline(never)]

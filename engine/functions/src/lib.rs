@@ -68,7 +68,7 @@ pub use boolean::parse_bool;
 pub use composite::{ArrayValue, Dimension, MAX_ARRAY_SIZE, MAX_DIMENSIONS, RecordValue, element_count};
 pub use datetime::relative::noting_relative_times;
 pub use datetime::timestamp;
-pub use datum::{BitString, Datum, EnumValue, Interval, TidValue, TimeTz, UnreadValue};
+pub use datum::{BitString, Datum, EnumValue, Interval, TableValue, TidValue, TimeTz, UnreadValue};
 pub use descriptor::{Attribute, TupleDesc};
 pub use env::{ByteaOutput, CallContext, DateFormat, DateOrder, Env, IntervalStyle, RegKind, Settings};
 pub use geometry::{Geometry, Point};

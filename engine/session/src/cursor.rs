@@ -204,7 +204,10 @@ impl Session {
 
     fn fetch_from(&self, cursor: &mut Cursor, fetch: &Fetch, client: &mut dyn Client) -> PgResult<u64> {
         if fetch.is_move {
-            return cursor.go(self, fetch.direction, &mut |_, _| Ok(()));
+            return match fetch.direction {
+                FetchDirection::Backward(count @ 1..) => cursor.step_back(count as u64),
+                direction => cursor.go(self, direction, &mut |_, _| Ok(())),
+            };
         }
         let columns = self.announce(cursor.fetched_columns(self), client)?;
         self.send_from(cursor, fetch.direction, &columns, client)
@@ -419,10 +422,17 @@ impl Cursor {
         Ok(passed)
     }
 
-    fn backward(&mut self, session: &Session, count: u64, sink: Sink<'_>) -> PgResult<u64> {
+    /// Goes back without reading anything, and says how many rows it has passed.
+    fn step_back(&mut self, count: u64) -> PgResult<u64> {
         self.check_backward()?;
-        let (low, high) = (self.at.saturating_sub(count).max(1), self.at.saturating_sub(1));
+        let passed = count.min(self.at.saturating_sub(1));
         self.at = self.at.saturating_sub(count);
+        Ok(passed)
+    }
+
+    fn backward(&mut self, session: &Session, count: u64, sink: Sink<'_>) -> PgResult<u64> {
+        let high = self.at.saturating_sub(1);
+        let low = high + 1 - self.step_back(count)?;
         if low > high {
             return Ok(0);
         }

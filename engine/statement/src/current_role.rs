@@ -190,6 +190,11 @@ impl Transaction<'_> {
         result
     }
 
+    /// How many calls of [`Transaction::as_owner`] are running.
+    pub fn owner_depth(self) -> u32 {
+        self.state.definers.get()
+    }
+
     /// Looks again whether the current user is a superuser: a statement may have changed that.
     pub fn refresh_role(self) -> PgResult<()> {
         let scope = StatementScope::current(self)?;

@@ -118,6 +118,7 @@ leniencies! {
         /// DDL on a table that a function's query or loop is reading, unless it rewrites, empties or drops the table.
         /// A loop with COMMIT, ROLLBACK, CALL or DO in its body may do that too. It stores its remaining rows before the first utility
         /// statement, block with EXCEPTION, or routine with SECURITY DEFINER or SET.
+        /// If its query locks rows or calls volatile or users' functions, it stores all rows before the first round.
         DdlUnderInnerQuery,
         /// DDL on a table of the unnamed portal's query, before its first Execute or after its last. The query is planned again.
         DdlUnderIdlePortal,

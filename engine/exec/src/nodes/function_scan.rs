@@ -12,6 +12,8 @@ pub(crate) struct FunctionScanState {
     id: NodeId,
     calls: Vec<CallState>,
     row: usize,
+    /// Whether it may be scanned more than once. Only volatile functions ask.
+    may_rescan: Option<bool>,
 }
 
 #[derive(Default)]
@@ -32,7 +34,12 @@ enum Source {
 
 impl FunctionScanState {
     pub(crate) fn new(id: NodeId, functions: usize) -> Self {
-        FunctionScanState { id, calls: (0..functions).map(|_| CallState::default()).collect(), row: 0 }
+        FunctionScanState {
+            id,
+            calls: (0..functions).map(|_| CallState::default()).collect(),
+            row: 0,
+            may_rescan: None,
+        }
     }
 }
 
@@ -41,6 +48,9 @@ impl Node for FunctionScanState {
         let NodeKind::FunctionScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         let mut any = false;
         for (call, function) in self.calls.iter_mut().zip(&node.functions) {
+            if function.volatile && !call.started {
+                call.keeps_rows = *self.may_rescan.get_or_insert_with(|| may_rescan(x.plan, self.id));
+            }
             any |= call.fetch(x, function, self.row)?;
         }
         if any {
@@ -78,7 +88,6 @@ impl CallState {
                 ScanCall::Set(call) => Source::Set(x.start_set(call)?),
                 ScanCall::Scalar(value) => Source::Value(x.value(value)?.clone()),
             });
-            self.keeps_rows = function.volatile && may_rescan(x.plan);
             if self.keeps_rows {
                 self.slots = function.columns.iter().flatten().copied().collect();
             }
@@ -101,12 +110,17 @@ impl CallState {
     }
 }
 
-/// Whether a plan has anything that scans its input more than once. If not, a function's rows need no second store.
-fn may_rescan(plan: &Plan) -> bool {
-    let repeats = |kind: &NodeKind| {
-        matches!(kind, NodeKind::NestedLoop(_) | NodeKind::Memoize { .. } | NodeKind::RecursiveUnion(_))
-    };
-    !plan.subplans.is_empty() || plan.nodes.iter().any(|node| repeats(&node.kind))
+/// Whether a node is in a part of the plan that may run more than once. If not, a function's rows need no second store.
+fn may_rescan(plan: &Plan, id: NodeId) -> bool {
+    let repeated = plan.nodes.iter().zip(0..).filter_map(|(node, at)| match &node.kind {
+        NodeKind::NestedLoop(join) => Some(join.inner),
+        NodeKind::Memoize { .. } | NodeKind::RecursiveUnion(_) => Some(NodeId(at)),
+        _ => None,
+    });
+    let subqueries = plan.subplans.iter().map(|subplan| subplan.root);
+    let correlated = plan.ctes.iter().flatten().filter(|cte| !cte.external.is_empty()).map(|cte| cte.root);
+    let roots = Vec::from_iter(repeated.chain(subqueries).chain(correlated));
+    !roots.is_empty() && plan.subtrees(roots)[id.index()]
 }
 
 /// Writes a function's value into its columns.

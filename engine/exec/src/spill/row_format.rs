@@ -1,7 +1,7 @@
 //! Rows in temporary files.
 //!
-//! A row is its values, one after the other, as tables store them (`redoubt_access::value`), with two
-//! differences: there is `void`, and records keep their columns' names, which live in the format of the
+//! A row is its values, one after the other, as tables store them (`redoubt_access::value`), with three
+//! differences: there are `void` and unread values, and records keep their columns' names, which live in the format of the
 //! file's holder and not in the file.
 //!
 //! ```text
@@ -9,6 +9,7 @@
 //! 71          record: type u32, its columns' number among the format's descriptors u32, then the fields
 //! 72          array that contains records, arrays or void: element type u32, dimensions u8,
 //!             each length i32 and lower bound i32, then the elements
+//! 73          unread value: storage u32, stored bytes u32, block u32, slot u16
 //! other       as in tables
 //! ```
 

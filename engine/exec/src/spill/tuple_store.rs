@@ -112,8 +112,8 @@ impl TupleStore {
     /// Keeps a row.
     ///
     /// # Errors
-    /// `53200`, `53400`, `53100`; those of the file system. The store is then as it was, because a routine may catch the
-    /// error and go on.
+    /// `53200`, `53400`, `53100`; those of the file system. The store then has the rows that it had, because a routine may
+    /// catch the error and go on. Its file does not shrink.
     pub fn push_row(&mut self, work: &Work, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
         let before = self.values.len();
         self.values.extend(row);
@@ -198,7 +198,9 @@ impl TupleStore {
         }
         self.values.truncate((rows - self.first_held) * self.width);
         self.rows = rows;
-        self.held.as_mut().map_or(Ok(()), |held| held.set(row_bytes(&self.values)))
+        let held = self.held.as_mut().expect("rows were counted");
+        held.clear();
+        held.add_spillable(row_bytes(&self.values)).map(drop)
     }
 
     /// The rows as the result of a set-returning function. `value` makes one value of each.

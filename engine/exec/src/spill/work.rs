@@ -82,6 +82,7 @@ impl Work {
             limit: self.statement_bytes,
             bytes: 0,
             reported: 0,
+            is_spillable: false,
         }
     }
 
@@ -117,6 +118,8 @@ impl Work {
 #[derive(Debug, Default)]
 pub struct Account {
     held: AtomicI64,
+    /// The part of it that stores hold. They can spill, so it does not count against the limit.
+    spillable: AtomicI64,
     peak: AtomicI64,
 }
 
@@ -139,6 +142,7 @@ pub(crate) struct Reservation {
     limit: u64,
     bytes: usize,
     reported: usize,
+    is_spillable: bool,
 }
 
 impl Reservation {
@@ -158,8 +162,8 @@ impl Reservation {
         if self.bytes >= self.reported + STEP_BYTES { self.report() } else { Ok(()) }
     }
 
-    /// Takes so many more for a holder that can write them to a file, and says whether it should: it leaves half of the
-    /// session's limit to those that cannot.
+    /// Takes so many more for a holder that can write them to a file, and says whether it should, because the session
+    /// holds half of its limit. Such a holder takes bytes in no other way.
     ///
     /// # Errors
     /// `53200` at the server's memory limit.
@@ -169,6 +173,7 @@ impl Reservation {
         if self.bytes < self.reported + STEP_BYTES {
             return Ok(false);
         }
+        self.is_spillable = true;
         self.tell_account().map(|held| held > self.limit / 2)
     }
 
@@ -189,6 +194,9 @@ impl Reservation {
     /// Gives all back.
     pub(crate) fn clear(&mut self) {
         self.account.held.fetch_sub(self.reported as i64, Ordering::Relaxed);
+        if self.is_spillable {
+            self.account.spillable.fetch_sub(self.reported as i64, Ordering::Relaxed);
+        }
         (self.bytes, self.reported) = (0, 0);
     }
 
@@ -197,6 +205,9 @@ impl Reservation {
     fn tell_account(&mut self) -> PgResult<u64> {
         let change = self.bytes as i64 - self.reported as i64;
         let held = self.account.held.fetch_add(change, Ordering::Relaxed) + change;
+        if self.is_spillable {
+            self.account.spillable.fetch_add(change, Ordering::Relaxed);
+        }
         self.account.peak.fetch_max(held, Ordering::Relaxed);
         self.reported = self.bytes;
         if change > 0 {
@@ -207,7 +218,8 @@ impl Reservation {
 
     #[cold]
     fn report(&mut self) -> PgResult<()> {
-        if self.tell_account()? > self.limit {
+        let held = self.tell_account()?;
+        if held.saturating_sub(self.account.spillable.load(Ordering::Relaxed).max(0) as u64) > self.limit {
             let detail = format!(
                 "The statement would hold more than {} kB that cannot be written to temporary files.",
                 self.limit >> 10

@@ -4,7 +4,7 @@
 //! rows or calls functions with effects can tell, so it is fetched in the same batches here.
 
 use super::loop_queries::LoopQuery;
-use super::machine::Machine;
+use super::machine::{Machine, Running};
 use super::program::{Loop, Rows, Target};
 use super::query::{RowStream, cannot_open};
 use super::run::Flow;
@@ -143,7 +143,19 @@ fn find_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
     Ok(plan.checks_domains)
 }
 
-impl Machine<'_> {
+impl<'s> Machine<'s> {
+    /// Hands a loop's query to the session. If its rows may have to be stored early, that could be in the middle of one of the
+    /// body's statements, where no effects must happen. So a query that has some is stored now.
+    fn share(&mut self, running: Running<'s>) -> PgResult<LoopQuery<'s>> {
+        let plan = running.statement.plan();
+        let is_visible = !plan.read_only || has_effects(&running.scope, plan)?;
+        let query = LoopQuery::new(self, running);
+        if is_visible {
+            self.store_loop_queries_early()?;
+        }
+        Ok(query)
+    }
+
     /// FOR over the rows of a query.
     pub fn for_rows(&mut self, targets: &[Target], rows: &Rows, body: &Loop) -> PgResult<Flow> {
         let mut rows = self.open_stream(rows, |tag, _| cannot_open(&format!("{tag} query")))?;
@@ -155,7 +167,7 @@ impl Machine<'_> {
         }
         let (columns, mut batches) = (rows.columns(), Batches::for_loop(self, &rows)?);
         let mut rows = match rows {
-            RowStream::Running(running) if body.commits => Source::Shared(LoopQuery::new(self, running)),
+            RowStream::Running(running) if body.commits => Source::Shared(self.share(running)?),
             rows => Source::Own(rows),
         };
         let (mut found, mut flow) = (false, Flow::Next);

@@ -42,8 +42,8 @@ struct Query {
     meter: NestedMeter,
     /// See [`StatementScope::swap_calls`].
     calls: Vec<(Oid, Oid)>,
-    /// The current user and the depth of subtransactions when the loop began.
-    began_under: (Oid, usize),
+    /// How many switches to an owner's role, and how many subtransactions, were around the loop when it began.
+    began_under: (u32, usize),
 }
 
 /// A loop's handle on its entry, which goes when this is dropped.
@@ -119,8 +119,8 @@ impl Caller<'_> {
     }
 
     /// Unless `redoubt.strict` is on, the body of such a loop may drop or rewrite what the query reads. So the rows are stored
-    /// before any utility statement. They must be computed as the loop's user, under its settings and in its subtransaction,
-    /// so they are also stored before one of these changes.
+    /// before any utility statement. They must not be computed as a routine's owner, under its settings or in an inner
+    /// subtransaction, so they are also stored before one of these begins.
     #[inline]
     pub(crate) fn store_loop_queries_early(self) -> PgResult<()> {
         if self.routines.loop_queries.is_empty() || self.tx.refuses(Leniency::DdlUnderInnerQuery) {
@@ -235,6 +235,6 @@ impl Query {
     }
 }
 
-fn circumstances(tx: Transaction<'_>) -> (Oid, usize) {
-    (tx.facts.user_oid(), tx.subtransactions())
+fn circumstances(tx: Transaction<'_>) -> (u32, usize) {
+    (tx.owner_depth(), tx.subtransactions())
 }

@@ -234,6 +234,12 @@ impl LevelPlanner<'_, '_> {
         {
             return Ok(clamp_rows(rows));
         }
+        // A transition table, in a plan for known values.
+        if let ("", [_, Expr::Const { value: redoubt_functions::Datum::Int8(rows), .. }]) =
+            (&*call.name, &call.args[..])
+        {
+            return Ok(clamp_rows(*rows as f64));
+        }
         if facts.code_name().ends_with("_unnest") && call.args.len() == 1 {
             return Ok(clamp_rows(cost::array_length(&call.args[0])));
         }
