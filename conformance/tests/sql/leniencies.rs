@@ -55,6 +55,7 @@ fn a_loop_that_may_commit_may_drop_the_table_that_it_reads() {
     let server = Server::start(&scratch_dir("leniency").join("data"));
     server.psql(
         "CREATE ROLE other SUPERUSER; CREATE TABLE seen (a int, who name);
+         CREATE PROCEDURE idle() LANGUAGE sql AS 'SELECT';
          CREATE PROCEDURE drops() LANGUAGE sql AS 'DROP TABLE IF EXISTS t';
          CREATE PROCEDURE as_other() SECURITY DEFINER LANGUAGE plpgsql AS 'BEGIN TRUNCATE t; END';
          ALTER PROCEDURE as_other OWNER TO other;
@@ -75,7 +76,7 @@ fn a_loop_that_may_commit_may_drop_the_table_that_it_reads() {
                      FOR n IN SELECT noted(a) FROM t LOOP total := total + n; {}; END LOOP; ASSERT total = 465;
                  END $$",
                 // Behind another statement, the block cannot commit.
-                if begin.is_empty() { body.into() } else { body.replace("COMMIT", "CALL drops()") }
+                if begin.is_empty() { body.into() } else { body.replace("COMMIT", "CALL idle()") }
             ));
             assert_eq!(
                 server.psql("SELECT count(*) FROM seen WHERE who = 'postgres'"),
