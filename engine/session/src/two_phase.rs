@@ -34,7 +34,7 @@ impl Session {
         self.catalog.transaction_ended();
         self.notify_actions.borrow_mut().clear();
         self.end_settings_level(0, true);
-        // The prepared transaction keeps its locks until this session has answered.
+        // The wait is short, because the prepared transaction still holds its locks.
         self.throttle_after_transaction(false);
         Ok("PREPARE TRANSACTION".into())
     }
