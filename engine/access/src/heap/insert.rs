@@ -45,6 +45,17 @@ impl InsertOptions<'_> {
 /// Room for an operation's own bytes beside the tuple's.
 pub(super) const OP_BYTES: usize = 16;
 
+/// What the rows of a multi-row insertion are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rows {
+    /// The transaction's own new rows.
+    New,
+    /// New, frozen rows, whose pages are marked all-visible.
+    AllVisible,
+    /// Rows for storage that replaces a table's. They conflict with no serializable transaction.
+    Copied,
+}
+
 /// A latched page with room for a row.
 struct Roomy<'p> {
     mtr: Mtr<'p>,
@@ -141,10 +152,24 @@ impl Heap {
         options: InsertOptions,
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
-        let (command, is_frozen) = (txn.command_for_write(), xid == Xid::FROZEN);
+        let command = txn.command_for_write();
+        tuples.iter_mut().for_each(|tuple| stamp_new(tuple, xid, command, 0));
+        let rows = if xid == Xid::FROZEN { Rows::AllVisible } else { Rows::New };
+        self.multi_insert_stamped(txn, rows, tuples, options, tids)
+    }
+
+    /// Inserts rows whose headers are filled in.
+    pub(super) fn multi_insert_stamped(
+        &self,
+        txn: &Txn,
+        rows: Rows,
+        tuples: &mut [Vec<u8>],
+        options: InsertOptions,
+        tids: &mut Vec<Tid>,
+    ) -> PgResult<()> {
+        let is_frozen = rows == Rows::AllVisible;
         let mut whole = Vec::new();
         for (at, tuple) in tuples.iter_mut().enumerate() {
-            stamp_new(tuple, xid, command, 0);
             if let Some(short) = self.shorten(txn, tuple, None, options.long_values)?.row {
                 whole.push((at, std::mem::replace(tuple, short)));
             }
@@ -174,7 +199,9 @@ impl Heap {
             } else {
                 roomy.commit();
             }
-            self.note_write(txn, Write::NewRow)?;
+            if rows != Rows::Copied {
+                self.note_write(txn, Write::NewRow)?;
+            }
         }
         // The caller may read the rows again, which it could not with references in them.
         whole.into_iter().for_each(|(at, tuple)| tuples[at] = tuple);

@@ -3,21 +3,31 @@
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, TupleDesc};
 use redoubt_page::PAGE_BYTES;
-use redoubt_txn::Txn;
+use redoubt_txn::{CommandId, Txn, Xid};
 
+use crate::heap::insert::Rows;
 use crate::heap::shorten::INLINE_BYTES;
 use crate::heap::{Heap, InsertOptions};
-use crate::tuple::{Tid, form_tuple};
+use crate::tuple::{Tid, form_tuple, stamp_new};
 
 /// Also bounds the memory that stays: no kept vector has held more than [`INLINE_BYTES`].
 const MAX_ROWS: usize = 256;
 const MAX_BYTES: usize = 8 * PAGE_BYTES;
+
+/// How the headers of the rows are filled in.
+#[derive(Clone, Copy)]
+enum Stamps {
+    Own,
+    Frozen,
+    Kept,
+}
 
 /// Rows for a table without indexes. Nobody sees them before [`InsertBuffer::flush`].
 pub struct InsertBuffer<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
     options: InsertOptions<'a>,
+    stamps: Stamps,
     /// The first `rows` of them are waiting.
     tuples: Vec<Vec<u8>>,
     rows: usize,
@@ -28,7 +38,19 @@ pub struct InsertBuffer<'a> {
 impl<'a> InsertBuffer<'a> {
     /// An empty one.
     pub fn new(heap: &'a Heap, txn: &'a Txn, options: InsertOptions<'a>) -> Self {
-        Self { heap, txn, options, tuples: vec![Vec::new(); MAX_ROWS], rows: 0, bytes: 0, tids: Vec::new() }
+        let tuples = vec![Vec::new(); MAX_ROWS];
+        Self { heap, txn, options, stamps: Stamps::Own, tuples, rows: 0, bytes: 0, tids: Vec::new() }
+    }
+
+    /// Makes the rows visible to every snapshot, as [`Heap::insert_frozen`] does.
+    #[must_use]
+    pub fn frozen(self) -> Self {
+        Self { stamps: Stamps::Frozen, ..self }
+    }
+
+    /// Leaves the headers of the rows as they are.
+    pub(super) fn keeping_stamps(self) -> Self {
+        Self { stamps: Stamps::Kept, ..self }
     }
 
     /// Adds a row. A long one is stored at once, so that its error comes before those of later rows.
@@ -36,8 +58,21 @@ impl<'a> InsertBuffer<'a> {
     /// # Errors
     /// As [`form_tuple`] and [`Heap::multi_insert`].
     pub fn push(&mut self, desc: &TupleDesc, values: &[Datum]) -> PgResult<()> {
+        form_tuple(desc, values, &mut self.tuples[self.rows])?;
+        self.count_row()
+    }
+
+    /// Adds a row that [`form_tuple`] has made.
+    ///
+    /// # Errors
+    /// As [`Heap::multi_insert`].
+    pub fn push_tuple(&mut self, tuple: &[u8]) -> PgResult<()> {
+        tuple.clone_into(&mut self.tuples[self.rows]);
+        self.count_row()
+    }
+
+    fn count_row(&mut self) -> PgResult<()> {
         let at = self.rows;
-        form_tuple(desc, values, &mut self.tuples[at])?;
         let bytes = self.tuples[at].len();
         (self.rows, self.bytes) = (at + 1, self.bytes + bytes);
         if bytes > INLINE_BYTES {
@@ -57,9 +92,15 @@ impl<'a> InsertBuffer<'a> {
         let rows = std::mem::take(&mut self.rows);
         self.bytes = 0;
         self.tids.clear();
-        match &mut self.tuples[..rows] {
-            [] => Ok(()),
-            tuples => self.heap.multi_insert(self.txn, tuples, self.options, &mut self.tids),
+        let tuples = &mut self.tuples[..rows];
+        match self.stamps {
+            _ if tuples.is_empty() => return Ok(()),
+            Stamps::Own => return self.heap.multi_insert(self.txn, tuples, self.options, &mut self.tids),
+            Stamps::Frozen => {
+                tuples.iter_mut().for_each(|tuple| stamp_new(tuple, Xid::FROZEN, CommandId::FIRST, 0))
+            }
+            Stamps::Kept => {}
         }
+        self.heap.multi_insert_stamped(self.txn, Rows::Copied, tuples, self.options, &mut self.tids)
     }
 }

@@ -9,7 +9,7 @@ use redoubt_txn::{Horizon, Txn, Xid, XidState};
 use rustc_hash::FxHashMap;
 
 use crate::heap::page::tuple;
-use crate::heap::{Heap, InsertOptions};
+use crate::heap::{Heap, InsertBuffer, InsertOptions};
 use crate::tuple::{AT_XMAX, Tid, TupleRef, copy_stamps, detach, encode_end, mask};
 
 /// At most so many updates wait for their other version, which takes 17 MB. An update that finds no room stays unlinked and
@@ -28,14 +28,17 @@ pub struct Rewrite<'a> {
     txn: &'a Txn,
     options: InsertOptions<'a>,
     horizon: Horizon,
+    /// Versions that need no link, so that their new places do not matter.
+    buffer: InsertBuffer<'a>,
     /// By the old place of an update's new version, and the transaction that made it.
     open_links: FxHashMap<(Tid, Xid), Half>,
 }
 
 impl<'a> Rewrite<'a> {
-    /// Begins a copy into `heap`, which is new.
+    /// Begins a copy into `heap`, which is new. The copy is complete only after [`Rewrite::finish`].
     pub fn new(heap: &'a Heap, txn: &'a Txn, options: InsertOptions<'a>) -> Self {
-        Self { heap, txn, options, horizon: heap.txns.horizon(), open_links: FxHashMap::default() }
+        let buffer = InsertBuffer::new(heap, txn, options).keeping_stamps();
+        Self { heap, txn, options, buffer, horizon: heap.txns.horizon(), open_links: FxHashMap::default() }
     }
 
     /// Stores `row` with the stamps of `version`, which lay at `from`. `row` is a copy of that version, or is made by
@@ -47,17 +50,31 @@ impl<'a> Rewrite<'a> {
         copy_stamps(version, row);
         detach(row);
         let heap = self.heap;
-        let place = heap.insert_stamped(self.txn, row, self.options)?;
         let (xmin, xmax) = (version.xmin(), version.xmax());
         // If everybody sees its maker, the version before it is dead and is not copied.
-        if version.has(mask::UPDATED) && !heap.retry(|| self.horizon.all_see(xmin))? {
+        let has_predecessor = version.has(mask::UPDATED) && !heap.retry(|| self.horizon.all_see(xmin))?;
+        let has_successor = version.ctid().is_valid() && heap.txns.state_blocking(xmax)? != XidState::Aborted;
+        if !has_predecessor && !has_successor {
+            return self.buffer.push_tuple(row);
+        }
+        self.buffer.flush()?;
+        let place = heap.insert_stamped(self.txn, row, self.options)?;
+        if has_predecessor {
             self.pair((from, xmin), Half::Successor(place))?;
         }
-        if version.ctid().is_valid() && heap.txns.state_blocking(xmax)? != XidState::Aborted {
+        if has_successor {
             let changes_key = version.has(mask::KEYS_UPDATED);
             self.pair((version.ctid(), xmax), Half::Replaced { place, changes_key })?;
         }
         Ok(())
+    }
+
+    /// Stores the last rows.
+    ///
+    /// # Errors
+    /// As [`Heap::insert`].
+    pub fn finish(mut self) -> PgResult<()> {
+        self.buffer.flush()
     }
 
     /// Links the two versions of an update if the other has been copied, and else remembers this one.

@@ -136,6 +136,7 @@ fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<
             })?;
         }
     }
+    rewrite.finish()?;
     ddl.adopt_storage(relation.oid, heap.node())?;
     ddl.note_in_relation(relation.oid, |row| {
         row.relpages = heap.nblocks() as i32;

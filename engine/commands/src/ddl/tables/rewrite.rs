@@ -6,7 +6,7 @@ use super::row_check::schema_of;
 use super::row_type::check_rows_stored_nowhere_else;
 use super::truncate::check_not_scanned;
 use crate::ddl::index_builds::index_build::{build_index, tuple_of};
-use redoubt_access::{Direction, HeapScan, Rewrite, RowVersions, TupleRef, deform, form_tuple};
+use redoubt_access::{Direction, HeapScan, InsertBuffer, Rewrite, RowVersions, TupleRef, deform, form_tuple};
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -134,10 +134,12 @@ fn move_rows(
     match versions {
         Versions::Latest => {
             let mut scan = HeapScan::new(old.heap.clone(), tx.txn().latest_snapshot()?);
+            let mut buffer = InsertBuffer::new(&heap, tx.txn(), options);
             while let Some((_, found)) = scan.next(Direction::Forward)? {
                 convert(found, true, &mut tuple)?;
-                heap.insert(tx.txn(), &mut tuple, options)?;
+                buffer.push_tuple(&tuple)?;
             }
+            buffer.flush()?;
         }
         Versions::All => {
             let mut rows = RowVersions::new(old.heap.clone(), tx.txn());
@@ -149,6 +151,7 @@ fn move_rows(
                     rewrite.insert(chain.place_of(at), found, &mut tuple)?;
                 }
             }
+            rewrite.finish()?;
         }
     }
     ddl.adopt_storage(table, heap.node())?;

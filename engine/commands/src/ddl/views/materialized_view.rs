@@ -11,7 +11,7 @@ use crate::ddl::tables::rewrite::{evaluate, rebuild_indexes};
 use crate::ddl::tables::row_check::qualified;
 use crate::ddl::tables::storage_options::table_options;
 use crate::ddl::tables::truncate::{check_storage_not_in_use, empty};
-use redoubt_access::form_tuple;
+use redoubt_access::InsertBuffer;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{Params, analyze_statement, references_of, references_of_query};
 use redoubt_catalog::Relation;
@@ -118,12 +118,12 @@ fn refill(tx: Transaction<'_>, view: Oid, explained: Option<&mut Explained>) -> 
         let relation = current(tx, view)?;
         let planned = plan_of_view(tx, &relation)?;
         let scope = StatementScope::current(tx)?;
-        let (old, heap, mut tuple) = (scope.open(view)?, scope.new_heap_for(view)?, Vec::new());
+        let (old, heap) = (scope.open(view)?, scope.new_heap_for(view)?);
         let _reuse = redoubt_access::compression::Reuse::begin();
-        let rows = fill_from(tx, view, &planned, &[], None, explained, &mut |row| {
-            form_tuple(&relation.desc, row, &mut tuple)?;
-            heap.insert_frozen(tx.txn(), &mut tuple, old.insert_options().appending()).map(drop)
-        })?;
+        let mut buffer = InsertBuffer::new(&heap, tx.txn(), old.insert_options().appending()).frozen();
+        let rows =
+            fill_from(tx, view, &planned, &[], None, explained, &mut |row| buffer.push(&relation.desc, row))?;
+        buffer.flush()?;
         tx.count_changes(view, Changes::inserted(rows));
         tx.txn().note_write(relation.table_id(), Write::Table)?;
         let scope = StatementScope::current(tx)?;
