@@ -274,6 +274,11 @@ impl Core {
         }
     }
 
+    /// The highest LSN that somebody has waited for.
+    pub(crate) fn awaited(&self) -> Lsn {
+        Lsn::new(self.awaited.load(Ordering::SeqCst))
+    }
+
     /// Sends what nobody has waited for since it was appended, a commit without an answer, say.
     pub(crate) fn send_gathered(&self) {
         if self.writing.lock().has_gathered() {
@@ -381,7 +386,11 @@ impl Core {
         self.is_rung.store(false, Ordering::Release);
         let mut writing = self.writing.lock();
         let writing = &mut *writing;
-        writing.gathered_bytes = 0;
+        // Records that have left before would seem quicker than they are.
+        if writing.take_gathered() && writing.throttling.machine.is_active() {
+            let now_us = writing.throttling.time_us(Instant::now());
+            writing.throttling.machine.on_send(now_us, writing.writer.backlog());
+        }
         let floor = self.read_floor().min(writing.writer.vdl());
         if floor > writing.writer.read_floor() {
             writing.writer.set_read_floor(floor);
@@ -462,8 +471,7 @@ impl Core {
         let mut admitted = None;
         if after.0 > before.0 && writing.throttling.machine.is_active() {
             let now_us = writing.throttling.time_us(Instant::now());
-            let awaited = Lsn::new(self.awaited.load(Ordering::SeqCst));
-            writing.throttling.machine.on_durable(now_us, after.0, awaited);
+            writing.throttling.machine.on_durable(now_us, after.0, self.awaited());
             // The rest of what the throttle measures may have waited for the batch that is durable now.
             wake |= writing.throttling.machine.is_active();
             admitted = writing.throttling.next_sleeper();
@@ -477,7 +485,7 @@ impl Core {
         if after != before {
             self.room.notify_all();
             // A batch may have waited for the one that is durable now.
-            wake |= self.awaited.load(Ordering::SeqCst) > after.0.get();
+            wake |= self.awaited() > after.0;
         }
         if let Some(by) = fenced {
             self.end(VolumeError::Fenced { by });

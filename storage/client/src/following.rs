@@ -74,7 +74,11 @@ impl Follower {
         let mut stretch = Stretch { upto: after, records: Vec::new() };
         while stretch.upto < upto && stretch.records.len() < STRETCH_BYTES {
             // It grows here rather than under the lock.
-            stretch.records.reserve(stretch.records.len().min(MAX_MTR_BYTES));
+            let (len, spare) = (stretch.records.len(), stretch.records.spare_capacity_mut().len());
+            if spare < len.min(MAX_MTR_BYTES) {
+                // Doubling would end at a size that the allocator maps anew each time.
+                stretch.records.reserve_exact((3 * len).min(STRETCH_BYTES + MAX_MTR_BYTES - len));
+            }
             if !self.core.writing.lock().tail.extend(&mut stretch, upto) {
                 break;
             }

@@ -176,7 +176,7 @@ impl Core {
         let now = Instant::now();
         let (now_us, pressure) = (writing.throttling.time_us(now), self.pressure(&mut writing, now));
         let (backlog, portion) = (writing.writer.backlog(), WRITES.get().portion(now_us));
-        let ticket = writing.throttling.machine.request(now_us, backlog, portion, pressure);
+        let ticket = writing.throttling.machine.request(now_us, backlog, self.awaited(), portion, pressure);
         let must_send = ticket.is_heavy() && writing.take_gathered();
         drop(writing);
         if must_send {

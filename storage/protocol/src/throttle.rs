@@ -120,6 +120,8 @@ pub struct Throttle {
     /// The tickets of heavy sessions, oldest first.
     queue: VecDeque<u64>,
     tickets: u64,
+    /// The highest LSN that anybody was known to wait for.
+    awaited: Lsn,
     /// The backlog once the sessions that were just admitted have appended, and until when that is expected.
     expected_bytes: u64,
     expected_until_us: u64,
@@ -138,6 +140,7 @@ impl Throttle {
             window: Window::new(max_unacked_bytes / 4 * 3),
             queue: VecDeque::new(),
             tickets: 0,
+            awaited: Lsn::ZERO,
             expected_bytes: 0,
             expected_until_us: 0,
             next_heavy_us: 0,
@@ -155,18 +158,21 @@ impl Throttle {
     }
 
     /// A session has appended a portion and wants to go on. If the ticket is heavy, the driver sends the backlog now.
+    /// `awaited` is the highest LSN that a commit has waited for.
     pub fn request(
         &mut self,
         now_us: u64,
         backlog: Backlog,
+        awaited: Lsn,
         portion: Portion,
         pressure: Option<Pressure>,
     ) -> Ticket {
         let light_bytes_per_ms = pressure.map_or(LIGHT_BYTES_PER_MS, Pressure::light_bytes_per_ms);
         let is_heavy = portion.is_heavy(light_bytes_per_ms) || self.bugs.has(Planted::LightSessionsThrottled);
         self.tickets += 1;
+        self.note_awaited(now_us, awaited, portion.is_in_large_transaction);
         if is_heavy {
-            self.window.start_probe(now_us, backlog);
+            self.window.on_portion(now_us, backlog, self.bugs);
             self.queue.push_back(self.tickets);
         }
         let mut ticket = Ticket { number: self.tickets, is_heavy, start_us: now_us, cost_us: 0 };
@@ -207,6 +213,9 @@ impl Throttle {
         if self.queue.front() != Some(&ticket.number) || is_full {
             return wait(None);
         }
+        if let Some(until_us) = self.window.sampling_until_us(now_us) {
+            return wait(Some(until_us));
+        }
         let expected_bytes = if now_us < self.expected_until_us { self.expected_bytes } else { 0 };
         if expected_bytes > window_bytes {
             return wait(Some(self.expected_until_us));
@@ -231,16 +240,34 @@ impl Throttle {
         self.queue.front().copied()
     }
 
-    /// Whether heavy sessions have written lately. Otherwise the driver need not call [`Throttle::on_durable`].
+    /// Whether heavy sessions have written lately. Otherwise the driver need not call [`Throttle::on_send`] or
+    /// [`Throttle::on_durable`].
     #[inline]
     pub fn is_active(&self) -> bool {
         self.window.has_probes() || !self.queue.is_empty()
     }
 
+    /// The driver is sending the backlog.
+    pub fn on_send(&mut self, now_us: u64, backlog: Backlog) {
+        self.window.on_send(now_us, backlog);
+    }
+
     /// VDL has risen. `awaited` is the highest LSN that a commit has waited for.
     pub fn on_durable(&mut self, now_us: u64, vdl: Lsn, awaited: Lsn) {
         self.expected_bytes = 0;
-        self.window.on_durable(now_us, vdl, awaited);
+        if !self.queue.is_empty() {
+            self.note_awaited(now_us, awaited, false);
+        }
+        self.window.on_durable(now_us, vdl);
+    }
+
+    /// A job's own commits must not narrow its window. A commit is known to be another session's if it was made while a
+    /// heavy session was in the queue, or in the middle of a transaction.
+    fn note_awaited(&mut self, now_us: u64, awaited: Lsn, is_within_transaction: bool) {
+        if awaited > self.awaited && (is_within_transaction || !self.queue.is_empty()) {
+            self.window.note_commit(now_us);
+        }
+        self.awaited = awaited;
     }
 
     /// Counts time that a session has waited.

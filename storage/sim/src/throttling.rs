@@ -22,6 +22,8 @@ const MAX_WRITE_BYTES: u64 = 4 * MB;
 const BULK_STEP_BYTES: u64 = 16 << 10;
 const SMALL_BYTES: u64 = 600;
 const SMALL_INTERVAL_US: u64 = 2_000;
+/// The processors stay busy for so long after a bulk writer has appended.
+const BUSY_US: u64 = 10_000;
 const ARCHIVE_BUFFER_BYTES: u64 = 64 * MB;
 const ARCHIVE_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 * MB).expect("not zero");
 
@@ -34,6 +36,10 @@ struct Phase {
     disk_mb_per_s: u64,
     /// One write in fifty first waits so long for other work of the node.
     pause_us: u64,
+    /// Every write takes so much longer while the processors are busy with a bulk job.
+    contention_us: u64,
+    /// The bulk writers commit after so many bytes.
+    transaction_bytes: u64,
     archive_mb_per_s: u64,
     bulk_writers: usize,
     has_commits: bool,
@@ -51,6 +57,8 @@ const USUAL: Phase = Phase {
     flush_us: 400,
     disk_mb_per_s: 100,
     pause_us: 0,
+    contention_us: 0,
+    transaction_bytes: u64::MAX,
     archive_mb_per_s: 1000,
     bulk_writers: 1,
     has_commits: true,
@@ -59,7 +67,7 @@ const USUAL: Phase = Phase {
     bulk_percent: 80,
 };
 
-const PHASES: [Phase; 9] = [
+const PHASES: [Phase; 11] = [
     USUAL,
     Phase {
         name: "no commits",
@@ -69,6 +77,16 @@ const PHASES: [Phase; 9] = [
         bulk_percent: 90,
         ..USUAL
     },
+    Phase {
+        name: "only the job commits",
+        has_commits: false,
+        transaction_bytes: 8 * MB,
+        trip_us: 1_000,
+        flush_us: 3_000,
+        bulk_percent: 90,
+        ..USUAL
+    },
+    Phase { name: "busy processors", contention_us: 3_000, p99_us: 12_000, bulk_percent: 10, ..USUAL },
     Phase { name: "many bulk writers", bulk_writers: 32, ..USUAL },
     Phase {
         name: "slow disk",
@@ -118,6 +136,7 @@ struct Model {
     archived: u64,
     awaited: u64,
     disk_free_us: u64,
+    busy_until_us: u64,
     /// When each write's acknowledgement arrives, and where the write ends.
     acknowledgements: VecDeque<(u64, u64)>,
     /// When each small transaction began, and where its commit ends.
@@ -139,8 +158,13 @@ impl Model {
     fn admits(&mut self, session: &mut Session, is_due: bool) -> bool {
         if is_due && session.ticket.is_none() {
             let portion = session.writes.portion(self.now_us);
-            session.ticket =
-                Some(self.throttle.request(self.now_us, self.backlog(), portion, self.pressure()));
+            session.ticket = Some(self.throttle.request(
+                self.now_us,
+                self.backlog(),
+                Lsn::new(self.awaited),
+                portion,
+                self.pressure(),
+            ));
             self.sent = self.appended;
         }
         if let Some(ticket) = &session.ticket {
@@ -165,6 +189,11 @@ impl Model {
         for session in bulk {
             if self.admits(session, session.writes.is_due()) {
                 self.append(session, BULK_STEP_BYTES);
+                self.busy_until_us = self.now_us + BUSY_US;
+                if session.appended_bytes % phase.transaction_bytes == 0 {
+                    (self.sent, self.awaited) = (self.appended, self.appended);
+                    session.writes = session.writes.transaction_ended();
+                }
             }
         }
         self.appended += phase.crowd_bytes;
@@ -176,6 +205,9 @@ impl Model {
             small.writes = small.writes.transaction_ended();
             self.append(small, SMALL_BYTES);
             (self.sent, self.awaited) = (self.appended, self.appended);
+            if self.throttle.is_active() {
+                self.throttle.on_send(self.now_us, self.backlog());
+            }
             self.commits.push_back((self.next_commit_us, self.appended));
             self.next_commit_us += self.rng.between(SMALL_INTERVAL_US / 2, SMALL_INTERVAL_US * 3 / 2);
         }
@@ -186,6 +218,7 @@ impl Model {
         if self.disk_free_us <= self.now_us && self.written < self.sent {
             let bytes = (self.sent - self.written).min(MAX_WRITE_BYTES);
             let pause_us = if self.rng.permille(20) { phase.pause_us } else { 0 };
+            let pause_us = pause_us + if self.now_us < self.busy_until_us { phase.contention_us } else { 0 };
             let flush_us = self.rng.between(phase.flush_us * 9 / 10, phase.flush_us * 11 / 10);
             self.written += bytes;
             self.disk_free_us =
@@ -250,6 +283,7 @@ pub fn run_throttling(seed: u64, wrong: Wrong) -> Result<(), String> {
         archived: 0,
         awaited: 0,
         disk_free_us: 0,
+        busy_until_us: 0,
         acknowledgements: VecDeque::new(),
         commits: VecDeque::new(),
         next_commit_us: 0,

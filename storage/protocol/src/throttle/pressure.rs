@@ -7,7 +7,7 @@ use super::{LIGHT_BYTES_PER_MS, ThrottleCause};
 
 const FULL: u64 = 1000;
 /// A node's log slows writers between these fills, in thousandths of what lies above its lazy share.
-const LOG_FILL: Range<u64> = 600..950;
+const LOG_FILL: Range<u64> = 750..950;
 const LOG_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(1 << 20).expect("not zero");
 /// A reader slows writers between these lags, unless it would be dropped before.
 const READER_LAG_BYTES: Range<u64> = (4 << 20)..(36 << 20);

@@ -12,7 +12,7 @@ pub struct Portion {
     pub bytes: u32,
     elapsed_ms: u32,
     /// The same transaction has written the portion before.
-    is_in_large_transaction: bool,
+    pub(super) is_in_large_transaction: bool,
 }
 
 impl Portion {

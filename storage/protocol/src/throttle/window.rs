@@ -1,32 +1,29 @@
 //! How many bytes heavy sessions may have above VDL: the measured rate times a target delay.
 //!
 //! A *probe* notes the backlog at some moment, and ends when all of that is durable. Its duration is what a commit at that
-//! moment would have waited. The target is a few milliseconds plus a multiple of the *base delay*, which is what a write
+//! moment would have waited. The target is a few milliseconds, or a multiple of the *base delay*, which is what a write
 //! takes with no bulk records before it: a round trip and a flush.
+//!
+//! A job that keeps processors or disks busy slows every write. If that counted as base delay, the job would raise its own
+//! target. So the window closes for a moment in each period, and the commits of other sessions are timed meanwhile.
 
 use alloc::collections::VecDeque;
 use redoubt_page::Lsn;
 
-use super::{Backlog, PORTION_BYTES};
+use super::Backlog;
 use crate::planted::{Bugs, Planted};
 
-/// The target while commits are being made: a fixed time, and a multiple of the base delay.
-const SHARED_TARGET: (u64, u64) = (6_000, 3);
+/// The target while other sessions commit: the greater of a fixed time and a multiple of the base delay.
+const SHARED_TARGET: (u64, u64) = (7_000, 3);
 /// The target otherwise. Larger writes use the disks better.
-const ALONE_TARGET: (u64, u64) = (40_000, 16);
+const ALONE_TARGET: (u64, u64) = (60_000, 24);
 /// The first target holds for so long after a commit.
 const SHARED_FOR_US: u64 = 1_000_000;
-/// The least window.
-const MIN_BYTES: u64 = PORTION_BYTES as u64;
-/// A probe of at most so much measures the base delay.
-const BASE_BYTES: u64 = 3 * MIN_BYTES;
-/// The base delay is the least of the last two periods in which it was measured. After a period without a measurement,
-/// the window closes until there is one.
+/// The base delay is measured this often. The lesser of the last two measurements counts.
 const BASE_PERIOD_US: u64 = 2_000_000;
-/// The window is closed for at most so long.
-const BASE_ATTEMPT_US: u64 = 250_000;
-/// After so long, a backlog that is still long is taken to be that of light sessions.
-const DRAIN_US: u64 = 20_000;
+/// Once the bulk records are durable, heavy sessions wait until so many commits have been timed, or for so long.
+const BASE_SAMPLES: u32 = 4;
+const SAMPLING_US: u64 = 20_000;
 const INITIAL_BYTES_PER_S: u64 = 32 << 20;
 /// Each measurement moves the rate by this fraction of the difference.
 const SMOOTHING: u64 = 4;
@@ -36,8 +33,19 @@ const US_PER_S: u64 = 1_000_000;
 struct Probe {
     started_us: u64,
     backlog: Backlog,
-    /// The backlog was short, or had no earlier portion of a heavy session.
+    /// The backlog had no earlier portion of a heavy session.
     measures_base: bool,
+}
+
+/// How far the measurement of the base delay has come in this period.
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    /// The window is open.
+    Open { until_us: u64 },
+    /// The window is closed until the bulk records are durable.
+    Draining,
+    /// The window is closed while the commits of light sessions are timed.
+    Sampling { until_us: u64, samples: u32 },
 }
 
 #[derive(Debug)]
@@ -45,13 +53,9 @@ pub(super) struct Window {
     max_bytes: u64,
     probes: VecDeque<Probe>,
     bytes_per_s: u64,
-    /// The least base delay of the period before, and of the one that began at `period_started_us`.
-    base_us: Option<[u64; 2]>,
-    period_started_us: u64,
-    /// When the base delay was last measured, or the window was closed to measure it.
-    base_checked_us: u64,
-    /// The highest LSN that a commit has waited for, and until when that keeps the target low.
-    awaited: Lsn,
+    /// The least base delay of the last period, and of this one.
+    base_us: [Option<u64>; 2],
+    phase: Phase,
     shared_until_us: u64,
 }
 
@@ -61,48 +65,69 @@ impl Window {
             max_bytes,
             probes: VecDeque::new(),
             bytes_per_s: INITIAL_BYTES_PER_S,
-            base_us: None,
-            period_started_us: 0,
-            base_checked_us: 0,
-            awaited: Lsn::ZERO,
+            base_us: [None; 2],
+            phase: Phase::Open { until_us: 0 },
             shared_until_us: 0,
         }
     }
 
     /// A heavy session is admitted while the backlog is at most this.
     pub(super) fn bytes(&self, now_us: u64, bugs: Bugs) -> u64 {
-        if bugs.has(Planted::WindowInBytes) {
-            return self.max_bytes;
+        match self.phase {
+            _ if bugs.has(Planted::WindowInBytes) => self.max_bytes,
+            Phase::Draining => 0,
+            _ => (self.bytes_per_s.saturating_mul(self.target_us(now_us)) / US_PER_S).min(self.max_bytes),
         }
-        let closed_us = self.base_checked_us + BASE_PERIOD_US;
-        if (closed_us..closed_us + BASE_ATTEMPT_US).contains(&now_us)
-            && !bugs.has(Planted::BaseDelayNeverRenewed)
-        {
-            // One session is admitted behind at most a portion, and its next probe finds little more there.
-            return MIN_BYTES;
+    }
+
+    /// Until when heavy sessions wait because commits are being timed.
+    pub(super) fn sampling_until_us(&self, now_us: u64) -> Option<u64> {
+        match self.phase {
+            Phase::Sampling { until_us, samples } if now_us < until_us && samples < BASE_SAMPLES => {
+                Some(until_us)
+            }
+            _ => None,
         }
-        (self.bytes_per_s.saturating_mul(self.target_us(now_us)) / US_PER_S)
-            .max(MIN_BYTES)
-            .min(self.max_bytes)
     }
 
     fn target_us(&self, now_us: u64) -> u64 {
         let (fixed_us, multiple) = if now_us < self.shared_until_us { SHARED_TARGET } else { ALONE_TARGET };
-        fixed_us + multiple * self.base_us.map_or(0, |[before, now]| before.min(now))
+        fixed_us.max(multiple * self.base_us.into_iter().flatten().min().unwrap_or(0))
     }
 
-    pub(super) fn start_probe(&mut self, now_us: u64, backlog: Backlog) {
-        if backlog.bytes == 0 || self.probes.back().is_some_and(|probe| probe.backlog.last >= backlog.last) {
-            return;
+    /// A session has waited for a commit while another one wrote in bulk.
+    pub(super) fn note_commit(&mut self, now_us: u64) {
+        self.shared_until_us = now_us + SHARED_FOR_US;
+    }
+
+    /// A heavy session has appended a portion.
+    pub(super) fn on_portion(&mut self, now_us: u64, backlog: Backlog, bugs: Bugs) {
+        let mut measures_base = self.probes.is_empty();
+        match self.phase {
+            Phase::Open { until_us } if now_us >= until_us && !bugs.has(Planted::BaseDelayNeverRenewed) => {
+                self.phase = Phase::Draining;
+            }
+            Phase::Sampling { .. } if self.sampling_until_us(now_us).is_none() => {
+                self.phase = Phase::Open { until_us: now_us + BASE_PERIOD_US };
+                measures_base = true;
+            }
+            _ => {}
         }
-        // An attempt fails if the backlog never gets short. The next one follows after a period.
-        if now_us >= self.base_checked_us + BASE_PERIOD_US + BASE_ATTEMPT_US {
-            self.base_checked_us = now_us;
+        self.start_probe(Probe { started_us: now_us, backlog, measures_base });
+    }
+
+    /// The backlog is being sent.
+    pub(super) fn on_send(&mut self, now_us: u64, backlog: Backlog) {
+        if self.probes.is_empty() && self.sampling_until_us(now_us).is_some() {
+            self.start_probe(Probe { started_us: now_us, backlog, measures_base: true });
         }
-        // Sessions that were admitted before the window closed have appended their portions by then.
-        let is_drained = self.probes.is_empty() && now_us >= self.base_checked_us + BASE_PERIOD_US + DRAIN_US;
-        let measures_base = backlog.bytes <= BASE_BYTES || is_drained;
-        self.probes.push_back(Probe { started_us: now_us, backlog, measures_base });
+    }
+
+    fn start_probe(&mut self, probe: Probe) {
+        let is_new = self.probes.back().is_none_or(|last| last.backlog.last < probe.backlog.last);
+        if is_new && probe.backlog.bytes > 0 {
+            self.probes.push_back(probe);
+        }
     }
 
     #[inline]
@@ -114,30 +139,34 @@ impl Window {
         self.probes.front().map_or(0, |probe| now_us.saturating_sub(probe.started_us))
     }
 
-    pub(super) fn on_durable(&mut self, now_us: u64, vdl: Lsn, awaited: Lsn) {
-        if awaited > self.awaited {
-            (self.awaited, self.shared_until_us) = (awaited, now_us + SHARED_FOR_US);
+    pub(super) fn on_durable(&mut self, now_us: u64, vdl: Lsn) {
+        let delay_us = |probe: &Probe| now_us.saturating_sub(probe.started_us).max(1);
+        let mut newest = None;
+        while let Some(probe) = self.probes.pop_front_if(|probe| probe.backlog.last <= vdl) {
+            if probe.measures_base {
+                self.base_us[1] = Some(delay_us(&probe).min(self.base_us[1].unwrap_or(u64::MAX)));
+            }
+            newest = Some(probe);
         }
-        // Only the newest counts: the others have also waited for later records that were flushed with theirs.
-        let ended = self.probes.partition_point(|probe| probe.backlog.last <= vdl);
-        let Some(probe) = self.probes.drain(..ended).next_back() else { return };
-        let (bytes, delay_us) = (probe.backlog.bytes, now_us.saturating_sub(probe.started_us).max(1));
-        if probe.measures_base {
-            self.note_base(now_us, delay_us);
+        // Only the newest measures the rate: the others have also waited for later records that were flushed with theirs.
+        let Some(probe) = newest else { return };
+        match &mut self.phase {
+            Phase::Open { .. } => self.note_rate(now_us, probe.backlog.bytes, delay_us(&probe)),
+            Phase::Draining if self.probes.is_empty() => {
+                let sampling_us = if now_us < self.shared_until_us { SAMPLING_US } else { 0 };
+                self.phase = Phase::Sampling { until_us: now_us + sampling_us, samples: 0 };
+                self.base_us = [self.base_us[1].or(self.base_us[0]), None];
+            }
+            Phase::Draining => {}
+            Phase::Sampling { samples, .. } => *samples += 1,
         }
+    }
+
+    fn note_rate(&mut self, now_us: u64, bytes: u64, delay_us: u64) {
         let measured = bytes * US_PER_S / delay_us;
         // A short queue that was quick says nothing against a higher rate, nor a slow one against a lower rate.
         if (delay_us > self.target_us(now_us)) == (measured < self.bytes_per_s) {
             self.bytes_per_s = (self.bytes_per_s * (SMOOTHING - 1) + measured) / SMOOTHING;
         }
-    }
-
-    fn note_base(&mut self, now_us: u64, delay_us: u64) {
-        let base_us = self.base_us.get_or_insert([delay_us; 2]);
-        if now_us >= self.period_started_us + BASE_PERIOD_US {
-            (*base_us, self.period_started_us) = ([base_us[1], delay_us], now_us);
-        }
-        base_us[1] = base_us[1].min(delay_us);
-        self.base_checked_us = now_us;
     }
 }
