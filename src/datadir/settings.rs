@@ -292,6 +292,11 @@ pub(crate) fn size_node_caches(options: &mut ShardOptions, shards: usize) {
     options.cached_blocks = options.cached_blocks.max(half_bytes / BLOCK_BYTES);
 }
 
+/// The memory with which each shard of a node process reads scattered records. It is taken only while they are coalesced.
+pub(crate) fn node_prefetch_bytes(shards: usize) -> usize {
+    (available_memory_bytes() as usize / 128 / shards.max(1)).min(128 << 20)
+}
+
 /// One copy in memory of the records that wait for coalescing is smaller than their six in the kernel's cache.
 fn embedded_fresh_bytes(settings: &Settings) -> usize {
     let bytes = |parameter| usize::try_from(settings.int(parameter) * 1024).ok().filter(|bytes| *bytes > 0);
@@ -310,6 +315,8 @@ pub(crate) fn embedded_options(
     let (mut shard, shards) =
         (shard_options(settings)?, shards(settings, redoubt_protocol::Copies::Six.count()));
     shard.fresh_bytes = shard.fresh_bytes.max(embedded_fresh_bytes(settings) / shards);
+    // With room for all blocks of a chunk, each is unpacked once for the pages of a table and of its indexes.
+    shard.cached_blocks = shard.cached_blocks.max(shard.fresh_bytes / (256 << 10));
     Ok(EmbeddedOptions {
         segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
         shard,

@@ -38,6 +38,7 @@ pub(crate) fn start(
     // Nodes that are reached over the loopback interface are all on this machine.
     let is_alone = !listen.ip().is_loopback();
     let executors = settings::shards(settings, if is_alone { 1 } else { cluster.nodes.len() });
+    options.prefetch_bytes = settings::node_prefetch_bytes(executors);
     if is_alone {
         settings::size_node_caches(&mut options, executors);
     }

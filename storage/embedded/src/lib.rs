@@ -7,6 +7,7 @@ mod cluster;
 mod metadata;
 mod nudging;
 mod options;
+mod scheduler;
 mod shards;
 mod shared_metadata;
 mod wiring;

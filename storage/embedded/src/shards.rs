@@ -7,9 +7,10 @@ use std::io;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
+use futures_channel::oneshot;
 use futures_util::future::{Either, select, try_join_all};
 use redoubt_io::{DiskStorage, Storage, Within, block_on};
 use redoubt_node::{
@@ -20,6 +21,7 @@ use redoubt_protocol::NodeId;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::nudging::{own_statistics, start_nudging};
+use crate::scheduler::SystemScheduler;
 use crate::wiring::WRITER;
 
 /// Nodes of one shard keep no more copies of a page image than this: one for each zone.
@@ -47,6 +49,8 @@ pub struct Shards {
     threads: Vec<JoinHandle<Result<(), ShardError>>>,
     /// Dropping it ends the thread that nudges the nodes.
     nudging: Option<mpsc::Sender<()>>,
+    /// Dropping these ends the threads that only work on pages.
+    helpers: Vec<oneshot::Sender<()>>,
 }
 
 /// The storages of the shards that there are, and of more if these are fewer than `at_least`.
@@ -78,11 +82,20 @@ impl Shards {
         S: Storage + Clone + Send + 'static,
         C: FnOnce() -> io::Result<Box<dyn Outbound>> + Send + 'static,
     {
-        let mut shards = Self { handles: Vec::new(), threads: Vec::new(), nudging: None };
+        let mut shards =
+            Self { handles: Vec::new(), threads: Vec::new(), nudging: None, helpers: Vec::new() };
         let mut executors: Vec<Vec<_>> = (0..plan.executors).map(|_| Vec::new()).collect();
-        let work = PageWork::for_threads(plan.executors);
+        let helpers = helper_threads(plan);
+        let work = PageWork::for_threads(plan.executors + helpers);
+        shards.helpers =
+            work[plan.executors..].iter().cloned().map(start_helper).collect::<Result<_, _>>()?;
+        // A log that holds the copies of several nodes fills too fast for coalescing to be put off.
+        let scheduler = (plan.nodes.len() == 1).then(SystemScheduler::start).transpose()?.map(Arc::new);
         for (number, storage) in shard_storages(storage, plan.executors)?.into_iter().enumerate() {
-            let handle = ShardHandle::sharing(work[number % plan.executors].clone()).with_clock();
+            let mut handle = ShardHandle::sharing(work[number % plan.executors].clone()).with_clock();
+            if let Some(scheduler) = &scheduler {
+                handle = handle.with_scheduler(scheduler.clone());
+            }
             shards.handles.push(handle.clone());
             executors[number % plan.executors].push(Unopened {
                 storage,
@@ -207,6 +220,19 @@ async fn run<S: Storage, C: FnOnce() -> io::Result<Box<dyn Outbound>>>(
             Ok(())
         }
     }
+}
+
+/// A single shard for several nodes gets a second thread for its work on pages, so that a load can use an idle core.
+fn helper_threads(plan: &ShardPlan) -> usize {
+    let has_spare_core = thread::available_parallelism().is_ok_and(|cores| cores.get() > 1);
+    usize::from(plan.executors == 1 && plan.nodes.len() > 1 && has_spare_core)
+}
+
+fn start_helper(work: PageWork) -> io::Result<oneshot::Sender<()>> {
+    let ((keep, ended), handle) = (oneshot::channel(), ShardHandle::sharing(work));
+    let serve = move || drop(block_on(select(ended, pin!(handle.serve_page_work()))));
+    thread::Builder::new().name("redoubt-pages".into()).spawn(serve)?;
+    Ok(keep)
 }
 
 /// Binds the calling thread to one of the cores that it may use.

@@ -24,7 +24,12 @@ pub struct IoBuf {
 /// what is shorter would not fit the next time.
 const SPARE_COUNT: usize = 4;
 const SPARE_MIN_BYTES: usize = 64 << 10;
-const SPARE_MAX_BYTES: usize = 1 << 20;
+const SPARE_MAX_BYTES: usize = 512 << 10;
+/// Longer buffers, up to [`HUGE_BYTES`], lie in huge pages. A direct write then reaches the device in a few segments
+/// instead of hundreds. One such buffer is kept.
+const HUGE_PAGE_BYTES: usize = 2 << 20;
+const HUGE_BYTES: usize = 2 * HUGE_PAGE_BYTES;
+const HUGE_BACKING_BYTES: usize = HUGE_BYTES + HUGE_PAGE_BYTES;
 
 /// Memory of buffers that are used again and again: a commit's flush neither allocates nor clears any. Clones share it.
 #[derive(Clone, Default)]
@@ -34,19 +39,29 @@ impl SpareBuffers {
     /// `len` bytes, which are whatever was there before. The memory comes back when the buffer is dropped.
     pub fn take(&self, len: usize) -> IoBuf {
         let needed = len + IO_ALIGNMENT - 1;
+        let is_huge = needed > SPARE_MAX_BYTES && len <= HUGE_BYTES;
         let mut spare = self.spare();
         let fitting = spare.iter().position(|backing| backing.len() >= needed);
         let fitting = fitting.map(|at| spare.swap_remove(at));
         drop(spare);
-        let backing = fitting.unwrap_or_else(|| vec![0; needed.next_power_of_two().max(SPARE_MIN_BYTES)]);
+        let backing = fitting.unwrap_or_else(|| match is_huge {
+            true => huge_backing(),
+            false => vec![0; needed.next_power_of_two().max(SPARE_MIN_BYTES)],
+        });
         let mut buffer = IoBuf::over(backing);
+        if is_huge {
+            buffer.start = buffer.backing.as_ptr().align_offset(HUGE_PAGE_BYTES);
+        }
         (buffer.len, buffer.home) = (len, Some(self.clone()));
         buffer
     }
 
     fn give_back(&self, backing: Vec<u8>) {
         let mut spare = self.spare();
-        if spare.len() < SPARE_COUNT && backing.len() <= SPARE_MAX_BYTES {
+        let is_huge = |backing: &Vec<u8>| backing.len() == HUGE_BACKING_BYTES;
+        if spare.len() < SPARE_COUNT && backing.len() <= SPARE_MAX_BYTES
+            || is_huge(&backing) && !spare.iter().any(is_huge)
+        {
             spare.push(backing);
         }
     }
@@ -55,6 +70,21 @@ impl SpareBuffers {
         // Nothing can panic with the list half changed.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Zeroes whose aligned part the kernel is asked to keep in huge pages. They serve as well if it does not.
+#[expect(unsafe_code, reason = "advice on memory has no safe interface")]
+fn huge_backing() -> Vec<u8> {
+    let mut backing = vec![0_u8; HUGE_BACKING_BYTES];
+    let start = backing.as_ptr().align_offset(HUGE_PAGE_BYTES);
+    let aligned = &mut backing[start..start + HUGE_BYTES];
+    // Pages that the allocator has used before must be dropped, or they would stay small.
+    for advice in [libc::MADV_HUGEPAGE, libc::MADV_DONTNEED] {
+        // SAFETY: the range is whole pages of private, anonymous memory that is borrowed exclusively. It stays mapped, and
+        // reads as zeroes after either advice, as it did before.
+        unsafe { libc::madvise(aligned.as_mut_ptr().cast(), aligned.len(), advice) };
+    }
+    backing
 }
 
 impl fmt::Debug for SpareBuffers {
@@ -194,6 +224,20 @@ impl fmt::Debug for IoBuf {
 mod tests {
     use super::*;
 
+    #[test]
+    fn long_spare_buffers_share_one_area_of_huge_pages() {
+        let (spares, mut addresses) = (SpareBuffers::default(), Vec::new());
+        for len in [SPARE_MAX_BYTES, HUGE_BYTES, 100, HUGE_BYTES + 1, 3 * HUGE_BYTES, HUGE_PAGE_BYTES] {
+            let mut buffer = spares.take(len);
+            buffer.fill(7);
+            assert!(*buffer == *vec![7; len] && buffer.as_ptr().addr().is_multiple_of(IO_ALIGNMENT));
+            addresses.push(buffer.as_ptr().addr());
+        }
+        assert!(addresses[0].is_multiple_of(HUGE_PAGE_BYTES));
+        assert_eq!([addresses[1], addresses[5]], [addresses[0]; 2]);
+        assert_eq!(spares.spare().len(), 1);
+    }
+
     fn is_aligned(buffer: &IoBuf) -> bool {
         buffer.as_ptr().align_offset(IO_ALIGNMENT) == 0
     }
@@ -225,7 +269,7 @@ mod tests {
         drop(again);
         let many: Vec<IoBuf> = (0..3 * SPARE_COUNT).map(|_| spare.take(100)).collect();
         drop(many);
-        drop(spare.take(2 * SPARE_MAX_BYTES));
+        drop(spare.take(2 * HUGE_BYTES));
         let kept = spare.spare();
         assert_eq!((kept.len(), kept.iter().map(Vec::len).max()), (SPARE_COUNT, Some(SPARE_MIN_BYTES)));
     }

@@ -76,6 +76,7 @@ pub struct ShardHandle {
     statuses: Arc<Mutex<Published>>,
     pub(crate) work: PageWork,
     pub(crate) slicing: Slicing,
+    pub(crate) scheduler: Option<Arc<dyn crate::Scheduler>>,
 }
 
 /// Set under the inbox's lock, and read without it in every turn of the write loop.
@@ -251,6 +252,12 @@ impl ShardHandle {
     #[must_use]
     pub fn with_clock(self) -> Self {
         Self { slicing: Slicing::Time, ..self }
+    }
+
+    /// Has the shard slow its coalescing down while other threads need the processors.
+    #[must_use]
+    pub fn with_scheduler(self, scheduler: Arc<dyn crate::Scheduler>) -> Self {
+        Self { scheduler: Some(scheduler), ..self }
     }
 
     /// Does work on pages for all shards of the node. One for each thread must run while its shards open or run.

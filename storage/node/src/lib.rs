@@ -24,4 +24,4 @@ pub use inbox::{Cargo, Counters, Outbound, ShardHandle};
 pub use inspect::{Inspector, image_offsets};
 pub use page_work::PageWork;
 pub use placement::{MAX_SHARDS, Placement};
-pub use shard::{Remains, Salvage, SalvageError, Shard, ShardIdentity, ShardOptions};
+pub use shard::{Remains, Salvage, SalvageError, Scheduler, Shard, ShardIdentity, ShardOptions};

@@ -19,6 +19,8 @@ mod materialise;
 mod mending;
 mod open;
 mod outgoing;
+mod pacing;
+mod pack_ahead;
 mod pending;
 mod prefetch;
 mod pressure;
@@ -58,6 +60,7 @@ use crate::signal::Signal;
 
 pub use create::ShardIdentity;
 pub(crate) use open::{Remembered, remember};
+pub use pacing::Scheduler;
 pub use salvage::{Remains, Salvage, SalvageError};
 
 /// How a shard works. What is fixed when it is made is in its identity.
@@ -77,6 +80,8 @@ pub struct ShardOptions {
     pub cached_blocks: usize,
     /// How many bytes of the records that were appended last are kept in memory.
     pub fresh_bytes: usize,
+    /// Coalescing may take this much memory, or `fresh_bytes` if that is more, to read scattered records in one pass.
+    pub prefetch_bytes: usize,
     /// How many nodes of its page index, of 3 KiB for 64 pages, each storage node keeps in memory.
     pub cached_index_nodes: usize,
     /// Within how many nudges every page image is read and checked; zero is never.
@@ -94,6 +99,7 @@ impl Default for ShardOptions {
             cached_pages: 1024,
             cached_blocks: 128,
             fresh_bytes: 24 << 20,
+            prefetch_bytes: 1 << 20,
             cached_index_nodes: 8192,
             scrub_nudges: 0,
             cipher: None,
@@ -196,6 +202,7 @@ pub struct Shard<S: Storage> {
     disk_full_told_at: Cell<Option<u64>>,
     /// Records of the pages that are being made.
     prefetched: RefCell<prefetch::Prefetched>,
+    pacing: RefCell<pacing::Pacing>,
     fill_report: Cell<pressure::FillReport>,
     /// The nudge at which the free space was last looked at.
     disk_checked_at: Cell<Option<u64>>,

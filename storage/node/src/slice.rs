@@ -94,6 +94,33 @@ pub(crate) async fn sort_by_key<T: Copy, K: Ord>(items: &mut Vec<T>, key: impl F
     }
 }
 
+/// A stable radix sort that yields between steps. It makes a pass for each byte in which the numbers differ.
+pub(crate) async fn sort_by_number<T: Copy>(items: &mut Vec<(u64, T)>) {
+    let (mut differing, mut moved) = (0, Vec::with_capacity(items.len()));
+    for some in items.chunks(SORT_STEP) {
+        yield_if_due().await;
+        differing = some.iter().fold(differing, |bits, (number, _)| bits | number ^ items[0].0);
+        moved.extend_from_slice(some);
+    }
+    for shift in (0..u64::BITS).step_by(8).filter(|shift| (differing >> shift) as u8 != 0) {
+        let (digit, mut starts) = (|number: u64| usize::from((number >> shift) as u8), vec![0; 256]);
+        for some in items.chunks(SORT_STEP) {
+            yield_if_due().await;
+            some.iter().for_each(|(number, _)| starts[digit(*number)] += 1);
+        }
+        starts.iter_mut().fold(0, |start, count| start + std::mem::replace(count, start));
+        for some in items.chunks(SORT_STEP) {
+            yield_if_due().await;
+            for item in some {
+                let start = &mut starts[digit(item.0)];
+                moved[*start] = *item;
+                *start += 1;
+            }
+        }
+        std::mem::swap(items, &mut moved);
+    }
+}
+
 /// Moves the lowest elements of two sorted runs to `merged`.
 fn merge_step<'a, T: Copy, K: Ord>(
     left: &mut &'a [T],
@@ -176,6 +203,20 @@ mod tests {
             }
         };
         assert_eq!(count_slices(Slicing::Time, slow_steps), 3);
+    }
+
+    #[test]
+    fn the_radix_sort_is_stable_whichever_bytes_differ() {
+        for mask in [0, 0xff, 0x1_00f0, 0xff << 56, u64::MAX] {
+            for len in [0, 1, 3 * SORT_STEP as u64 + 5] {
+                let mut items: Vec<_> =
+                    (0..len).map(|at| (at.wrapping_mul(0x9e37_79b9_7f4a_7c15) | !mask, at)).collect();
+                let mut expected = items.clone();
+                expected.sort_unstable();
+                count_slices(Slicing::Steps, sort_by_number(&mut items));
+                assert_eq!(items, expected);
+            }
+        }
     }
 
     #[test]

@@ -199,6 +199,7 @@ impl World {
             cached_blocks: 4,
             // The larger size takes long records for a load.
             fresh_bytes: if seed % 7 == 6 { 128 << 10 } else { 4096 },
+            prefetch_bytes: if seed.is_multiple_of(5) { 16 << 10 } else { 1 << 20 },
             cached_index_nodes: 4,
             scrub_nudges: 0,
             cipher: (seed % 4 == 3).then_some(redoubt_crypto::Cipher::new([3; 32])),

@@ -146,7 +146,8 @@ impl<'a> Shift<'a> {
         self.worker.is_copying.set(self.copying.is_some());
         self.copy_part(&limits)?;
         if self.from.is_some() {
-            self.head.turn(&limits, &self.folder.catalog);
+            let are_writers_waiting = self.worker.volume.throttle_status().cause.is_some();
+            self.head.turn(&limits, &self.folder.catalog, are_writers_waiting);
         }
         self.publish();
         self.answer(asked)?;
@@ -291,6 +292,7 @@ impl<'a> Shift<'a> {
             && all.records.len() < self.stretches * STRETCH_BYTES
             && let Some(more) = self.worker.follower.records(all.upto, vdl)?
         {
+            all.records.reserve_exact(more.records.len());
             all.records.extend(more.records);
             all.upto = more.upto;
         }

@@ -28,6 +28,8 @@ pub(crate) const KINDS: [Kind; 3] = [Kind::Index, Kind::Images, Kind::Changes];
 const LOG_BYTES_PER_PART: u64 = 16 << 10;
 /// and so much for each that has changed, where a request has a price.
 const LOG_BYTES_PER_PART_IN_BUCKET: u64 = 256 << 10;
+/// While sessions wait for the write throttle, a move is put off until the head is so many times the setting behind.
+const LAGS_UNDER_THROTTLE: u64 = 16;
 /// Checkpoints are thinned out when all heads take this part of the archive's size limit.
 const LIMIT_PER_HEADS: u64 = 4;
 /// Their size is looked at after so many checkpoints.
@@ -107,7 +109,7 @@ impl HeadKeeper {
     }
 
     /// Does what is due, for an archive whose end can be restored.
-    pub(crate) fn turn(&mut self, limits: &Limits, catalog: &Catalog) {
+    pub(crate) fn turn(&mut self, limits: &Limits, catalog: &Catalog, are_writers_waiting: bool) {
         if self.moving.as_ref().is_some_and(|moving| !moving.is_finished()) {
             return;
         }
@@ -115,7 +117,9 @@ impl HeadKeeper {
         let least_bytes =
             limits.head_lag_bytes.max(self.changed_parts.len() as u64 * LOG_BYTES_PER_PART_IN_BUCKET);
         let lag_bytes = bases.last().map_or(u64::MAX, |base| least_bytes.max(base.part * LOG_BYTES_PER_PART));
-        let (is_due, has_other_bases) = (self.behind_bytes >= lag_bytes, self.bases.as_ref() != Some(&bases));
+        let lags = if are_writers_waiting { LAGS_UNDER_THROTTLE } else { 1 };
+        let due_bytes = lag_bytes.max(limits.head_lag_bytes.saturating_mul(lags));
+        let (is_due, has_other_bases) = (self.behind_bytes >= due_bytes, self.bases.as_ref() != Some(&bases));
         if !is_due && !has_other_bases && self.damaged.is_empty() {
             return;
         }

@@ -280,3 +280,39 @@ fn a_load_is_stored_without_reading_its_log_back() {
     assert!(read_bytes < LOADED_PAGES * 7800 / 8, "{read_bytes} bytes are more than the chunks' indexes");
     model.check_all(&volume, volume.vdl());
 }
+
+#[test]
+fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
+    const RECORDS: u64 = 24_000;
+    const RECORD_BYTES: u64 = 100;
+    let shard = ShardOptions {
+        log_bytes: 64 << 20,
+        prefetch_bytes: 8 << 20,
+        cached_blocks: 16,
+        ..small_options().shard
+    };
+    let (options, storage) =
+        (EmbeddedOptions { shard, segment_pages: 2048, ..small_options() }, Counting::default());
+    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    let (mut model, mut random) = (Model::default(), Seeded::new(3));
+    // As in an index that grows under a bulk UPDATE, each chunk is the first to change a few pages. The read floor holds
+    // coalescing back meanwhile.
+    for record in 0..RECORDS {
+        let page = PageId::new(random.below(200 + record / 60) * 7919 % 2048);
+        let last = model.put(&volume, &[page], &noise(&mut random, RECORD_BYTES as usize));
+        if record % 200 == 199 {
+            volume.wait_durable_blocking(last).expect("durable");
+            model.forget_below(last);
+        }
+    }
+    let (before, deadline) =
+        (storage.log_bytes.load(Ordering::Relaxed), Instant::now() + Duration::from_secs(60));
+    volume.set_read_floor(volume.vdl());
+    while cluster.counters().chunks_in_use > 3 {
+        assert!(Instant::now() < deadline, "{:?}", cluster.counters());
+        std::thread::yield_now();
+    }
+    let passes = (storage.log_bytes.load(Ordering::Relaxed) - before) / (RECORDS * RECORD_BYTES);
+    assert!(passes <= 6, "the records were read {passes} times");
+    model.check_all(&volume, volume.vdl());
+}

@@ -19,6 +19,7 @@ pub fn small_options() -> EmbeddedOptions {
             cached_pages: 8,
             cached_blocks: 2,
             fresh_bytes: 1024,
+            prefetch_bytes: 1 << 20,
             cached_index_nodes: 4,
             scrub_nudges: 0,
             cipher: None,

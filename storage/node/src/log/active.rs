@@ -1,5 +1,6 @@
 //! The index of a chunk that is still being written: page to records, in memory.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 
 use redoubt_page::{Lsn, PageId, PgId, RecordOutline};
@@ -17,21 +18,31 @@ pub type LsnRanges = BTreeMap<PgId, (Lsn, Lsn)>;
 /// Page to records of one chunk. Its size is bounded by the chunk's, as every entry has a record there.
 #[derive(Debug, Default)]
 pub struct ActiveIndex {
-    /// Every entry, with the place of the one before it of the same page.
-    entries: Vec<(IndexEntry, u32)>,
-    /// The newest entry of each page.
-    newest: HashMap<PageId, u32, PageHash>,
+    entries: Vec<IndexEntry>,
+    links: RefCell<Links>,
     ranges: LsnRanges,
     /// Discard records that the shard has not taken yet.
     pub(super) discards: Vec<(PgId, PageId, Lsn)>,
 }
 
+/// The entries of each page as a list. A look-up brings the lists up to date, so a chunk that nobody reads needs none.
+#[derive(Debug, Default)]
+struct Links {
+    /// The newest entry of each page.
+    newest: HashMap<PageId, u32, PageHash>,
+    /// For each entry, the one before it of the same page.
+    previous: Vec<u32>,
+}
+
 impl ActiveIndex {
+    /// An empty index with room for about as much as this one has, so that it need not grow while commits wait.
+    pub fn successor(&self) -> Self {
+        Self { entries: Vec::with_capacity(self.entries.len() + self.entries.len() / 8), ..Self::default() }
+    }
+
     /// Adds an entry whose record is durable.
     pub fn add(&mut self, pg: PgId, entry: IndexEntry) {
-        let place = u32::try_from(self.entries.len()).expect("a chunk has fewer than 2^32 records");
-        let before = self.newest.insert(entry.page, place).unwrap_or(NONE);
-        self.entries.push((entry, before));
+        self.entries.push(entry);
         widen(&mut self.ranges, pg, entry.lsn);
     }
 
@@ -59,29 +70,33 @@ impl ActiveIndex {
 
     /// Calls `visit` for each entry of the page, the one added last first.
     pub fn for_each_of(&self, page: PageId, mut visit: impl FnMut(&IndexEntry)) {
-        let mut place = self.newest.get(&page).copied().unwrap_or(NONE);
+        let Links { newest, previous } = &mut *self.links.borrow_mut();
+        for entry in &self.entries[previous.len()..] {
+            let place = u32::try_from(previous.len()).expect("a chunk has fewer than 2^32 records");
+            previous.push(newest.insert(entry.page, place).unwrap_or(NONE));
+        }
+        let mut place = newest.get(&page).copied().unwrap_or(NONE);
         while place != NONE {
-            let (entry, before) = &self.entries[place as usize];
-            visit(entry);
-            place = *before;
+            visit(&self.entries[place as usize]);
+            place = previous[place as usize];
         }
     }
 
-    /// The entries from the one that was added in this place on.
-    pub fn entries_from(&self, first: usize) -> impl Iterator<Item = IndexEntry> {
-        self.entries[first..].iter().map(|(entry, _)| *entry)
+    /// The entries in the order in which they were added.
+    pub fn entries(&self) -> &[IndexEntry] {
+        &self.entries
     }
 
     /// The entries by page and, within a page, by record number.
     pub fn sorted(&self) -> Vec<IndexEntry> {
-        let mut entries: Vec<IndexEntry> = self.entries_from(0).collect();
+        let mut entries: Vec<IndexEntry> = self.entries.clone();
         entries.sort_unstable_by_key(index_order);
         entries
     }
 
     /// The entries of some pages, unsorted.
     pub fn entries_in(&self, pages: &std::ops::Range<u64>) -> Vec<IndexEntry> {
-        self.entries_from(0).filter(|entry| pages.contains(&entry.page.get())).collect()
+        self.entries.iter().copied().filter(|entry| pages.contains(&entry.page.get())).collect()
     }
 }
 

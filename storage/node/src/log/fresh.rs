@@ -9,7 +9,7 @@ use redoubt_page::{Lsn, PAGE_BYTES, PageId, PgId, outlines};
 
 use super::entry::IndexEntry;
 use super::position::Lap;
-use super::ring::Log;
+use super::ring::{Group, Log};
 
 /// The memory is divided into so many buffers. When all are full, the oldest is used again.
 const BUFFERS: usize = 8;
@@ -17,6 +17,8 @@ const BUFFERS: usize = 8;
 const MIN_BUFFER_BYTES: usize = 2048;
 /// A record of this size fills its page. A load may take two for that.
 const FILLING_BYTES: usize = PAGE_BYTES / 3;
+/// A block with more records is no part of a load, and is not searched for such a record.
+const MAX_LOAD_RECORDS: u32 = 64;
 /// A load's pages are stored when so many buffers have followed theirs. A smaller load leaves its pages to coalescing.
 const DUE_AFTER_BUFFERS: usize = 3;
 /// So many of the oldest buffers could be used again before their pages are made.
@@ -63,7 +65,8 @@ impl Fresh {
     }
 
     /// Keeps the records of a batch that is durable.
-    pub(super) fn add(&mut self, lap: Lap, first_sector: u32, records_at: u32, records: &[u8]) {
+    pub(super) fn add(&mut self, lap: Lap, first_sector: u32, records_at: u32, group: &Group) {
+        let records = &group.body[..];
         if records.is_empty() || records.len() > self.buffer_bytes {
             return;
         }
@@ -78,7 +81,7 @@ impl Fresh {
         buffer.records.reserve_exact(self.buffer_bytes - buffer.records.len());
         buffer.blocks.push(((lap, first_sector, records_at), buffer.records.len()));
         buffer.records.extend_from_slice(records);
-        if records.len() >= FILLING_BYTES {
+        if records.len() >= FILLING_BYTES && group.record_count <= MAX_LOAD_RECORDS {
             let filling = outlines(records).filter(|record| record.len_bytes >= FILLING_BYTES);
             let headers = filling.map(|record| record.header);
             buffer.filled.extend(headers.map(|header| FilledPage {

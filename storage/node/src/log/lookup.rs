@@ -11,7 +11,7 @@ use redoubt_io::{IoBuf, LogDevice, Storage, Stretch, is_bad_sector};
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::NodeId;
 
-use super::active::{LsnRanges, index_order};
+use super::active::{ActiveIndex, LsnRanges, index_order};
 use super::block::{BlockError, BlockHeader, HEADER_BYTES, decrypt};
 use super::boxcar::{Part, parts, records_at};
 use super::entry::IndexEntry;
@@ -20,7 +20,7 @@ use super::packing::unpack;
 use super::position::{Lap, LogId};
 use super::ring::{CHUNKS_AT_ONCE, COPY_STEP_BYTES, Chunk, ChunkIndex, Log};
 use super::sealed::{INDEX_BLOCK_BYTES, read_index_block};
-use crate::slice::{sort_by_key, yield_if_due};
+use crate::slice::{sort_by_key, sort_by_number, yield_if_due};
 
 /// A record that was found: the chunk it lies in, which stays as it is while this exists, and where.
 #[derive(Clone, Debug)]
@@ -277,19 +277,44 @@ impl Chunk {
         matches!(&*self.index.borrow(), ChunkIndex::Sealed(_))
     }
 
-    /// The unsorted entries and the ranges of a full chunk, unless it is sealed.
-    pub(super) async fn copy_open_index(&self) -> Option<(Vec<IndexEntry>, LsnRanges)> {
-        let mut entries = Vec::new();
-        loop {
+    fn open_index(&self) -> Option<Ref<'_, ActiveIndex>> {
+        let open = Ref::filter_map(self.index.borrow(), |index| match index {
+            ChunkIndex::Open(index) => Some(index),
+            ChunkIndex::Sealed(_) => None,
+        });
+        open.ok()
+    }
+
+    /// An empty index for the chunk that follows this one.
+    pub(super) fn next_index(&self) -> Option<ActiveIndex> {
+        Some(self.open_index()?.successor())
+    }
+
+    /// The sorted entries and the ranges of a full chunk, unless it is sealed.
+    pub(super) async fn sort_open_index(&self) -> Option<(Vec<IndexEntry>, LsnRanges)> {
+        const STEP: usize = COPY_STEP_BYTES / size_of::<IndexEntry>();
+        let count = self.open_index()?.entry_count();
+        let mut order = Vec::with_capacity(count);
+        for first in (0..count).step_by(STEP) {
             yield_if_due().await;
-            let ChunkIndex::Open(index) = &*self.index.borrow() else { return None };
-            let copied = entries.len();
-            if copied == index.entry_count() {
-                return Some((entries, index.ranges().clone()));
-            }
-            entries.reserve_exact(index.entry_count() - copied);
-            entries.extend(index.entries_from(copied).take(COPY_STEP_BYTES / size_of::<IndexEntry>()));
+            let index = self.open_index()?;
+            order.extend(
+                index.entries()[first..].iter().take(STEP).map(|entry| entry.page.get()).zip(first..),
+            );
         }
+        sort_by_number(&mut order).await;
+        let (mut entries, mut sorted) = (Vec::<IndexEntry>::with_capacity(count), true);
+        for some in order.chunks(STEP) {
+            yield_if_due().await;
+            let (index, last) = (self.open_index()?, entries.len().saturating_sub(1));
+            entries.extend(some.iter().map(|(_, place)| index.entries()[*place]));
+            sorted &= entries[last..].is_sorted_by_key(index_order);
+        }
+        // A page's records are out of order only if a gap was filled late.
+        if !sorted {
+            sort_by_key(&mut entries, index_order).await;
+        }
+        Some((entries, self.open_index()?.ranges().clone()))
     }
 
     /// The lowest and highest record of a group in the chunk.

@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 use std::cell::RefCell;
+use std::collections::VecDeque;
 
 use redoubt_protocol::{MAX_BATCH_BYTES, RecordBatch, SharedBytes};
 use zstd::bulk::{Compressor, Decompressor};
@@ -26,12 +27,14 @@ thread_local! {
 pub struct Packer {
     compressor: Compressor<'static>,
     space: Vec<u8>,
+    /// Blocks that were packed ahead of their turn, each with its packed form.
+    ahead: VecDeque<(SharedBytes, Option<SharedBytes>)>,
 }
 
 impl Default for Packer {
     fn default() -> Self {
         let compressor = Compressor::new(ZSTD_LEVEL).expect("zstd has this level");
-        Self { compressor, space: Vec::new() }
+        Self { compressor, space: Vec::new(), ahead: VecDeque::new() }
     }
 }
 
@@ -41,10 +44,24 @@ impl Packer {
         if records.len() < WORTHWHILE_BYTES {
             return None;
         }
+        if let Some(at) = self.ahead.iter().position(|(body, _)| std::ptr::eq(body.as_slice(), records)) {
+            return self.ahead.remove(at)?.1;
+        }
         self.space.resize(records.len() / 8 * 7, 0);
         // The one error is that they do not fit.
         let bytes = self.compressor.compress_to_buffer(records, &mut self.space[..]).ok()?;
         Some(SharedBytes::from(self.space[..bytes].to_vec()))
+    }
+
+    /// Packs a block now, so that [`Packer::blocks`] need not.
+    pub(crate) fn pack_ahead(&mut self, body: SharedBytes) {
+        let packed = self.pack(&body);
+        self.ahead.push_back((body, packed));
+    }
+
+    /// Drops what was packed ahead and has not been asked for.
+    pub(crate) fn forget_ahead(&mut self) {
+        self.ahead.clear();
     }
 
     /// The blocks of a batch: their records, how many, and their packed form. What came packed is not packed again.
@@ -113,7 +130,7 @@ fn unpack_into(packed: &[u8], out: &mut [u8]) -> Option<()> {
 
 /// The records of a batch in parts that fit a block each, unless a single record does not, and how many there
 /// are in each.
-fn split(batch: &RecordBatch) -> impl Iterator<Item = (SharedBytes, u32)> {
+pub(crate) fn split(batch: &RecordBatch) -> impl Iterator<Item = (SharedBytes, u32)> {
     let (bytes, mut start, mut records_left) = (batch.bytes(), 0, batch.summary().record_count());
     std::iter::from_fn(move || {
         let (len_bytes, count) = match &bytes[start..] {

@@ -197,7 +197,7 @@ impl<S: Storage> Log<S> {
             let mut records_at = block.directory.len();
             for group in &groups[block.groups.clone()] {
                 block.index(index, group.copies, &group.body, records_at);
-                self.fresh.borrow_mut().add(chunk.lap, block.first_sector(), records_at as u32, &group.body);
+                self.fresh.borrow_mut().add(chunk.lap, block.first_sector(), records_at as u32, group);
                 records_at += group.body.len();
             }
         }
@@ -344,10 +344,11 @@ impl<S: Storage> Log<S> {
             }
             let place = ring.free.pop().ok_or(LogError::Full)?;
             ring.next_lap = ring.next_lap.next();
+            let index = ring.chunks.back().and_then(|full| full.next_index()).unwrap_or_default();
             ring.chunks.push_back(Rc::new(Chunk {
                 lap: ring.next_lap,
                 place,
-                index: RefCell::new(ChunkIndex::Open(ActiveIndex::default())),
+                index: RefCell::new(ChunkIndex::Open(index)),
                 data_end: Cell::new(0),
                 node_blocks: Cell::default(),
                 sealing: Cell::new(false),
@@ -426,7 +427,7 @@ impl<S: Storage> Log<S> {
             summary_bytes: 0,
             node_blocks: chunk.node_blocks.get(),
         };
-        let Some((entries, ranges)) = chunk.copy_open_index().await else { return Ok(Some(Vec::new())) };
+        let Some((entries, ranges)) = chunk.sort_open_index().await else { return Ok(Some(Vec::new())) };
         let built = build(entries, ranges, self.shape.chunk_bytes, &footer).await;
         // After damage a scan may find more entries than there is room for; such a chunk keeps its index in
         // memory until it is recycled.

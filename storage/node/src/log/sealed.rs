@@ -6,13 +6,13 @@
 
 use redoubt_page::{Lsn, PageId, PgId};
 
-use super::active::{LsnRanges, index_order};
+use super::active::LsnRanges;
 use super::block::{MAX_NODES, SECTOR_BYTES};
 use super::bytes::{u32_at, u64_at};
 use super::entry::{ENTRY_BYTES, IndexEntry};
 use super::page_hash::page_bits;
 use super::position::{Lap, LogId};
-use crate::slice::{sort_by_key, yield_if_due};
+use crate::slice::yield_if_due;
 
 /// Bytes of an index block: what one look-up reads.
 pub const INDEX_BLOCK_BYTES: usize = 4096;
@@ -87,14 +87,13 @@ pub struct Built {
 /// A page with fewer records in a chunk is not counted among its busy ones.
 pub const BUSY_RECORDS: u32 = 8;
 
-/// Makes the index of a full chunk. Nothing when it does not fit behind the blocks.
+/// Makes the index of a full chunk from its sorted entries. Nothing when it does not fit behind the blocks.
 pub async fn build(
-    mut entries: Vec<IndexEntry>,
+    entries: Vec<IndexEntry>,
     ranges: LsnRanges,
     chunk_bytes: usize,
     footer: &Footer,
 ) -> Option<Built> {
-    sort_by_key(&mut entries, index_order).await;
     let (mut pages, mut busy) = (0, Vec::new());
     for records in entries.chunk_by(|a, b| a.page == b.page) {
         pages += 1;

@@ -15,6 +15,7 @@ use redoubt_page::{Lsn, Page, PageId, PgId};
 use super::Shard;
 use super::coalesce::Waiting;
 use super::imaging::Wanted;
+use super::pacing::Priority;
 use crate::error::ShardError;
 use crate::log::page_hash::PageHash;
 
@@ -126,7 +127,7 @@ impl<S: Storage> Shard<S> {
             .filter_map(with_limit)
             .collect();
         // Whatever keeps images from being made is none of the log's concern here: it keeps the records.
-        self.make_images(pages, BTreeMap::new(), usize::MAX).await?;
+        self.make_images(pages, BTreeMap::new(), usize::MAX, Priority::Normal).await?;
         made.iter().for_each(|(page, _)| drop(self.chains.borrow_mut().made.remove(page)));
         Ok(())
     }

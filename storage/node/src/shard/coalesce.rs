@@ -12,6 +12,7 @@ use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{RequestId, SegmentCore};
 
 use super::imaging::{Outcome, Wanted};
+use super::pacing::Priority;
 use super::{Node, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::log::ring::Chunk;
@@ -211,7 +212,7 @@ impl<S: Storage> Shard<S> {
         let (pages, applied) = self.pages_of(&chunk, &limits).await?;
         let lap = chunk.lap;
         drop(chunk);
-        if self.make_images(pages, applied, most_images).await? == Outcome::NotAll {
+        if self.make_images(pages, applied, most_images, Priority::Low).await? == Outcome::NotAll {
             return Ok(false);
         }
         self.is_store_full.set(false);

@@ -190,6 +190,7 @@ impl<S: Storage> Shard<S> {
             is_store_full: Default::default(),
             disk_full_told_at: Default::default(),
             prefetched: Default::default(),
+            pacing: Default::default(),
             fill_report: Default::default(),
             disk_checked_at: Default::default(),
             are_stores_settled: Default::default(),

@@ -10,6 +10,7 @@ use redoubt_page::{Lsn, Page, PageId, PgId};
 use redoubt_protocol::{SegmentCore, SegmentId};
 
 use super::materialise::MakeError;
+use super::pacing::Priority;
 use super::{Node, Shard};
 use crate::error::ShardError;
 use crate::page_work::PageWork;
@@ -26,6 +27,9 @@ const STAGE_PAGES: usize = 1024;
 const MAX_DELTA_RECORDS: usize = 32;
 /// The shard's other work has its turn after each image that is compressed inline, and after so many other pages.
 const PAGES_PER_TURN: usize = 8;
+
+/// Coalescing a chunk may also make the scattered pages of so many later ones.
+const CHUNKS_AHEAD: usize = 16;
 
 /// How making images ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +71,7 @@ impl<S: Storage> Shard<S> {
         pages: BTreeMap<PageId, Wanted>,
         applied: BTreeMap<PgId, Lsn>,
         most_images: usize,
+        priority: Priority,
     ) -> Result<Outcome, ShardError> {
         let has_store = |(slot, node): (usize, &Node<S>)| {
             (node.keeper == slot && !node.needs_rebuild.get()).then(Staged::default)
@@ -78,10 +83,22 @@ impl<S: Storage> Shard<S> {
             images_left: most_images,
             has_unmakable: false,
         };
+        // Only the first batch looks ahead: it has room for that only if it is the last too, so no page is made twice.
+        let is_for_room = !applied.is_empty()
+            && most_images == usize::MAX
+            && !self.reclaim.is_disk_low.get()
+            && !self.is_store_full.get();
+        let mut ahead = Vec::from_iter(self.log.full_chunks().into_iter().skip(1).take(if is_for_room {
+            CHUNKS_AHEAD
+        } else {
+            0
+        }));
         let (mut pages, mut outcome) = (pages.into_iter(), Outcome::All);
         while outcome == Outcome::All && imaging.images_left > 0 && pages.len() > 0 {
-            let batch = self.prefetch_records(&mut pages, imaging.images_left).await;
-            let made = self.make_batch(batch, &mut imaging).await;
+            let batch = self
+                .prefetch_records(&mut pages, imaging.images_left, &std::mem::take(&mut ahead), priority)
+                .await?;
+            let made = self.make_batch(batch, &mut imaging, priority).await;
             self.prefetched.take();
             outcome = made?;
         }
@@ -105,6 +122,7 @@ impl<S: Storage> Shard<S> {
         &self,
         pages: Vec<(PageId, Wanted)>,
         imaging: &mut Imaging,
+        priority: Priority,
     ) -> Result<Outcome, ShardError> {
         let mut outcome = Outcome::All;
         let make = async |(page, wanted)| {
@@ -129,6 +147,7 @@ impl<S: Storage> Shard<S> {
             let (page, made) = made?;
             if matches!(made, Made::Image(_)) && !work.is_shared() || count.is_multiple_of(PAGES_PER_TURN) {
                 step_back().await;
+                self.pause_if_contended(priority).await?;
             }
             imaging.has_unmakable |= matches!(made, Made::Unmakable);
             let (Made::Image(update) | Made::Delta(update)) = made else { continue };

@@ -7,6 +7,7 @@ use redoubt_io::Storage;
 
 use super::Shard;
 use super::imaging::Wanted;
+use super::pacing::Priority;
 use crate::error::ShardError;
 use crate::log::fresh::FilledPage;
 
@@ -34,7 +35,7 @@ impl<S: Storage> Shard<S> {
             (lsn <= limit).then_some((page, Wanted { pg, needed: lsn, limit }))
         };
         let pages = self.log.take_filled_pages().into_iter().filter_map(with_limit).collect();
-        self.make_images(pages, BTreeMap::new(), usize::MAX).await?;
+        self.make_images(pages, BTreeMap::new(), usize::MAX, Priority::Low).await?;
         self.background_wanted.set();
         Ok(())
     }

@@ -103,7 +103,7 @@ pub struct Pending {
     /// What an earlier attempt had no space for; goes before other records. Some of an intent's records may have
     /// been written already.
     carried: Load,
-    packer: Packer,
+    pub(super) packer: Packer,
 }
 
 /// Intents taken to be written together, and the groups they make.
@@ -220,6 +220,7 @@ impl Pending {
         while let Some(intent) = self.records.pop_front() {
             load.add(intent, &mut self.packer);
         }
+        self.packer.forget_ahead();
         load
     }
 

@@ -4,6 +4,7 @@
 //! records in a hundred blocks. Page by page, every record would cost reading and unpacking a whole block.
 
 use std::collections::btree_map::IntoIter;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::rc::Rc;
 
 use redoubt_io::Storage;
@@ -11,17 +12,23 @@ use redoubt_page::{Lsn, PageId, decode_record_prefix};
 
 use super::Shard;
 use super::imaging::Wanted;
+use super::pacing::Priority;
+use crate::error::ShardError;
+use crate::log::block::SECTOR_BYTES;
 use crate::log::entry::IndexEntry;
 use crate::log::lookup::Found;
-use crate::slice::{sort_by_key, yield_if_due};
+use crate::log::page_hash::PageHash;
+use crate::log::ring::Chunk;
+use crate::slice::{sort_by_number, yield_if_due};
 
 /// A page is scattered if its records lie in at least so many blocks.
 const SCATTERED_BLOCKS: usize = 8;
-/// After a page that is not scattered, so many are passed over without a look at the indexes.
+/// While few pages are scattered, so many are passed over after each one that is not, without a look at the indexes.
 const SKIPPED_PAGES: usize = 7;
 /// What a record and its place are expected to take in memory.
 const BYTES_PER_RECORD: usize = 128;
-const MIN_BYTES: usize = 1 << 20;
+/// Places that are listed before the slice is looked at.
+const PLACES_PER_STEP: usize = 4096;
 /// Blocks that are read at a time: at most a megabyte, unless single records are longer than a block.
 const BLOCKS_AT_ONCE: usize = 32;
 
@@ -30,97 +37,207 @@ const BLOCKS_AT_ONCE: usize = 32;
 pub(super) struct Prefetched {
     slot: usize,
     /// Where each record begins in `bytes`, by LSN.
-    starts: Vec<(Lsn, usize)>,
+    starts: HashMap<Lsn, usize, PageHash>,
     bytes: Vec<u8>,
 }
 
 impl Prefetched {
     /// Bytes that begin with the record, if it was read from this node's copy.
     pub(super) fn record(&self, lsn: Lsn, slot: usize) -> Option<&[u8]> {
-        let at =
-            self.starts.binary_search_by_key(&lsn, |(lsn, _)| *lsn).ok().filter(|_| slot == self.slot)?;
-        Some(&self.bytes[self.starts[at].1..])
+        let start = self.starts.get(&lsn).filter(|_| slot == self.slot)?;
+        Some(&self.bytes[*start..])
+    }
+
+    /// Keeps the record that `bytes` begin with, unless it cannot be decoded.
+    fn keep(&mut self, lsn: Lsn, bytes: &[u8]) {
+        if let Ok((record, _)) = decode_record_prefix(bytes) {
+            self.starts.insert(lsn, self.bytes.len());
+            self.bytes.extend_from_slice(record.bytes());
+        }
     }
 }
 
+/// The pages that are made together, and the places of their scattered records.
+#[derive(Default)]
+struct Batch {
+    pages: Vec<(PageId, Wanted)>,
+    places: Vec<Found>,
+}
+
 impl<S: Storage> Shard<S> {
-    /// Takes the next of these pages, at least one, and prefetches the records of up to `most_pages` of them. A failure is
-    /// ignored here, because making the page meets it again and deals with it.
+    /// Takes the next of these pages, at least one, and prefetches the records of up to `most_pages` of them. Scattered
+    /// pages of the chunks in `ahead` may be added. A failed read is ignored here, because making the page meets it again and
+    /// deals with it.
     pub(super) async fn prefetch_records(
         &self,
         pages: &mut IntoIter<PageId, Wanted>,
         mut most_pages: usize,
-    ) -> Vec<(PageId, Wanted)> {
+        ahead: &[Rc<Chunk>],
+        priority: Priority,
+    ) -> Result<Vec<(PageId, Wanted)>, ShardError> {
         self.prefetched.take();
         let Some(slot) = self.nodes.iter().position(|node| !node.needs_rebuild.get()) else {
-            return pages.collect();
+            return Ok(pages.collect());
         };
-        let max_bytes = self.options.fresh_bytes.max(MIN_BYTES);
-        let (mut batch, mut places) = (Vec::new(), Vec::new());
-        while places.len() < max_bytes / BYTES_PER_RECORD
+        let (mut batch, mut misses) = (Batch::default(), 0);
+        while self.has_room(&batch)
             && most_pages > 0
             && let Some((page, wanted)) = pages.next()
         {
             yield_if_due().await;
-            batch.push((page, wanted));
-            match self.scattered_records(slot, page, wanted).await {
-                Some(found) => {
-                    places.extend(found);
-                    most_pages -= 1;
-                }
-                None => batch.extend(pages.by_ref().take(SKIPPED_PAGES)),
+            self.pause_if_contended(priority).await?;
+            batch.pages.push((page, wanted));
+            let Some(stored) = self.outdated_lsn(slot, page, wanted).await else { continue };
+            if let Some(found) = self.scattered_records(slot, page, stored, wanted).await {
+                batch.places.extend(found);
+                most_pages -= 1;
+            } else {
+                misses += 1;
+                let skipped = if misses > batch.places.len() { SKIPPED_PAGES } else { 0 };
+                batch.pages.extend(pages.by_ref().take(skipped));
             }
         }
-        let prefetched = self.read_in_log_order(slot, places, max_bytes).await;
+        self.add_pages_ahead(slot, &mut batch, ahead, priority).await?;
+        let prefetched = self.read_in_log_order(slot, batch.places, self.prefetch_bytes(), priority).await?;
         self.prefetched.replace(prefetched);
-        batch
+        Ok(batch.pages)
     }
 
-    /// The node's records that a page needs from the device, if they are scattered.
-    async fn scattered_records(&self, slot: usize, page: PageId, wanted: Wanted) -> Option<Vec<Found>> {
+    fn prefetch_bytes(&self) -> usize {
+        self.options.fresh_bytes.max(self.options.prefetch_bytes).max(BYTES_PER_RECORD)
+    }
+
+    fn has_room(&self, batch: &Batch) -> bool {
+        batch.places.len() < self.prefetch_bytes() / BYTES_PER_RECORD
+    }
+
+    /// If the batch has to read more than a chunk's worth of blocks, adds the scattered pages of later chunks. Each of those
+    /// chunks would otherwise read the same blocks again, for the few pages that it is the first to change.
+    async fn add_pages_ahead(
+        &self,
+        slot: usize,
+        batch: &mut Batch,
+        ahead: &[Rc<Chunk>],
+        priority: Priority,
+    ) -> Result<(), ShardError> {
+        let chunk_bytes = self.identity.borrow().chunk_bytes / self.nodes.len();
+        let mut read_bytes = 0;
+        let exceeds_chunk = |place: &Found| {
+            read_bytes += place.entry.payload_bytes as usize;
+            read_bytes > chunk_bytes
+        };
+        if ahead.is_empty() || !batch.places.iter().any(exceeds_chunk) {
+            return Ok(());
+        }
+        let mut limits = BTreeMap::new();
+        limits.extend(batch.pages.iter().map(|(_, wanted)| (wanted.pg, wanted.limit)));
+        let mut seen: HashSet<_, PageHash> = batch.pages.iter().map(|(page, _)| *page).collect();
+        for chunk in ahead {
+            if !self.has_room(batch) {
+                break;
+            }
+            let Ok(entries) = self.log.entries(chunk).await else { break };
+            for entry in entries.chunk_by(|a, b| a.page == b.page).map(|of_page| of_page[0]) {
+                yield_if_due().await;
+                if !self.has_room(batch) || !seen.insert(entry.page) {
+                    continue;
+                }
+                self.pause_if_contended(priority).await?;
+                let Some((&pg, &limit)) = self.pg_of(entry.page).and_then(|pg| limits.get_key_value(&pg))
+                else {
+                    continue;
+                };
+                let wanted = Wanted { pg, needed: entry.lsn, limit };
+                if entry.lsn <= limit
+                    && let Some(stored) = self.outdated_lsn(slot, entry.page, wanted).await
+                    && let Some(found) = self.scattered_records(slot, entry.page, stored, wanted).await
+                {
+                    batch.pages.push((entry.page, wanted));
+                    batch.places.extend(found);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The LSN of the node's stored page, if that lacks the needed record.
+    async fn outdated_lsn(&self, slot: usize, page: PageId, wanted: Wanted) -> Option<Lsn> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         let stored = store.entry(page).await.ok()?.and_then(|entry| entry.lsn()).unwrap_or(Lsn::ZERO);
-        if stored >= wanted.needed {
+        (stored < wanted.needed).then_some(stored)
+    }
+
+    /// The node's records that a page needs, if they are scattered and not all in memory. Those in memory are included,
+    /// because a bulk job displaces them before the page is made.
+    async fn scattered_records(
+        &self,
+        slot: usize,
+        page: PageId,
+        stored: Lsn,
+        wanted: Wanted,
+    ) -> Option<Vec<Found>> {
+        let mut found = self.log.find(wanted.pg, page, stored, wanted.limit).await.ok()?;
+        found.retain(|place| place.entry.copies.contains(slot));
+        if self.log.fresh_record(found.first()?, slot).is_some() {
             return None;
         }
-        let mut found = self.log.find(wanted.pg, page, stored, wanted.limit).await.ok()?;
-        found.retain(|place| {
-            place.entry.copies.contains(slot) && self.log.fresh_record(place, slot).is_none()
-        });
         let blocks = found
             .chunk_by(|a, b| (a.chunk.lap, a.entry.block_at(slot)) == (b.chunk.lap, b.entry.block_at(slot)));
         (blocks.count() >= SCATTERED_BLOCKS).then_some(found)
     }
 
     /// Reads each block once, and keeps the records at these places up to about `max_bytes`.
-    async fn read_in_log_order(&self, slot: usize, places: Vec<Found>, max_bytes: usize) -> Prefetched {
-        let mut prefetched = Prefetched { slot, ..Prefetched::default() };
-        let block_of = |at: &usize| (places[*at].chunk.lap, places[*at].entry.block_at(slot));
-        let mut order: Vec<usize> = (0..places.len()).collect();
-        sort_by_key(&mut order, block_of).await;
-        let blocks: Vec<&[usize]> = order.chunk_by(|a, b| block_of(a) == block_of(b)).collect();
-        let of_chunks = blocks.chunk_by(|a, b| block_of(&a[0]).0 == block_of(&b[0]).0);
+    async fn read_in_log_order(
+        &self,
+        slot: usize,
+        places: Vec<Found>,
+        max_bytes: usize,
+        priority: Priority,
+    ) -> Result<Prefetched, ShardError> {
+        let starts = HashMap::with_capacity_and_hasher(places.len(), PageHash::default());
+        let mut prefetched = Prefetched { slot, starts, bytes: Vec::new() };
+        let mut order = Vec::with_capacity(places.len());
+        for some in places.chunks(PLACES_PER_STEP) {
+            yield_if_due().await;
+            order.extend(some.iter().map(|place| (block_number(place, slot), place)));
+        }
+        sort_by_number(&mut order).await;
+        let blocks: Vec<_> = order.chunk_by(|(a, _), (b, _)| a == b).map(|same| (same[0].1, same)).collect();
+        let of_chunks = blocks.chunk_by(|(a, _), (b, _)| a.chunk.lap == b.chunk.lap);
         for some in of_chunks.flat_map(|blocks| blocks.chunks(BLOCKS_AT_ONCE)) {
-            let entries: Vec<IndexEntry> = some.iter().map(|block| places[block[0]].entry).collect();
-            let Ok(copies) = self.log.read_copies(&places[some[0][0]].chunk, &entries, slot).await else {
-                break;
+            self.pause_if_contended(priority).await?;
+            let mut unread = Vec::new();
+            for (first, block) in some {
+                yield_if_due().await;
+                let keep_fresh = |(_, place): &(u64, &Found)| {
+                    self.log.fresh_record(place, slot).map(|bytes| prefetched.keep(place.entry.lsn, &bytes))
+                };
+                if block.iter().try_for_each(keep_fresh).is_none() {
+                    unread.push((first.entry, *block));
+                }
+            }
+            let entries: Vec<IndexEntry> = unread.iter().map(|(entry, _)| *entry).collect();
+            let copies = match entries.is_empty() {
+                true => Vec::new(),
+                false => self.log.read_copies(&some[0].0.chunk, &entries, slot).await.unwrap_or_default(),
             };
-            for (block, copy) in some.iter().zip(copies) {
+            for ((_, block), copy) in unread.into_iter().zip(copies) {
                 yield_if_due().await;
                 let Ok(copy) = copy else { continue };
-                for entry in block.iter().map(|at| &places[*at].entry) {
-                    let bytes = copy.payload().get(entry.record_at as usize..).unwrap_or_default();
-                    if let Ok((record, _)) = decode_record_prefix(bytes) {
-                        prefetched.starts.push((entry.lsn, prefetched.bytes.len()));
-                        prefetched.bytes.extend_from_slice(record.bytes());
-                    }
+                for (_, Found { entry, .. }) in block {
+                    prefetched
+                        .keep(entry.lsn, copy.payload().get(entry.record_at as usize..).unwrap_or_default());
                 }
             }
             if prefetched.bytes.len() >= max_bytes {
                 break;
             }
         }
-        sort_by_key(&mut prefetched.starts, |(lsn, _)| *lsn).await;
-        prefetched
+        Ok(prefetched)
     }
+}
+
+/// Orders the blocks of the log. The laps that are in it at one time differ in their low 32 bits.
+fn block_number(place: &Found, slot: usize) -> u64 {
+    place.chunk.lap.get() << 32 | (place.entry.block_at(slot) / SECTOR_BYTES) as u64
 }

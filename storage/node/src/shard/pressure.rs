@@ -13,6 +13,8 @@ use crate::slice::Slicing;
 const MAX_PAUSE: Duration = Duration::from_millis(8);
 /// A write of fewer bytes is followed by a shorter pause, in proportion.
 const FULL_PAUSE_BYTES: usize = 64 << 10;
+/// Up to this fill, coalescing has only the time that writes leave it.
+const PAUSE_FROM_PERMILLE: u16 = 500;
 const FULL_PERMILLE: u16 = 1000;
 /// Writers hear of a smaller change of the fill only at the next nudge.
 const REPORTED_CHANGE_PERMILLE: u16 = 20;
@@ -88,9 +90,10 @@ fn fill_permille(full: usize, left: usize, lazy: usize) -> u16 {
     (excess * usize::from(FULL_PERMILLE) / (excess + room)) as u16
 }
 
-/// The pause grows with the square of the fill, so that a small backlog costs commits next to nothing.
+/// The pause grows with the square of the further fill, so that a small backlog costs commits next to nothing.
 fn pause(fill_permille: u16, written_bytes: usize) -> Duration {
-    let fill = f64::from(fill_permille) / f64::from(FULL_PERMILLE);
+    let fill = f64::from(fill_permille.saturating_sub(PAUSE_FROM_PERMILLE))
+        / f64::from(FULL_PERMILLE - PAUSE_FROM_PERMILLE);
     MAX_PAUSE.mul_f64(fill * fill * written_bytes.min(FULL_PAUSE_BYTES) as f64 / FULL_PAUSE_BYTES as f64)
 }
 
@@ -119,9 +122,9 @@ mod tests {
 
     #[test]
     fn the_pause_grows_with_the_fill_and_the_write() {
-        assert_eq!(pause(0, 1 << 20), Duration::ZERO);
+        assert_eq!(pause(500, 1 << 20), Duration::ZERO);
         assert_eq!(pause(1000, 0), Duration::ZERO);
-        assert_eq!(pause(500, 1 << 20), MAX_PAUSE / 4);
+        assert_eq!(pause(750, 1 << 20), MAX_PAUSE / 4);
         assert_eq!(pause(1000, FULL_PAUSE_BYTES / 16), MAX_PAUSE / 16);
         assert_eq!(pause(1000, 1 << 20), MAX_PAUSE);
     }

@@ -31,6 +31,12 @@ pub(super) struct Damage {
     blocks: Vec<(usize, PgId, Found)>,
 }
 
+impl Damage {
+    pub(super) fn is_empty(&self) -> bool {
+        self.images.is_empty() && self.blocks.is_empty()
+    }
+}
+
 impl<S: Storage> Shard<S> {
     /// Takes note of what is wrong with one node's copies.
     pub(super) fn note_damage(&self, slot: usize, pg: PgId, page: PageId, damage: MakeError) {

@@ -34,20 +34,21 @@ impl<S: Storage> Shard<S> {
         let mut repeated_at = 0;
         loop {
             // While records wait for space, no more of them are fetched.
-            let max_bytes = if self.starved.get() { 0 } else { self.load_bytes() };
+            let max_bytes = if self.starved.get() { 0 } else { self.bytes_left_to_load(&changes) };
             // Records may wait for space, and repairs to be written. Promises and answers wait for neither.
             let is_open =
                 poll_fn(|context| match self.handle.poll_changes(context, max_bytes, &mut changes) {
                     Poll::Pending => self.write_wanted.poll_wait(context).map(|()| true),
                     ready => ready,
                 });
-            if !is_open.await {
+            // What was fetched during the last write is still written after the handle is closed.
+            if !is_open.await && changes.messages.is_empty() {
                 break;
             }
             let is_tick = changes.messages.is_empty();
             self.take_messages(&mut changes);
             let appended_before = self.log.appended_bytes();
-            if let Err(error) = self.persist(&mut completed).await {
+            if let Err(error) = self.persist(&mut completed, &mut changes).await {
                 self.die();
                 return Err(error);
             }
@@ -82,7 +83,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// How much is written together: enough to keep a device busy, and little against the ring.
-    fn load_bytes(&self) -> usize {
+    pub(super) fn load_bytes(&self) -> usize {
         (self.identity.borrow().chunk_bytes / 4).min(4 << 20)
     }
 
@@ -302,7 +303,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Writes everything that is pending, as far as there is space for it.
-    async fn persist(&self, completed: &mut Vec<Completed>) -> Result<(), ShardError> {
+    async fn persist(&self, completed: &mut Vec<Completed>, next: &mut Changes) -> Result<(), ShardError> {
         // A chunk that was begun from the reserve takes records as soon as the reserve is whole again.
         let is_reserve_whole = self.log.free_chunks() >= RESERVED_CHUNKS;
         let may_go_on = !self.starved.get() || is_reserve_whole || self.pending.borrow().has_promises();
@@ -321,7 +322,11 @@ impl<S: Storage> Shard<S> {
                 _ => load.urgent_count(),
             };
             let was_well_begun = self.log.is_well_begun();
-            let count = self.log.append(&load.groups[..wanted]).await?;
+            let groups = &load.groups[..wanted];
+            let count = match self.should_pack_ahead(groups) {
+                true => Box::pin(self.append_and_pack_ahead(groups, next)).await?,
+                false => self.log.append(groups).await?,
+            };
             if self.log.is_well_begun() && !was_well_begun {
                 self.background_wanted.set();
             }

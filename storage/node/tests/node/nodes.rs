@@ -91,6 +91,7 @@ impl Nodes {
             cached_pages: 0,
             cached_blocks: 0,
             fresh_bytes: 0,
+            prefetch_bytes: 1 << 20,
             cached_index_nodes: 4,
             scrub_nudges: 0,
             cipher: None,

@@ -1,0 +1,50 @@
+//! The operating system's side of a node's paced coalescing: the kernel's statistics, and a timer.
+
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+use futures_channel::oneshot;
+use futures_util::future::{BoxFuture, FutureExt};
+use redoubt_node::Scheduler;
+
+/// Its thread ends when it is dropped.
+pub(crate) struct SystemScheduler {
+    started: Instant,
+    timers: mpsc::Sender<(Instant, oneshot::Sender<()>)>,
+}
+
+impl SystemScheduler {
+    pub(crate) fn start() -> io::Result<Self> {
+        let (timers, requested) = mpsc::channel::<(Instant, oneshot::Sender<()>)>();
+        thread::Builder::new().name("redoubt-pacing".into()).spawn(move || {
+            // All pauses are short and of similar length, so the order of arrival is good enough.
+            for (deadline, done) in requested {
+                while let Some(left) = deadline.checked_duration_since(Instant::now()) {
+                    thread::park_timeout(left);
+                }
+                let _cancelled = done.send(());
+            }
+        })?;
+        Ok(Self { started: Instant::now(), timers })
+    }
+}
+
+impl Scheduler for SystemScheduler {
+    fn now(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// Zero where the kernel keeps no such statistics. Coalescing never pauses then.
+    fn run_queue_time(&self) -> Duration {
+        let statistics = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+        Duration::from_nanos(statistics.split(' ').nth(1).and_then(|field| field.parse().ok()).unwrap_or(0))
+    }
+
+    fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
+        let (done, wait) = oneshot::channel();
+        // Without the thread, the dropped sender ends the wait at once.
+        drop(self.timers.send((Instant::now() + time, done)));
+        wait.map(drop).boxed()
+    }
+}
