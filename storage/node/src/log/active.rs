@@ -10,6 +10,7 @@ use super::page_hash::PageHash;
 
 /// No entry: the end of a page's list.
 const NONE: u32 = u32::MAX;
+const LINKS_PER_STEP: usize = 8192;
 
 /// The lowest and highest record of each protection group in a chunk, in the order of their numbers: whoever goes through
 /// them must come to the same end each time.
@@ -68,13 +69,20 @@ impl ActiveIndex {
         &self.ranges
     }
 
-    /// Calls `visit` for each entry of the page, the one added last first.
-    pub fn for_each_of(&self, page: PageId, mut visit: impl FnMut(&IndexEntry)) {
+    /// Prepares some more entries for look-ups. Returns whether any are left.
+    pub fn link_some(&self) -> bool {
         let Links { newest, previous } = &mut *self.links.borrow_mut();
-        for entry in &self.entries[previous.len()..] {
+        for entry in self.entries[previous.len()..].iter().take(LINKS_PER_STEP) {
             let place = u32::try_from(previous.len()).expect("a chunk has fewer than 2^32 records");
             previous.push(newest.insert(entry.page, place).unwrap_or(NONE));
         }
+        previous.len() < self.entries.len()
+    }
+
+    /// Calls `visit` for each entry of the page, the one added last first.
+    pub fn for_each_of(&self, page: PageId, mut visit: impl FnMut(&IndexEntry)) {
+        while self.link_some() {}
+        let Links { newest, previous } = &*self.links.borrow();
         let mut place = newest.get(&page).copied().unwrap_or(NONE);
         while place != NONE {
             visit(&self.entries[place as usize]);

@@ -71,6 +71,9 @@ impl<S: Storage> Log<S> {
         let wanted = |entry: &IndexEntry| entry.page == page && entry.lsn > above && entry.lsn <= upto;
         let (mut found, mut blocks) = (Vec::new(), Vec::new());
         for chunk in self.chunks_with(pg, above, upto) {
+            while chunk.open_index().is_some_and(|index| index.link_some()) {
+                yield_if_due().await;
+            }
             match &*chunk.index.borrow() {
                 ChunkIndex::Open(index) => index.for_each_of(page, |entry| {
                     if wanted(entry) {

@@ -21,6 +21,8 @@ use crate::log::page_hash::PageHash;
 
 /// A page with so many records above its image gets a new one.
 const LONG_CHAIN: u32 = 512;
+/// With so many, the image must not wait behind coalescing that pauses.
+const OVERDUE_CHAIN: u32 = 16 * LONG_CHAIN;
 /// Under writes, fewer records are applied more cheaply than an image is stored.
 const READ_CHAIN: usize = 32;
 /// Pages that were read get their images when there are so many, or at the next nudge.
@@ -33,6 +35,8 @@ pub(super) struct Chains {
     records: HashMap<PageId, u32, PageHash>,
     /// Pages whose chain is long.
     long: Vec<PageId>,
+    /// One of those chains has reached [`OVERDUE_CHAIN`].
+    pub(super) is_overdue: bool,
     /// Pages that a read has applied records to since their last image.
     read_once: HashSet<PageId, PageHash>,
     /// What a second such read made: images that only have to be stored.
@@ -45,6 +49,7 @@ impl Chains {
         let counted = self.records.entry(page).or_insert(0);
         let was_long = *counted >= LONG_CHAIN;
         *counted = counted.saturating_add(records);
+        self.is_overdue |= *counted >= OVERDUE_CHAIN;
         if *counted >= LONG_CHAIN && !was_long {
             self.long.push(page);
         }
@@ -68,6 +73,7 @@ impl Chains {
     /// Takes the pages whose chain is long; counting begins anew for them.
     fn take_long(&mut self) -> Vec<PageId> {
         let mut long = std::mem::take(&mut self.long);
+        self.is_overdue = false;
         // Some have had an image made since.
         long.retain(|page| self.records.remove(page).is_some_and(|records| records >= LONG_CHAIN));
         long

@@ -87,7 +87,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Whether a stop, a repair or a shortage of space waits for the background loop.
+    /// Whether a stop, a repair, a busy page or a shortage of space waits for the background loop.
     fn is_background_urgent(&self) -> bool {
         self.closed.get()
             || !self.is_running.get()
@@ -95,6 +95,7 @@ impl<S: Storage> Shard<S> {
             || self.log.is_device_full()
             || !self.is_all_trusted.get()
             || !self.arrivals.borrow().is_empty()
+            || self.chains.borrow().is_overdue
             || !self.mending.borrow().is_empty()
             || !self.damage.borrow().is_empty()
     }

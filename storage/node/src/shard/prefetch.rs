@@ -27,7 +27,7 @@ const SCATTERED_BLOCKS: usize = 8;
 const SKIPPED_PAGES: usize = 7;
 /// What a record and its place are expected to take in memory.
 const BYTES_PER_RECORD: usize = 128;
-/// Places that are listed before the slice is looked at.
+/// Places that are listed or dropped before the slice is looked at.
 const PLACES_PER_STEP: usize = 4096;
 /// Blocks that are read at a time: at most a megabyte, unless single records are longer than a block.
 const BLOCKS_AT_ONCE: usize = 32;
@@ -121,9 +121,11 @@ impl<S: Storage> Shard<S> {
         priority: Priority,
     ) -> Result<(), ShardError> {
         let chunk_bytes = self.identity.borrow().chunk_bytes / self.nodes.len();
-        let mut read_bytes = 0;
+        let (mut read_bytes, mut blocks) = (0, HashSet::<_, PageHash>::default());
         let exceeds_chunk = |place: &Found| {
-            read_bytes += place.entry.payload_bytes as usize;
+            if blocks.insert(block_number(place, slot)) {
+                read_bytes += place.entry.payload_bytes as usize;
+            }
             read_bytes > chunk_bytes
         };
         if ahead.is_empty() || !batch.places.iter().any(exceeds_chunk) {
@@ -132,8 +134,10 @@ impl<S: Storage> Shard<S> {
         let mut limits = BTreeMap::new();
         limits.extend(batch.pages.iter().map(|(_, wanted)| (wanted.pg, wanted.limit)));
         let mut seen: HashSet<_, PageHash> = batch.pages.iter().map(|(page, _)| *page).collect();
+        let mut examined = 0;
         for chunk in ahead {
-            if !self.has_room(batch) {
+            // Looking at a page costs a fraction of what reading a block for one record does.
+            if !self.has_room(batch) || examined > batch.places.len() {
                 break;
             }
             let Ok(entries) = self.log.entries(chunk).await else { break };
@@ -142,6 +146,7 @@ impl<S: Storage> Shard<S> {
                 if !self.has_room(batch) || !seen.insert(entry.page) {
                     continue;
                 }
+                examined += 1;
                 self.pause_if_contended(priority).await?;
                 let Some((&pg, &limit)) = self.pg_of(entry.page).and_then(|pg| limits.get_key_value(&pg))
                 else {
@@ -190,7 +195,7 @@ impl<S: Storage> Shard<S> {
     async fn read_in_log_order(
         &self,
         slot: usize,
-        places: Vec<Found>,
+        mut places: Vec<Found>,
         max_bytes: usize,
         priority: Priority,
     ) -> Result<Prefetched, ShardError> {
@@ -202,7 +207,11 @@ impl<S: Storage> Shard<S> {
             order.extend(some.iter().map(|place| (block_number(place, slot), place)));
         }
         sort_by_number(&mut order).await;
-        let blocks: Vec<_> = order.chunk_by(|(a, _), (b, _)| a == b).map(|same| (same[0].1, same)).collect();
+        let mut blocks = Vec::new();
+        for same in order.chunk_by(|(a, _), (b, _)| a == b) {
+            yield_if_due().await;
+            blocks.push((same[0].1, same));
+        }
         let of_chunks = blocks.chunk_by(|(a, _), (b, _)| a.chunk.lap == b.chunk.lap);
         for some in of_chunks.flat_map(|blocks| blocks.chunks(BLOCKS_AT_ONCE)) {
             self.pause_if_contended(priority).await?;
@@ -232,6 +241,10 @@ impl<S: Storage> Shard<S> {
             if prefetched.bytes.len() >= max_bytes {
                 break;
             }
+        }
+        while !places.is_empty() {
+            yield_if_due().await;
+            places.truncate(places.len().saturating_sub(PLACES_PER_STEP));
         }
         Ok(prefetched)
     }

@@ -42,8 +42,8 @@ struct Probe {
 enum Phase {
     /// The window is open.
     Open { until_us: u64 },
-    /// The window is closed until the bulk records are durable.
-    Draining,
+    /// The window is closed until the records up to this one are durable.
+    Draining { upto: Lsn },
     /// The window is closed while the commits of light sessions are timed.
     Sampling { until_us: u64, samples: u32 },
 }
@@ -75,7 +75,7 @@ impl Window {
     pub(super) fn bytes(&self, now_us: u64, bugs: Bugs) -> u64 {
         match self.phase {
             _ if bugs.has(Planted::WindowInBytes) => self.max_bytes,
-            Phase::Draining => 0,
+            Phase::Draining { .. } => 0,
             _ => (self.bytes_per_s.saturating_mul(self.target_us(now_us)) / US_PER_S).min(self.max_bytes),
         }
     }
@@ -105,7 +105,10 @@ impl Window {
         let mut measures_base = self.probes.is_empty();
         match self.phase {
             Phase::Open { until_us } if now_us >= until_us && !bugs.has(Planted::BaseDelayNeverRenewed) => {
-                self.phase = Phase::Draining;
+                self.phase = Phase::Draining { upto: backlog.last };
+                if backlog.bytes == 0 {
+                    self.begin_sampling(now_us);
+                }
             }
             Phase::Sampling { .. } if self.sampling_until_us(now_us).is_none() => {
                 self.phase = Phase::Open { until_us: now_us + BASE_PERIOD_US };
@@ -152,14 +155,16 @@ impl Window {
         let Some(probe) = newest else { return };
         match &mut self.phase {
             Phase::Open { .. } => self.note_rate(now_us, probe.backlog.bytes, delay_us(&probe)),
-            Phase::Draining if self.probes.is_empty() => {
-                let sampling_us = if now_us < self.shared_until_us { SAMPLING_US } else { 0 };
-                self.phase = Phase::Sampling { until_us: now_us + sampling_us, samples: 0 };
-                self.base_us = [self.base_us[1].or(self.base_us[0]), None];
-            }
-            Phase::Draining => {}
-            Phase::Sampling { samples, .. } => *samples += 1,
+            Phase::Draining { upto } if vdl >= *upto => self.begin_sampling(now_us),
+            Phase::Draining { .. } => {}
+            Phase::Sampling { samples, .. } => *samples += u32::from(probe.measures_base),
         }
+    }
+
+    fn begin_sampling(&mut self, now_us: u64) {
+        let sampling_us = if now_us < self.shared_until_us { SAMPLING_US } else { 0 };
+        self.phase = Phase::Sampling { until_us: now_us + sampling_us, samples: 0 };
+        self.base_us = [self.base_us[1].or(self.base_us[0]), None];
     }
 
     fn note_rate(&mut self, now_us: u64, bytes: u64, delay_us: u64) {
@@ -167,6 +172,23 @@ impl Window {
         // A short queue that was quick says nothing against a higher rate, nor a slow one against a lower rate.
         if (delay_us > self.target_us(now_us)) == (measured < self.bytes_per_s) {
             self.bytes_per_s = (self.bytes_per_s * (SMOOTHING - 1) + measured) / SMOOTHING;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_window_opens_again_whether_the_backlog_is_never_empty_or_always() {
+        for bytes in [1000, 0] {
+            let (mut window, bugs) = (Window::new(1 << 20), Bugs::default());
+            for step in 1..10 {
+                window.on_portion(step * 1000, Backlog { last: Lsn::new(step), bytes }, bugs);
+                window.on_durable(step * 1000, Lsn::new(step - 1));
+            }
+            assert!(window.bytes(10_000, bugs) > 0, "{window:?}");
         }
     }
 }
