@@ -15,6 +15,7 @@ mod dumps;
 mod executors;
 mod extension_indexes;
 mod extensions;
+mod foreign_tables;
 mod fuzz;
 mod gin_batches;
 mod index_methods;

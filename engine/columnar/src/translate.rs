@@ -332,6 +332,7 @@ fn name_of(kind: &NodeKind) -> &'static str {
         NodeKind::WorkTableScan(_) | NodeKind::RecursiveUnion(_) => "recursive WITH queries",
         NodeKind::MergeJoin(join) if join.join == JoinType::Full => "a full join by merging",
         NodeKind::MergeJoin(_) => "a merge join",
+        NodeKind::ForeignScan(_) => "a foreign scan",
         NodeKind::LockRows(_) => "row locks",
         NodeKind::ModifyTable(_) => "statements that change rows",
         NodeKind::MergeAppend(_) => "tables merged in their order",

@@ -1,23 +1,25 @@
 //! `postgres_fdw`: foreign tables on other servers (`docs/foreign-data.md`).
 
-mod conditions;
 pub(crate) mod connections;
 mod import;
 mod options;
 
-use crate::remote::{Answer, ConnectionInfo, quoted, violation};
+use crate::remote::{Answer, ConnectionInfo, EachRow, violation};
 pub use connections::Connections;
 pub(crate) use import::table_definitions;
 pub use options::validate_options;
-use redoubt_analyze::query::{CommandType, LockStrength, LockWait};
+use redoubt_analyze::query::CommandType;
 use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgForeignServer;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ForeignChange, ForeignRead};
-use redoubt_functions::{Datum, Oid, io, parse_bool, quote_literal};
+use redoubt_exec::{ForeignChange, ForeignProgress, ForeignRead};
+use redoubt_functions::{Datum, Oid, io, parse_bool, quote_literal, types};
+use redoubt_plan::foreign::{RemoteStatement, RemoteTable};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::printing;
 use std::sync::Arc;
+
+const DEFAULT_FETCH_SIZE: usize = 100;
 
 /// A foreign table in use.
 struct Table<'a> {
@@ -30,44 +32,41 @@ struct Table<'a> {
     user: Oid,
 }
 
-/// Hands `take` the next rows of a scan; says whether there may be more. `cursor` is empty at the first call.
+/// Hands `take` the next rows of a scan; their values are text. `cursor` is the number of its open cursor.
 pub fn read(
     scope: &StatementScope<'_>,
     read: &ForeignRead<'_>,
     cursor: &mut Option<u64>,
     take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-) -> PgResult<bool> {
-    if read.shows_ctid {
-        return Err(PgError::unsupported("the ctid of a foreign table"));
-    }
+) -> PgResult<ForeignProgress> {
     let table = Table::open(scope, read.relid, read.user)?;
-    let columns: Vec<usize> = table.columns().filter(|at| read.columns[*at]).collect();
-    let fetch_size =
-        table.options.get("fetch_size").and_then(|size| size.trim().parse().ok()).unwrap_or(100usize);
-    let is_new = cursor.is_none();
-    let name = format!("c{}", cursor.get_or_insert_with(|| Connections::of(scope.tx).next_cursor()));
-    if is_new {
-        table.query(&format!("DECLARE {name} NO SCROLL CURSOR FOR {}", table.select(read, &columns)?))?;
-    }
-    let rows = table.query(&format!("FETCH {fetch_size} FROM {name}"))?.rows;
-    let has_more = rows.len() == fetch_size;
-    for mut texts in rows {
-        let place =
-            if read.target_of.is_some() { texts.pop().flatten().zip(texts.pop().flatten()) } else { None };
-        let mut row = table.values(&columns, &texts)?;
-        // Rows of different partitions may have the same ctid.
-        row.extend(place.map(|(ctid, oid)| {
-            Datum::text(format!("tableoid = {} AND ctid = {}", quote_literal(&oid), quote_literal(&ctid)))
-        }));
-        if row.len() != table.relation.desc.len() + usize::from(read.target_of.is_some()) {
-            return Err(violation());
+    let mut count = 0;
+    let mut each = |texts: Vec<Option<String>>| {
+        count += 1;
+        take(&Vec::from_iter(texts.into_iter().map(|text| text.map_or(Datum::Null, Datum::text))))
+    };
+    let mut sql = String::new();
+    if let Some(statement) = &read.statement {
+        let text = statement_text(scope, statement)?;
+        if !statement.uses_cursor {
+            return table.run_at_once(&text, read.target_of, &mut each);
         }
-        take(&row)?;
+        let number = Connections::of(scope.tx).next_cursor();
+        sql = format!("DECLARE c{number} NO SCROLL CURSOR FOR {text}; ");
+        sql.extend(cursor.replace(number).map(|unfinished| format!("CLOSE c{unfinished}; ")));
     }
-    if !has_more {
-        table.query(&format!("CLOSE {name}"))?;
+    let number = cursor.ok_or_else(changed_wrapper)?;
+    let fetch_size = table
+        .options
+        .get("fetch_size")
+        .and_then(|size| size.trim().parse().ok())
+        .unwrap_or(DEFAULT_FETCH_SIZE);
+    table.query(&format!("{sql}FETCH {fetch_size} FROM c{number}"), Some(&mut each))?;
+    if count == fetch_size {
+        return Ok(ForeignProgress::More);
     }
-    Ok(has_more)
+    *cursor = None;
+    table.query(&format!("CLOSE c{number}"), None).map(|_| ForeignProgress::Done)
 }
 
 /// Inserts, updates or deletes one row. Gives it as the other server has it if that is wanted, and nothing if no row has changed.
@@ -78,7 +77,10 @@ pub fn change(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgResul
     if change.is_moving {
         return Err(PgError::unsupported("moving a row into a foreign partition"));
     }
-    let (name, place) = (table.name()?, change.place);
+    let RemoteTable { name, columns, .. } = table.remote()?;
+    let list = |indexes: &[usize]| Vec::from_iter(indexes.iter().map(|at| columns[*at].as_str()));
+    let [tableoid, ctid] = change.place.each_ref().map(|text| literal(scope, text, types::TEXT));
+    let place = format!("tableoid = {} AND ctid = {}", tableoid?, ctid?);
     let written: Vec<usize> = table.columns().filter(|at| change.written[*at]).collect();
     let value = |at: &usize| match &table.relation.desc.attrs[*at] {
         column if column.generated != 0 => Ok("DEFAULT".into()),
@@ -90,12 +92,11 @@ pub fn change(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgResul
             (format!("INSERT INTO {name} DEFAULT VALUES"), "inserts")
         }
         CommandType::Insert => (
-            format!("INSERT INTO {name}({}) VALUES ({})", table.list(&written).join(", "), values.join(", ")),
+            format!("INSERT INTO {name}({}) VALUES ({})", list(&written).join(", "), values.join(", ")),
             "inserts",
         ),
         CommandType::Update => {
-            let set: Vec<_> = table
-                .list(&written)
+            let set: Vec<_> = list(&written)
                 .iter()
                 .zip(&values)
                 .map(|(column, value)| format!("{column} = {value}"))
@@ -110,9 +111,9 @@ pub fn change(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgResul
     }
     let returned: Vec<usize> = table.columns().filter(|_| change.returns).collect();
     if !returned.is_empty() {
-        sql += &format!(" RETURNING {}", table.list(&returned).join(", "));
+        sql += &format!(" RETURNING {}", list(&returned).join(", "));
     }
-    let Answer { mut rows, tag } = table.query(&sql)?;
+    let Answer { mut rows, tag } = table.query(&sql, None)?;
     (!tag.ends_with(" 0")).then(|| table.values(&returned, &rows.pop().unwrap_or_default())).transpose()
 }
 
@@ -128,15 +129,18 @@ pub(crate) fn truncate(
     let mut foreign = foreign.collect::<PgResult<Vec<_>>>()?;
     foreign.sort_by_key(|table| table.server.oid);
     for group in foreign.chunk_by(|a, b| a.server.oid == b.server.oid) {
-        let names = group
-            .iter()
-            .map(|table| table.check_allows("truncatable", "truncates").and_then(|()| table.name()));
+        let names = group.iter().map(|table| {
+            table.check_allows("truncatable", "truncates").and_then(|()| Ok(table.remote()?.name))
+        });
         let (identity, behavior) =
             (if restarts { "RESTART" } else { "CONTINUE" }, if cascades { "CASCADE" } else { "RESTRICT" });
-        group[0].query(&format!(
-            "TRUNCATE {} {identity} IDENTITY {behavior}",
-            names.collect::<PgResult<Vec<_>>>()?.join(", ")
-        ))?;
+        group[0].query(
+            &format!(
+                "TRUNCATE {} {identity} IDENTITY {behavior}",
+                names.collect::<PgResult<Vec<_>>>()?.join(", ")
+            ),
+            None,
+        )?;
     }
     Ok(())
 }
@@ -151,8 +155,24 @@ impl<'a> Table<'a> {
         Ok(Table { scope, relation, server, options, user })
     }
 
-    fn query(&self, sql: &str) -> PgResult<Answer> {
-        Connections::of(self.scope.tx).query(self.scope, &self.server, self.user, sql)
+    fn query(&self, sql: &str, each: Option<EachRow<'_>>) -> PgResult<Answer> {
+        Connections::of(self.scope.tx).query(self.scope, &self.server, self.user, sql, each)
+    }
+
+    /// Runs a statement without a cursor. `command` is set for an UPDATE or DELETE.
+    fn run_at_once(
+        &self,
+        sql: &str,
+        command: Option<CommandType>,
+        each: EachRow<'_>,
+    ) -> PgResult<ForeignProgress> {
+        let Some(command) = command else {
+            return self.query(sql, Some(each)).map(|_| ForeignProgress::Done);
+        };
+        self.check_allows("updatable", if command == CommandType::Update { "updates" } else { "deletes" })?;
+        let tag = self.query(sql, Some(each))?.tag;
+        let count = tag.split_once(' ').and_then(|(_, count)| count.parse().ok());
+        count.map(ForeignProgress::Changed).ok_or_else(violation)
     }
 
     fn check_allows(&self, option: &str, what: &str) -> PgResult<()> {
@@ -165,57 +185,12 @@ impl<'a> Table<'a> {
         ))
     }
 
-    fn name(&self) -> PgResult<String> {
-        let own = self.scope.catalog().namespace_by_oid(self.relation.namespace)?;
-        let schema =
-            self.options.get("schema_name").or(own.as_ref().map(|row| &*row.nspname)).unwrap_or_default();
-        Ok(format!(
-            "{}.{}",
-            quoted(schema),
-            quoted(self.options.get("table_name").unwrap_or(&self.relation.name))
-        ))
+    fn remote(&self) -> PgResult<RemoteTable> {
+        RemoteTable::of(self.scope.catalog(), &self.relation)?.ok_or_else(changed_wrapper)
     }
 
     fn columns(&self) -> impl Iterator<Item = usize> {
         (0..self.relation.desc.len()).filter(|at| !self.relation.desc.attrs[*at].dropped)
-    }
-
-    fn column_name(&self, at: usize) -> String {
-        let mut options = self.relation.attributes[at].attfdwoptions.iter().flatten();
-        quoted(
-            options
-                .find_map(|option| option.strip_prefix("column_name="))
-                .unwrap_or(&self.relation.desc.attrs[at].name),
-        )
-    }
-
-    fn list(&self, columns: &[usize]) -> Vec<String> {
-        columns.iter().map(|at| self.column_name(*at)).collect()
-    }
-
-    fn select(&self, read: &ForeignRead<'_>, columns: &[usize]) -> PgResult<String> {
-        let mut list = self.list(columns);
-        list.extend(["tableoid", "ctid"].map(String::from).into_iter().filter(|_| read.target_of.is_some()));
-        let mut sql = format!("SELECT {} FROM {}", list.join(", "), self.name()?);
-        let sent = read
-            .conditions
-            .iter()
-            .filter_map(|condition| conditions::text(self, read, condition).transpose());
-        for (at, condition) in sent.enumerate() {
-            sql += &format!(" {} {}", if at == 0 { "WHERE" } else { "AND" }, condition?);
-        }
-        let Some((strength, wait)) = read.lock else { return Ok(sql) };
-        sql += if matches!(strength, LockStrength::KeyShare | LockStrength::Share) {
-            " FOR SHARE"
-        } else {
-            " FOR UPDATE"
-        };
-        Ok(sql
-            + match wait {
-                LockWait::Block => "",
-                LockWait::Skip => " SKIP LOCKED",
-                _ => " NOWAIT",
-            })
     }
 
     /// A row of the table in which `columns` have these values.
@@ -244,6 +219,23 @@ impl<'a> Table<'a> {
 /// An option that is true by default.
 fn is_on(options: &ConnectionInfo, name: &str) -> bool {
     options.get(name).and_then(parse_bool).unwrap_or(true)
+}
+
+fn changed_wrapper() -> PgError {
+    PgError::new(
+        code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        "the handler of the foreign-data wrapper has changed",
+    )
+}
+
+/// Puts a statement's values into its text as quoted literals.
+fn statement_text(scope: &StatementScope<'_>, statement: &RemoteStatement<'_>) -> PgResult<String> {
+    let mut sql = statement.texts[0].clone();
+    for ((value, type_oid), following) in statement.values.iter().zip(&statement.texts[1..]) {
+        sql += &literal(scope, value, *type_oid)?;
+        sql += following;
+    }
+    Ok(sql)
 }
 
 fn literal(scope: &StatementScope<'_>, value: &Datum, type_oid: Oid) -> PgResult<String> {

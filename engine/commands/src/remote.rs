@@ -14,6 +14,7 @@ use pgwire::messages::copy::{CopyData, CopyDone};
 use pgwire::messages::{Message, simplequery::Query, terminate::Terminate};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::interrupts;
+pub use redoubt_plan::foreign::quoted;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 pub(crate) use results::{Outcome, Reported};
@@ -56,6 +57,9 @@ pub struct Answer {
     /// The last statement's.
     pub tag: String,
 }
+
+/// Receives each row of a result as it arrives.
+pub(crate) type EachRow<'a> = &'a mut dyn FnMut(Vec<Option<String>>) -> PgResult<()>;
 
 /// The fields of a message, from first to last. All methods fail with `08P01` at its end.
 pub struct Fields<'a>(pub &'a [u8]);
@@ -131,9 +135,14 @@ impl Remote {
 
     /// Runs statements to their end, or until data of COPY follow.
     pub fn query(&mut self, sql: &str) -> PgResult<Answer> {
+        self.query_into(sql, None)
+    }
+
+    /// Runs statements as [`Remote::query`] does. With `each`, the answer does not collect their rows.
+    pub(crate) fn query_into(&mut self, sql: &str, each: Option<EachRow<'_>>) -> PgResult<Answer> {
         self.is_busy = true;
         self.send(Query::new(sql.into()))?;
-        self.answer()
+        self.answer_into(each)
     }
 
     /// That of the session on the server.
@@ -206,6 +215,10 @@ impl Remote {
     }
 
     fn answer(&mut self) -> PgResult<Answer> {
+        self.answer_into(None)
+    }
+
+    fn answer_into(&mut self, mut each: Option<EachRow<'_>>) -> PgResult<Answer> {
         let (mut answer, mut error) = (Answer::default(), None);
         loop {
             let (kind, body) = self.receive().map_err(|lost| {
@@ -216,7 +229,11 @@ impl Remote {
                 b'D' => {
                     let values = (0..fields.u16()?)
                         .map(|_| fields.value()?.map(|bytes| text(bytes).map(str::to_owned)).transpose());
-                    answer.rows.push(values.collect::<PgResult<_>>()?);
+                    let row = values.collect::<PgResult<_>>()?;
+                    match &mut each {
+                        Some(each) => each(row)?,
+                        None => answer.rows.push(row),
+                    }
                 }
                 b'C' => answer.tag = fields.string()?.to_owned(),
                 b'E' => error = Some(reported(&body)?),
@@ -347,11 +364,6 @@ impl<'a> Fields<'a> {
 /// Bytes of the other server that must be text.
 pub fn text(bytes: &[u8]) -> PgResult<&str> {
     std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or_else(violation)
-}
-
-/// A name for any server's SQL, whatever its key words.
-pub fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// `08P01`.

@@ -1,6 +1,6 @@
 //! What an execution works with: session, storage, transaction.
 
-use crate::foreign::{ForeignChange, ForeignRead};
+use crate::foreign::{ForeignChange, ForeignProgress, ForeignRead};
 use crate::offload::Offload;
 use crate::referential::DeferredEvents;
 use crate::row_evaluator::RowEvaluator;
@@ -127,7 +127,7 @@ pub trait Relations {
         read: &ForeignRead<'_>,
         cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-    ) -> PgResult<bool>;
+    ) -> PgResult<ForeignProgress>;
 
     /// Changes a row of a foreign table, and gives it as it is stored; nothing if no row has changed.
     ///

@@ -1,8 +1,9 @@
 //! What the executor asks of foreign data wrappers.
 
-use redoubt_analyze::query::{CommandType, Expr, LockStrength, LockWait};
+use redoubt_analyze::query::CommandType;
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::Plan;
+use redoubt_plan::foreign::RemoteStatement;
 use redoubt_plan::node::Permission;
 
 /// A scan of a foreign table.
@@ -11,20 +12,21 @@ pub struct ForeignRead<'a> {
     pub relid: Oid,
     /// Whose privileges count; 0 is the current user.
     pub user: Oid,
-    /// For each column, whether its values are needed.
-    pub columns: Vec<bool>,
-    /// Rows that fail one of these may be left out. The executor checks them all again.
-    pub conditions: &'a [Expr],
-    /// What the conditions call the table.
-    pub range: usize,
-    /// `$1` and so on.
-    pub params: Vec<Option<Datum>>,
-    /// How rows are to be locked.
-    pub lock: Option<(LockStrength, LockWait)>,
-    /// Rows are updated or deleted. Each has one more value then, the text for [`ForeignChange::place`].
+    /// The statement that starts a scan of `postgres_fdw`. Without one, the open cursor is read further.
+    pub statement: Option<RemoteStatement<'a>>,
+    /// The command that changes the rows.
     pub target_of: Option<CommandType>,
-    /// The statement itself names the column `ctid`.
-    pub shows_ctid: bool,
+}
+
+/// How far a wrapper has come with a scan.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ForeignProgress {
+    /// There may be more rows.
+    More,
+    /// All rows have been delivered.
+    Done,
+    /// The remote server has run an UPDATE or DELETE that changed so many rows.
+    Changed(usize),
 }
 
 /// The insertion, update or deletion of one row.
@@ -35,8 +37,8 @@ pub struct ForeignChange<'a> {
     pub user: Oid,
     /// Which of the three.
     pub operation: CommandType,
-    /// How the wrapper finds the row.
-    pub place: &'a str,
+    /// The row's remote `tableoid` and `ctid` as text. They are NULL for an insertion.
+    pub place: [Datum; 2],
     /// The new row.
     pub row: &'a [Datum],
     /// For each column, whether it is written.

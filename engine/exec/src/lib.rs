@@ -45,7 +45,7 @@ pub use bloom::is_bloom_key_of;
 pub use context::{ExecContext, OpenTable, Relations, Storage};
 pub use exclusion::{Rival, RivalSearch, excludes, find_rival, value_type};
 pub use exec::{EachRow, EachSentRow, Execution, Selected};
-pub use foreign::{ForeignChange, ForeignRead};
+pub use foreign::{ForeignChange, ForeignProgress, ForeignRead};
 pub use index_key::{encode_key, encode_payload};
 pub use instrument::shown_usage;
 pub use interpret::store::store_in_jsonb;

@@ -253,6 +253,7 @@ fn build_over(plan: &Plan, id: NodeId, child: &dyn Fn(NodeId) -> PlanState) -> B
         NodeKind::IndexScan(_) => Box::new(nodes::index_scan::IndexScanState::new(id)),
         NodeKind::Window(node) => Box::new(nodes::window::WindowState::new(id, child(node.child))),
         NodeKind::Offload { .. } => Box::new(nodes::offload::OffloadState::new(id)),
+        NodeKind::ForeignScan(_) => Box::new(nodes::foreign_scan::ForeignScanState::new(id)),
         NodeKind::TidScan(_) => Box::new(nodes::tid_scan::TidScanState::new(id)),
         NodeKind::BitmapHeapScan(_) => Box::new(nodes::bitmap_scan::BitmapScanState::new(id)),
         NodeKind::BitmapIndexScan(_) | NodeKind::BitmapAnd(_) | NodeKind::BitmapOr(_) => {

@@ -31,4 +31,4 @@ pub(crate) mod unique;
 pub(crate) mod values_scan;
 pub(crate) mod window;
 
-mod foreign_scan;
+pub(crate) mod foreign_scan;

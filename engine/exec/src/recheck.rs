@@ -185,6 +185,10 @@ impl<'a> Exec<'a> {
         match (&plan.nodes[id.index()].kind, &candidate.row) {
             (NodeKind::IndexScan(node), _) => self.run(&node.recheck.program),
             (NodeKind::BitmapHeapScan(node), _) => self.run(&node.recheck.program),
+            (NodeKind::ForeignScan(node), _) => {
+                let recheck = node.remote.as_ref().and_then(|query| query.recheck.as_ref());
+                recheck.map_or(Ok(true), |filter| self.run(&filter.program))
+            }
             (NodeKind::TidScan(node), Row::Version(tid, _))
                 if node.exprs.iter().all(|expr| expr.current_of().is_none()) =>
             {

@@ -9,7 +9,7 @@ use crate::program::{CallSite, SiteId};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{CtePlan, SubPlan, SubPlanId};
-use redoubt_analyze::query::{ColumnType, Cte, Expr, Identity, SubLink, Var};
+use redoubt_analyze::query::{ColumnType, CommandType, Cte, Expr, Identity, SubLink, Var};
 use redoubt_functions::{Datum, TupleDesc};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -41,6 +41,10 @@ pub(crate) struct Builder<'a> {
     pub used: HashMap<usize, BTreeSet<i16>>,
     /// Tables of inheritance trees, by their range-table entry: whose columns theirs are.
     pub inherited: HashMap<usize, ChildColumns>,
+    /// The tables of `postgres_fdw`, by their range-table entries.
+    pub remote_tables: BTreeMap<usize, std::rc::Rc<crate::foreign::RemoteTable>>,
+    /// The range-table entries that an UPDATE, DELETE or MERGE changes, with that command.
+    pub scanned_targets: Vec<(usize, CommandType)>,
     /// Scans that stand for a whole inheritance tree, all other tables being left out.
     pub alone: Vec<NodeId>,
     /// Nodes.
@@ -185,6 +189,8 @@ impl<'a> Builder<'a> {
             row_types: HashMap::new(),
             used: HashMap::new(),
             inherited: HashMap::new(),
+            remote_tables: BTreeMap::new(),
+            scanned_targets: Vec::new(),
             alone: Vec::new(),
             nodes: Vec::new(),
             call_sites: Vec::new(),

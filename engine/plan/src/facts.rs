@@ -4,6 +4,7 @@
 //! tables and so that everything it learned is part of the plan: a plan is valid as long as the
 //! catalog version it was made under.
 
+use crate::foreign::{RemoteStatement, RemoteTable};
 use crate::partition::{PartitionKey, PartitionTable};
 use redoubt_analyze::properties::{Properties, has_varying_cast};
 use redoubt_analyze::query::{Call, Expr, Query};
@@ -455,6 +456,10 @@ pub trait PlanCatalog {
     fn open_ahead(&self, _tables: &[Oid]) -> PgResult<()> {
         Ok(())
     }
+    /// Describes a foreign table, if its wrapper is `postgres_fdw`.
+    fn remote_table(&self, relid: Oid) -> PgResult<Option<RemoteTable>>;
+    /// Runs a statement on such a table's server, with the user mapping of `user`, and returns its first value.
+    fn remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String>;
     /// The relation's indexes, in order of OID.
     fn indexes(&self, relid: Oid) -> PgResult<Vec<Arc<IndexFacts>>>;
     /// A table and those that inherit from it, in the order in which they are read; `None` if none does.

@@ -12,6 +12,7 @@ mod compile;
 pub mod explain;
 pub mod facts;
 mod flatten;
+pub mod foreign;
 pub mod join;
 pub mod joint_stats;
 pub mod modify;

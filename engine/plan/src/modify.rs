@@ -316,6 +316,7 @@ impl NodeKind {
             NodeKind::IndexScan(node) => Some(node.scan.range),
             NodeKind::BitmapHeapScan(node) => Some(node.scan.range),
             NodeKind::TidScan(node) => Some(node.scan.range),
+            NodeKind::ForeignScan(node) => node.table.as_ref().map(|table| table.range),
             NodeKind::SubqueryScan { range, .. } => Some(*range),
             NodeKind::FunctionScan(node) => Some(node.range),
             NodeKind::TuplestoreScan(node) => Some(node.range),

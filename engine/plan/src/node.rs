@@ -5,6 +5,7 @@
 //! executor keeps its per-node state beside it under the same numbers.
 
 use crate::aggregate::Aggregation;
+use crate::foreign::ForeignScan;
 use crate::join::{HashJoin, MergeJoin, NestedLoop};
 use crate::modify::{LockRows, ModifyTable};
 use crate::program::{CallSite, Program, SiteId, Value};
@@ -269,6 +270,8 @@ pub enum NodeKind {
     BitmapOr(Vec<NodeId>),
     /// Reads rows by ctid.
     TidScan(TidScan),
+    /// Gets rows from a foreign data wrapper.
+    ForeignScan(Box<ForeignScan>),
     /// A subquery in FROM that was not pulled up. It only names the subquery: its columns are
     /// the subquery's slots.
     SubqueryScan {
@@ -510,6 +513,7 @@ pub fn children(kind: &NodeKind) -> Vec<NodeId> {
         | NodeKind::IndexScan(_)
         | NodeKind::BitmapIndexScan(_)
         | NodeKind::TidScan(_)
+        | NodeKind::ForeignScan(_)
         | NodeKind::FunctionScan(_)
         | NodeKind::TuplestoreScan(_)
         | NodeKind::ValuesScan(_)

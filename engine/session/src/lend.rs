@@ -8,7 +8,7 @@ use redoubt_commands::ddl::OtherSessions;
 use redoubt_commands::postgres_fdw;
 use redoubt_commands::steps::Steps;
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{ForeignChange, ForeignRead};
+use redoubt_exec::{ForeignChange, ForeignProgress, ForeignRead};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
 use redoubt_routines::caller::{Caller, Columns, CursorQuery, RoutineHost, Sink};
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
@@ -145,14 +145,14 @@ impl Functions for Session {
         read: &ForeignRead<'_>,
         cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-    ) -> PgResult<bool> {
+    ) -> PgResult<ForeignProgress> {
         if scope.catalog().is_postgres_server(scope.catalog().foreign_table(read.relid)?.ftserver)? {
             return postgres_fdw::read(scope, read, cursor, take);
         }
         if let Some(operation) = read.target_of {
             scope.catalog().check_foreign_changes(&*scope.relation(read.relid)?, operation.verb())?;
         }
-        redoubt_commands::copy::read_foreign_table(scope, read.relid, take).map(|()| false)
+        redoubt_commands::copy::read_foreign_table(scope, read.relid, take).map(|()| ForeignProgress::Done)
     }
 
     fn change_foreign(

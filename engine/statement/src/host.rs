@@ -5,7 +5,7 @@ use crate::scope::StatementScope;
 use crate::triggers::Occasion;
 use redoubt_analyze::query::{Call, ColumnType, Query};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{ForeignChange, ForeignRead};
+use redoubt_exec::{ForeignChange, ForeignProgress, ForeignRead};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
 use std::any::Any;
 
@@ -69,7 +69,7 @@ pub trait Functions {
         read: &ForeignRead<'_>,
         cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-    ) -> PgResult<bool>;
+    ) -> PgResult<ForeignProgress>;
 
     /// Changes a row of a foreign table through its wrapper.
     fn change_foreign(

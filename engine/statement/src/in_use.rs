@@ -245,6 +245,7 @@ impl Transaction<'_> {
         for node in statements.running.iter().flat_map(Entry::plans).flat_map(unpruned) {
             match &node.kind {
                 NodeKind::SeqScan(node) => used.extend([node.scan.relid]),
+                NodeKind::ForeignScan(node) => used.extend(node.relids.iter().copied()),
                 NodeKind::TidScan(node) => used.extend([node.scan.relid]),
                 NodeKind::IndexScan(node) => used.extend([node.scan.relid, node.index.oid]),
                 NodeKind::BitmapIndexScan(node) => used.extend([node.relid, node.index.oid]),

@@ -5,7 +5,9 @@ use crate::scope::StatementScope;
 use redoubt_catalog::rows::{PgAttribute, PgClass, PgConstraint};
 use redoubt_catalog::{Index, Relation, index_oids};
 use redoubt_error::PgResult;
+use redoubt_exec::ForeignRead;
 use redoubt_functions::{Oid, ScalarFn, SrfFn};
+use redoubt_plan::foreign::RemoteStatement;
 use redoubt_plan::{FactsCache, FactsHost, SampledTable};
 use std::cell::Ref;
 use std::sync::Arc;
@@ -35,6 +37,18 @@ impl FactsHost for StatementScope<'_> {
             space.open_ahead(nodes, 2);
         }
         Ok(())
+    }
+
+    fn remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String> {
+        let (read, mut first) =
+            (ForeignRead { relid, user, statement: Some(statement), target_of: None }, None);
+        redoubt_exec::Relations::read_foreign(self, &read, &mut None, &mut |row| {
+            if let (None, [value]) = (&first, row) {
+                first = Some(value.as_str()?.to_owned());
+            }
+            Ok(())
+        })?;
+        Ok(first.unwrap_or_default())
     }
 
     fn relation_pages(&self, relation: &Relation) -> PgResult<u32> {

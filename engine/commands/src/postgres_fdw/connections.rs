@@ -1,7 +1,7 @@
 //! A session's connections, one for each user mapping. Their transactions and savepoints follow its own.
 
 use super::is_on;
-use crate::remote::{Answer, ConnectionInfo, Remote};
+use crate::remote::{Answer, ConnectionInfo, EachRow, Remote};
 use redoubt_catalog::index_oids as index;
 use redoubt_catalog::rows::{PgForeignServer, PgUserMapping};
 use redoubt_error::{PgError, PgResult, code};
@@ -43,7 +43,7 @@ impl Connections {
         let mut all = self.all.borrow_mut();
         all.iter_mut().try_for_each(|connection| connection.remote().map(drop))?;
         for connection in all.iter_mut().filter(|connection| connection.depth > 0) {
-            if connection.query("COMMIT")?.tag != "COMMIT" {
+            if connection.query("COMMIT", None)?.tag != "COMMIT" {
                 return Err(connection.lost());
             }
             connection.depth = 0;
@@ -126,13 +126,14 @@ impl Connections {
         self.cursors.replace(self.cursors.get() + 1)
     }
 
-    /// Runs a statement under the user mapping of `user`, or with 0 of the current user.
+    /// Runs a statement under the user mapping of `user`, or with 0 of the current user. `each` must not run SQL.
     pub(super) fn query(
         &self,
         scope: &StatementScope<'_>,
         server: &PgForeignServer,
         user: Oid,
         sql: &str,
+        each: Option<EachRow<'_>>,
     ) -> PgResult<Answer> {
         let (tx, user) = (scope.tx, if user == 0 { scope.facts().user_oid() } else { user });
         tx.txn().wait_for_observed()?;
@@ -174,17 +175,17 @@ impl Connections {
         }
         for level in connection.depth..=tx.subtransactions() {
             connection.depth += 1;
-            connection.query(&format!("SAVEPOINT s{level}"))?;
+            connection.query(&format!("SAVEPOINT s{level}"), None)?;
         }
-        connection.query(sql)
+        connection.query(sql, each)
     }
 }
 
 impl Connection {
-    fn query(&mut self, sql: &str) -> PgResult<Answer> {
+    fn query(&mut self, sql: &str, each: Option<EachRow<'_>>) -> PgResult<Answer> {
         // The rest may have values that a view or a policy hides from the user.
         let verb = sql.split(' ').next().unwrap_or_default();
-        self.remote()?.query(sql).map_err(|error| {
+        self.remote()?.query_into(sql, each).map_err(|error| {
             error.context(format!("remote SQL command {verb} on server \"{}\"", self.server_name))
         })
     }

@@ -32,7 +32,7 @@ pub(crate) fn table_definitions(
         *choice = boolean(option.name.as_str(), &option.value)?;
     }
     let (query, schema) = (
-        |sql: String| Connections::of(scope.tx).query(scope, server, 0, &sql),
+        |sql: String| Connections::of(scope.tx).query(scope, server, 0, &sql, None),
         quote_literal(import.schema.as_str()),
     );
     let Some([namespace]) =

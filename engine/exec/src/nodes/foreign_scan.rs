@@ -1,101 +1,179 @@
-//! Scanning a foreign table. It is read once for each execution, as far as needed, into a store that spills beyond `work_mem`.
+//! ForeignScan. Rows are fetched as far as they are needed, into a store that spills beyond `work_mem`.
+//! A rescan reads the store again, unless the values in the remote query may have changed.
 
 use crate::exec::Exec;
-use crate::foreign::{ForeignRead, permission_for};
+use crate::foreign::{ForeignProgress, ForeignRead, permission_for};
+use crate::node::Node;
 use crate::spill::tuple_store::TupleStore;
 use crate::table::record_of;
-use redoubt_analyze::query::{LockStrength, LockWait};
-use redoubt_error::PgResult;
-use redoubt_functions::{Datum, TupleDesc};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid, TupleDesc, io};
+use redoubt_plan::foreign::{ForeignScan, RemoteColumn, RemoteQuery, RemoteStatement};
+use redoubt_plan::range::RangeKind;
 use redoubt_plan::scan::ScanColumns;
-use redoubt_plan::{NodeId, NodeKind};
+use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 const CTID: i16 = -1;
 const TABLEOID: i16 = -6;
+/// A row that is going to be changed ends with its remote `tableoid` and `ctid`.
+const PLACE_COLUMNS: usize = 2;
 
-#[derive(Default)]
-pub(super) struct ForeignScan {
-    rows: Option<Box<TupleStore>>,
-    /// The wrapper's own note of where it is.
+pub(crate) struct ForeignScanState {
+    id: NodeId,
+    /// The rows so far, or `None` before the scan starts. Those of a remote query are kept as text.
+    rows: Option<TupleStore>,
+    /// The number of the wrapper's open cursor.
     cursor: Option<u64>,
-    has_all: bool,
-    pub at: usize,
+    progress: ForeignProgress,
+    next_row: usize,
 }
 
-impl ForeignScan {
-    pub(super) fn next(
-        &mut self,
-        x: &mut Exec<'_>,
-        id: NodeId,
-        scan: &ScanColumns,
-        desc: &TupleDesc,
-    ) -> PgResult<bool> {
-        if !self.has_all && self.rows.as_ref().is_none_or(|rows| self.at == rows.len()) {
-            let (ctx, read) = (x.ctx, request(x, id, scan, desc));
-            let width = desc.len() + usize::from(read.target_of.is_some());
-            let rows = self.rows.get_or_insert_with(|| Box::new(TupleStore::new(&ctx.storage.work, width)));
-            self.has_all = !ctx.storage.relations.read_foreign(&read, &mut self.cursor, &mut |row| {
-                ctx.check_for_interrupts()?;
-                // A wrapper that changes no rows gives no place.
-                rows.push_row(
-                    &ctx.storage.work,
-                    (0..width).map(|at| row.get(at).cloned().unwrap_or(Datum::Null)),
-                )
-            })?;
+impl ForeignScanState {
+    pub(crate) fn new(id: NodeId) -> Self {
+        ForeignScanState { id, rows: None, cursor: None, progress: ForeignProgress::More, next_row: 0 }
+    }
+
+    fn fetch<'a>(&mut self, x: &mut Exec<'a>, node: &'a ForeignScan) -> PgResult<()> {
+        let (ctx, range) = (x.ctx, node.source.tables()[0]);
+        let ((relid, desc), permission) = (table_of(x.plan, range), permission_for(x.plan, range));
+        if node.remote.is_some() && permission.is_some_and(|permission| permission.selected.contains(&CTID)) {
+            return Err(PgError::unsupported("the ctid of a foreign table"));
         }
-        let Some(rows) = self.rows.as_mut().filter(|rows| self.at < rows.len()) else { return Ok(false) };
-        let row = rows.row(self.at)?;
-        self.at += 1;
-        for &(attno, slot) in &scan.columns {
-            x.set(slot, row[attno as usize - 1].clone());
+        let statement = match &node.remote {
+            Some(query) if self.rows.is_none() => Some(bind(x, query, node.direct_command().is_none())?),
+            _ => None,
+        };
+        let width = match &node.remote {
+            Some(query) if node.table.is_some() && node.target_of.is_some() => {
+                query.columns.len() + PLACE_COLUMNS
+            }
+            Some(query) => query.columns.len().max(1),
+            None => desc.len(),
+        };
+        let user = permission.map_or(0, |permission| permission.check_as_user);
+        let read = ForeignRead { relid, user, statement, target_of: node.target_of };
+        let rows = self.rows.get_or_insert_with(|| TupleStore::new(&ctx.storage.work, width));
+        self.progress = ctx.storage.relations.read_foreign(&read, &mut self.cursor, &mut |row| {
+            ctx.check_for_interrupts()?;
+            if row.len() != width {
+                return Err(PgError::new(
+                    code::PROTOCOL_VIOLATION,
+                    "a foreign row has the wrong number of columns",
+                ));
+            }
+            rows.push_row(&ctx.storage.work, row.iter().cloned())
+        })?;
+        Ok(())
+    }
+}
+
+impl Node for ForeignScanState {
+    fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        let NodeKind::ForeignScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
+        let has_more = self.progress == ForeignProgress::More;
+        if self.rows.as_ref().is_none_or(|rows| has_more && self.next_row == rows.len()) {
+            self.fetch(x, node)?;
         }
-        for &(attno, slot) in &scan.system {
-            let value = match attno {
-                TABLEOID => Datum::Oid(scan.relid),
-                // ModifyTable cannot fetch the row again, so all of it travels in the place of its ctid.
-                CTID if row.len() > desc.len() => {
-                    let mut bytes = Vec::new();
-                    row.iter().try_for_each(|value| redoubt_access::value::encode(value, &mut bytes))?;
-                    Datum::Bytea(bytes.into())
+        let (rows, position) = (self.rows.as_mut().expect("the scan has started"), self.next_row);
+        let columns = node.remote.as_ref().map(|query| &query.columns[..]);
+        if let (ForeignProgress::Changed(count), Some([])) = (self.progress, columns) {
+            // Without RETURNING, the changed rows are only counted.
+            self.next_row += 1;
+            return Ok(position < count);
+        }
+        if position == rows.len() {
+            return Ok(false);
+        }
+        self.next_row += 1;
+        let stored = rows.row(position)?;
+        match (&node.table, columns) {
+            (Some(table), None) => deliver(x, table, stored)?,
+            (Some(table), Some(columns)) => {
+                let mut row = vec![Datum::Null; x.plan.ranges[table.range].columns.len()];
+                for (column, text) in columns.iter().zip(stored) {
+                    row[column.index] = parse(x, column, text)?;
                 }
-                _ => Datum::Null,
-            };
-            x.set(slot, value);
-        }
-        if let Some(slot) = scan.whole_row {
-            x.set(slot, record_of(row[..desc.len()].to_vec(), desc, scan));
+                if node.target_of.is_some() {
+                    row.extend_from_slice(&stored[columns.len()..]);
+                }
+                deliver(x, table, &row)?;
+            }
+            (None, _) => {
+                for (column, text) in columns.into_iter().flatten().zip(stored) {
+                    // The NULL of an outer join is not subject to a domain's constraints.
+                    let value = if text.is_null() { Datum::Null } else { parse(x, column, text)? };
+                    x.set(column.slot.expect("a column without a table has a slot"), value);
+                }
+            }
         }
         Ok(true)
     }
+
+    fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
+        let node = &x.plan.nodes[self.id.index()];
+        let NodeKind::ForeignScan(scan) = &node.kind else { unreachable!() };
+        if scan.remote.as_ref().is_some_and(|query| query.value_reads.intersects(changed)) {
+            self.rows = None;
+        }
+        self.next_row = 0;
+        Ok(())
+    }
 }
 
-fn request<'a>(x: &Exec<'a>, id: NodeId, scan: &ScanColumns, desc: &TupleDesc) -> ForeignRead<'a> {
-    let (plan, permission) = (x.plan, permission_for(x.plan, scan.range));
-    let is_item = |item| {
-        std::iter::successors(Some(scan.range), |range| plan.ranges[*range].parent).any(|range| range == item)
+fn table_of(plan: &Plan, range: usize) -> (Oid, &TupleDesc) {
+    let RangeKind::Relation { relid, desc, .. } = &plan.ranges[range].kind else {
+        unreachable!("a foreign scan reads tables")
     };
-    let target_of = plan.nodes.iter().find_map(|node| match &node.kind {
-        NodeKind::ModifyTable(node) if is_item(node.range) => Some(node.operation),
-        _ => None,
-    });
-    let is_target = target_of.is_some();
-    let lock = plan.nodes.iter().find_map(|node| match &node.kind {
-        NodeKind::LockRows(node) => {
-            node.locks.iter().find(|lock| is_item(lock.range)).map(|lock| (lock.strength, lock.wait))
-        }
-        _ => None,
-    });
-    let mut columns = vec![is_target || scan.whole_row.is_some(); desc.len()];
-    scan.columns.iter().for_each(|(attno, _)| columns[*attno as usize - 1] = true);
-    ForeignRead {
-        relid: scan.relid,
-        user: permission.map_or(0, |permission| permission.check_as_user),
-        columns,
-        conditions: plan.nodes[id.index()].filter.as_ref().map_or(&[], |filter| &filter.exprs),
-        range: scan.range,
-        params: plan.params.iter().map(|slot| slot.map(|slot| x.get(slot).clone())).collect(),
-        lock: if is_target { Some((LockStrength::Update, LockWait::Block)) } else { lock },
-        target_of,
-        shows_ctid: permission.is_some_and(|permission| permission.selected.contains(&CTID)),
+    (*relid, desc)
+}
+
+/// Computes the values of a remote query.
+fn bind<'a>(x: &mut Exec<'a>, query: &'a RemoteQuery, uses_cursor: bool) -> PgResult<RemoteStatement<'a>> {
+    let mut values = Vec::with_capacity(query.values.len());
+    for (value, expr) in query.values.iter().zip(&query.value_exprs) {
+        x.run(&value.program)?;
+        values.push((x.get(value.slot).clone(), expr.ty().type_oid));
     }
+    Ok(RemoteStatement { texts: &query.texts, values, uses_cursor })
+}
+
+/// Converts the remote server's text to a value of the column's type.
+fn parse(x: &Exec<'_>, column: &RemoteColumn, text: &Datum) -> PgResult<Datum> {
+    let range = &x.plan.ranges[column.range];
+    let ty = range.columns[column.index];
+    let value = match text {
+        Datum::Null => io::null_input(ty.type_oid, x.ctx.env),
+        text => io::input(ty.type_oid, ty.typmod, text.as_str()?, x.ctx.env),
+    };
+    value.map_err(|error| {
+        error.context(match range.column_names.get(column.index) {
+            Some(name) => format!("column \"{name}\" of foreign table \"{}\"", range.alias),
+            None => format!("column {} of the remote query", column.index + 1),
+        })
+    })
+}
+
+/// Writes a table's row to the scan's slots.
+fn deliver(x: &mut Exec<'_>, scan: &ScanColumns, row: &[Datum]) -> PgResult<()> {
+    let (_, desc) = table_of(x.plan, scan.range);
+    for &(attno, slot) in &scan.columns {
+        x.set(slot, row[attno as usize - 1].clone());
+    }
+    for &(attno, slot) in &scan.system {
+        let value = match attno {
+            TABLEOID => Datum::Oid(scan.relid),
+            // ModifyTable cannot fetch the row again, so all of it travels in the place of its ctid.
+            CTID if row.len() > desc.len() => {
+                let mut bytes = Vec::new();
+                row.iter().try_for_each(|value| redoubt_access::value::encode(value, &mut bytes))?;
+                Datum::Bytea(bytes.into())
+            }
+            _ => Datum::Null,
+        };
+        x.set(slot, value);
+    }
+    if let Some(slot) = scan.whole_row {
+        x.set(slot, record_of(row[..desc.len()].to_vec(), desc, scan));
+    }
+    Ok(())
 }

@@ -31,7 +31,6 @@ pub(crate) struct SeqScanState {
     /// Conditions for stored bytes, and how many more rows may pass them before they are given up.
     conditions: Option<(Pushdown, u64)>,
     decoded_rows: u64,
-    foreign: super::foreign_scan::ForeignScan,
 }
 
 impl SeqScanState {
@@ -41,7 +40,6 @@ impl SeqScanState {
             tally: ScanTally::default(),
             table: None,
             scan: None,
-            foreign: Default::default(),
             sampling: None,
             sample_seed: None,
             rows_sample: None,
@@ -89,11 +87,6 @@ impl Node for SeqScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::SeqScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         if self.scan.is_none() {
-            if let redoubt_plan::range::RangeKind::Relation { relkind: 'f', desc, .. } =
-                &x.plan.ranges[node.scan.range].kind
-            {
-                return self.foreign.next(x, self.id, &node.scan, desc);
-            }
             self.start(x, &node.scan)?;
         }
         self.skip_failing(x);
@@ -138,13 +131,12 @@ impl Node for SeqScanState {
         self.scan.take().into_iter().for_each(HeapScan::finish);
         (self.pushdown, self.conditions, self.decoded_rows) = (None, None, 0);
         (self.sampling, self.sample_seed, self.rows_sample) = (None, None, None);
-        self.foreign = Default::default();
         self.table.iter().for_each(|table| table.last.set(None));
         true
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        (self.sampling, self.foreign.at) = (None, 0);
+        self.sampling = None;
         self.rows_sample.iter_mut().for_each(|rows| rows.rewind());
         (self.conditions, self.decoded_rows) = (None, 0);
         if let Some(scan) = &mut self.scan {

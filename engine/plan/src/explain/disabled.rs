@@ -3,18 +3,13 @@
 use crate::aggregate::AggStrategy;
 use crate::node::{Estimate, NodeKind, Plan, PlanNode};
 use crate::planner::DISABLE_COST;
-use crate::range::RangeKind;
 use redoubt_version::Behavior;
 
 /// `None` where EXPLAIN tells it by the cost.
 pub(super) fn is_disabled(plan: &Plan, node: &PlanNode) -> Option<bool> {
     let settings = &plan.settings;
     let is_enabled = match &node.kind {
-        NodeKind::SeqScan(scan) => {
-            let is_foreign =
-                matches!(plan.ranges[scan.scan.range].kind, RangeKind::Relation { relkind: 'f', .. });
-            settings.enable_seqscan || scan.sample.is_some() || is_foreign
-        }
+        NodeKind::SeqScan(scan) => settings.enable_seqscan || scan.sample.is_some(),
         NodeKind::IndexScan(_) => settings.enable_indexscan,
         NodeKind::BitmapHeapScan(_) => settings.enable_bitmapscan,
         NodeKind::TidScan(_) => settings.enable_tidscan,

@@ -1,6 +1,7 @@
 //! A plan as a tree of named properties.
 
 mod details;
+mod foreign;
 mod grouping_sets;
 mod window;
 
@@ -211,14 +212,11 @@ impl Explainer<'_> {
         Ok(match &node.kind {
             NodeKind::Result { .. } => plain("Result"),
             NodeKind::ProjectSet(_) => plain("ProjectSet"),
-            NodeKind::SeqScan(scan) => {
-                let name = match self.plan.ranges[scan.scan.range].kind {
-                    crate::range::RangeKind::Relation { relkind: 'f', .. } => "Foreign Scan",
-                    _ if scan.sample.is_some() => "Sample Scan",
-                    _ => "Seq Scan",
-                };
-                self.scan_title(name, scan.scan.range)?
+            NodeKind::SeqScan(scan) if scan.sample.is_some() => {
+                self.scan_title("Sample Scan", scan.scan.range)?
             }
+            NodeKind::SeqScan(scan) => self.scan_title("Seq Scan", scan.scan.range)?,
+            NodeKind::ForeignScan(scan) => self.foreign_title(scan)?,
             NodeKind::IndexScan(scan) => {
                 let name = if scan.index_only { "Index Only Scan" } else { "Index Scan" };
                 let (_, on, mut words) = self.scan_title("", scan.scan.range)?;

@@ -40,6 +40,10 @@ pub(super) fn with_query<T>(sql: &str, rewrite: impl FnOnce(&Builder<'_>, Query)
 struct NoStorage(RefCell<FactsCache>);
 
 impl FactsHost for NoStorage {
+    fn remote_value(&self, _: Oid, _: Oid, _: crate::foreign::RemoteStatement<'_>) -> PgResult<String> {
+        unreachable!("the fixture has no foreign table")
+    }
+
     fn still_has_partition(&self, _: Oid) -> PgResult<bool> {
         Ok(true)
     }

@@ -213,6 +213,8 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub demand: crate::planner::path::demand::Demand,
     /// Range-table entries of pulled-up subqueries, behind the query's own.
     pub join_rels: FxHashMap<RelSet, JoinRel>,
+    /// The relations that a remote server can compute, each with its unsorted path.
+    pub remote_rels: FxHashMap<RelSet, Rc<Path>>,
     /// The relations that can be computed in parts, if a setting asks for that.
     pub partitioned: FxHashMap<RelSet, Rc<crate::planner::path::partitionwise::Partitioned>>,
 }

@@ -23,6 +23,7 @@ pub(crate) mod nearest;
 pub(crate) mod order;
 pub(crate) mod partial_index;
 pub(crate) mod partitionwise;
+pub(crate) mod remote;
 pub(crate) mod row_bounds;
 pub(crate) mod run_condition;
 pub(crate) mod select;
@@ -155,6 +156,8 @@ pub(crate) enum PathKind {
         conditions: Vec<Rc<Clause>>,
         filter: Vec<Rc<Clause>>,
     },
+    /// A query that `postgres_fdw` sends.
+    Remote(Box<remote::RemotePath>),
     Subquery {
         range: usize,
         level: Rc<Level>,

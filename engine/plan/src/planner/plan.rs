@@ -1,6 +1,7 @@
 //! The cheapest path as nodes over slots.
 
 pub(crate) mod create;
+mod direct_modify;
 pub(crate) mod generic;
 pub(crate) mod hashed_exists;
 pub(crate) mod liveness;

@@ -59,6 +59,7 @@ pub(super) fn runs_backward(plan: &Plan, id: NodeId) -> bool {
     match &plan.nodes[id.index()].kind {
         NodeKind::SeqScan(_)
         | NodeKind::IndexScan(_)
+        | NodeKind::ForeignScan(_)
         | NodeKind::TidScan(_)
         | NodeKind::FunctionScan(_)
         | NodeKind::TuplestoreScan(_)

@@ -6,8 +6,8 @@ use redoubt_analyze::properties::Properties;
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{
-    DeferredEvents, ExecContext, Execution, Fired, ForeignChange, ForeignRead, OpenTable, Relations,
-    RowEvaluator,
+    DeferredEvents, ExecContext, Execution, Fired, ForeignChange, ForeignProgress, ForeignRead, OpenTable,
+    Relations, RowEvaluator,
 };
 use redoubt_functions::{Datum, Oid, TupleDesc};
 use redoubt_plan::facts::{ForeignKey, PgTrigger, TableRules};
@@ -96,7 +96,7 @@ impl Relations for StatementScope<'_> {
         read: &ForeignRead<'_>,
         cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-    ) -> PgResult<bool> {
+    ) -> PgResult<ForeignProgress> {
         if self.tx.settings.text(Parameter::RestrictNonsystemRelationKind).contains("foreign-table") {
             let message = "access to non-system foreign table is restricted";
             return Err(PgError::new(redoubt_error::code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));

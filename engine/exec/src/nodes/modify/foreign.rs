@@ -9,6 +9,7 @@ use redoubt_access::value::Values;
 use redoubt_analyze::query::{CheckedRow, CommandType};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
+use redoubt_plan::NodeKind;
 use redoubt_plan::facts::TriggerEvent;
 use redoubt_plan::modify::ModifyTable;
 use redoubt_txn::Xid;
@@ -24,6 +25,12 @@ pub(super) fn change_row<'a>(
     {
         return Err(PgError::unsupported("MERGE or ON CONFLICT DO UPDATE in a foreign table"));
     }
+    if matches!(&x.plan.nodes[node.child.index()].kind, NodeKind::ForeignScan(scan) if scan.direct_command().is_some())
+    {
+        // The remote server has already changed the row.
+        returned::deliver_unstored(x, node);
+        return Ok(true);
+    }
     let (event, change, checked) = match operation {
         CommandType::Insert => {
             (TriggerEvent::Insert, Change::Inserted(Tid::INVALID), Some(CheckedRow::Inserted))
@@ -36,7 +43,7 @@ pub(super) fn change_row<'a>(
         _ => (TriggerEvent::Delete, Change::Deleted(Tid::INVALID), None),
     };
     returned::clear_old(x, node);
-    let place = if event == TriggerEvent::Insert { Datum::Null } else { unpack(x, node)? };
+    let place = if event == TriggerEvent::Insert { [Datum::Null, Datum::Null] } else { unpack(x, node)? };
     if !x.before_row(node, event, Tid::INVALID)? {
         return Ok(false);
     }
@@ -56,7 +63,7 @@ pub(super) fn change_row<'a>(
         relid: node.relid,
         user: permission_for(x.plan, node.range).map_or(0, |permission| permission.check_as_user),
         operation,
-        place: if place.is_null() { "" } else { place.as_str()? },
+        place,
         row: &x.whole_row(node, node.new_row)?,
         written,
         ignores_conflicts: node.conflict.is_some(),
@@ -72,7 +79,7 @@ pub(super) fn change_row<'a>(
 }
 
 /// Fills the old and the new row from what the scan has packed, and gives the row's place.
-fn unpack(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<Datum> {
+fn unpack(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<[Datum; 2]> {
     let (ctid, old) = node.ctid.zip(node.old_row).expect("UPDATE and DELETE keep the old row");
     let packed = x.get(ctid).clone();
     let mut values = Values::new(packed.as_bytes()?);
@@ -86,5 +93,5 @@ fn unpack(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<Datum> {
         x.set(node.new_row.plus(attno as usize - 1), value);
     }
     returned::deliver_old(x, node, None);
-    values.read()
+    Ok([values.read()?, values.read()?])
 }

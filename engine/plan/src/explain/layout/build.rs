@@ -249,6 +249,12 @@ impl<'a> Layout<'a> {
                     self.define(shown, at, Source::Scan(range));
                 }
             }
+            None if let NodeKind::ForeignScan(scan) = kind => {
+                scan.source
+                    .tables()
+                    .into_iter()
+                    .for_each(|range| self.define(range, at, Source::Scan(range)));
+            }
             None if is_append(kind) => {
                 for item in self.items_below(node, false) {
                     self.define(item, at, Source::Scan(item));

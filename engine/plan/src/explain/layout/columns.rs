@@ -73,6 +73,9 @@ impl Layout<'_> {
             if last_level.is_none() {
                 let kind = &self.plan.nodes[id.index()].kind;
                 ranges.extend(range_of(kind).map(|range| self.plan.ranges[range].parent.unwrap_or(range)));
+                if let NodeKind::ForeignScan(scan) = kind {
+                    ranges.extend(scan.source.tables());
+                }
                 ranges.extend(self.computed_range(id));
                 open.extend(
                     children(kind)
@@ -92,6 +95,7 @@ impl Layout<'_> {
                 let moved = node.keys.iter().zip(&node.key_outs).filter(|(key, out)| key.slot != **out);
                 moved.map(|(_, out)| *out).chain(node.calls.iter().map(|call| call.out)).next()?
             }
+            NodeKind::ForeignScan(node) => node.remote.as_ref()?.columns.first()?.slot?,
             NodeKind::Window(node) => node.calls.first()?.out,
             NodeKind::ProjectSet(node) => node.calls.first()?.out,
             _ => return None,

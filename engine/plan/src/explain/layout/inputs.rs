@@ -211,6 +211,9 @@ fn conditions_of(node: &PlanNode) -> impl Iterator<Item = &Expr> {
         NodeKind::MergeJoin(join) => (&join.exprs, join.condition.as_ref()),
         NodeKind::IndexScan(scan) => (&scan.order_by, Some(&scan.recheck)),
         NodeKind::BitmapHeapScan(scan) => (&[], Some(&scan.recheck)),
+        NodeKind::ForeignScan(scan) => {
+            (scan.remote.as_ref().map_or(&[][..], |query| &query.value_exprs[..]), None)
+        }
         NodeKind::TidScan(scan) => (&scan.exprs, None),
         NodeKind::Result { once, .. } => (&[], once.as_ref()),
         _ => (&[], None),

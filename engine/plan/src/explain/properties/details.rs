@@ -8,7 +8,6 @@ use crate::modify::ModifyTable;
 use crate::node::{Filter, GroupKey, MergeAppend, NodeKind, PlanNode, SortKey};
 use crate::planner::collation::collated_call;
 use crate::planner::path::index_paths::BOOL_EQUALS;
-use crate::range::RangeKind;
 use crate::scan::{CteScan, TuplestoreScan, ValuesScan};
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::query::{BOOL_TYPE, CallForm, Expr};
@@ -19,15 +18,6 @@ use redoubt_functions::Datum;
 type Properties = Vec<(&'static str, Property)>;
 
 impl Explainer<'_> {
-    /// The file of a table of `file_fdw`.
-    fn foreign_file(&self, range: usize) -> PgResult<Option<String>> {
-        let RangeKind::Relation { relid, relkind: 'f', .. } = self.plan.ranges[range].kind else {
-            return Ok(None);
-        };
-        let options = self.context.catalog.foreign_table(relid)?.ftoptions;
-        Ok(options.iter().flatten().find_map(|option| option.strip_prefix("filename=").map(str::to_owned)))
-    }
-
     pub(super) fn details(&self, node: &PlanNode, stats: Option<NodeStats>) -> PgResult<Properties> {
         let mut list = Properties::new();
         match &node.kind {
@@ -62,9 +52,11 @@ impl Explainer<'_> {
                     list.push(("Sampling", Property::Text(text)));
                 }
                 self.filter(&mut list, node, self.own_prefix(scan.scan.range), stats)?;
-                list.extend(
-                    self.foreign_file(scan.scan.range)?.map(|name| ("Foreign File", Property::Text(name))),
-                );
+            }
+            NodeKind::ForeignScan(scan) => {
+                let prefix = scan.table.as_ref().map_or(Prefix::ByPlan, |table| self.own_prefix(table.range));
+                self.filter(&mut list, node, prefix, stats)?;
+                list.extend(self.foreign_details(scan)?);
             }
             NodeKind::FunctionScan(scan) => {
                 list.extend(self.function_calls(scan)?);

@@ -270,6 +270,9 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn scan_paths(&mut self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<Vec<Rc<Path>>> {
+        if let Some(paths) = self.remote_scan_paths(range, clauses)? {
+            return Ok(paths);
+        }
         let mut paths = Vec::new();
         let base = &self.bases[&range];
         match &base.kind {

@@ -72,7 +72,10 @@ impl LevelPlanner<'_, '_> {
             paths = self.compute_at(paths, &volatile)?;
         }
         if self.query.limit_count.is_some() || self.query.limit_offset.is_some() {
-            paths = paths.into_iter().map(|sub| self.limit(sub)).collect::<PgResult<_>>()?;
+            paths = paths
+                .into_iter()
+                .map(|sub| self.limit(sub).and_then(|limit| self.limited_remotely(limit)))
+                .collect::<PgResult<_>>()?;
         }
         Ok(paths)
     }
@@ -342,6 +345,9 @@ impl LevelPlanner<'_, '_> {
         let order = self.order_of(&keys, &targets)?.unwrap_or_default();
         let limit = self.sort_limit();
         let mut result = Vec::new();
+        for path in &paths {
+            result.extend(self.sorted_remotely(path, &order)?);
+        }
         for sorted in self.in_order(&paths, &order, limit)? {
             path::add_path(&mut result, sorted, self.fraction > 0.0);
         }

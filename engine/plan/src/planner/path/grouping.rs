@@ -44,6 +44,10 @@ impl LevelPlanner<'_, '_> {
         let rows = path::cheapest_total(&paths).map_or(1.0, |path| path.rows);
         let groups = self.group_count(&keys, rows)?;
         let spec = Rc::new(self.group_spec(&group_by, &keys, inputs, groups)?);
+        if let Some(remote) = self.grouped_remotely(&spec)? {
+            // There are never more groups to fetch than rows.
+            return Ok(vec![remote]);
+        }
         let mut result = match spec.sets {
             Some(_) => self.grouping_sets_paths(&paths, &spec, &targets)?,
             None => self.group_paths(paths, &spec, order.as_deref())?,

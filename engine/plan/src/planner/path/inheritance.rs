@@ -338,6 +338,9 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<(Rc<Path>, bool)> {
         let mut clauses = self.bases[&member].restrictions.clone();
         clauses.extend(joins.iter().cloned());
+        if let Some(table) = self.builder.remote_tables.get(&member) {
+            return Ok((Rc::new(self.remote_scan(member, &clauses, outer)?), table.uses_remote_estimate));
+        }
         let mut paths = Vec::new();
         for index in self.bases[&member].indexes.clone().iter().filter(|index| index.valid) {
             let own = self.bases[&member].restrictions.clone();

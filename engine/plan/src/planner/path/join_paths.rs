@@ -61,6 +61,7 @@ impl LevelPlanner<'_, '_> {
             self.join_rels.insert(joined.clone(), JoinRel { rows, width, paths: Vec::new() });
         }
         self.add_both_ways(left, right, legal, &clauses)?;
+        self.add_remote_join([left, right], join, &clauses)?;
         self.add_partitionwise_join([left, right], legal, &clauses)
     }
 
@@ -529,6 +530,7 @@ fn tested_inside(path: &Path) -> Vec<Rc<Clause>> {
         | PathKind::Function { clauses, .. }
         | PathKind::Values { clauses, .. }
         | PathKind::Cte { clauses, .. } => clauses.clone(),
+        PathKind::Remote(remote) => [&remote.sent[..], &remote.filter[..]].concat(),
         PathKind::Append { tested, .. } | PathKind::TidScan { conditions: tested, .. } => tested.clone(),
         PathKind::Material(sub) | PathKind::Memoize { sub, .. } => tested_inside(sub),
         _ => Vec::new(),

@@ -41,6 +41,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             extreme_scans: Vec::new(),
             demand: Default::default(),
             join_rels: FxHashMap::default(),
+            remote_rels: FxHashMap::default(),
             partitioned: FxHashMap::default(),
         }
     }
@@ -83,7 +84,8 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         if self.constants.is_empty() || self.from.is_empty() {
             return Ok(paths);
         }
-        // The parts do not test these.
+        // Neither the parts nor the remote queries test these.
+        self.remote_rels.clear();
         self.partitioned.clear();
         let conditions = std::mem::take(&mut self.constants);
         let cost = self.exprs_cost(&conditions)?;

@@ -6,6 +6,7 @@
 mod aggregate;
 mod append;
 mod extremes;
+mod foreign;
 mod index;
 mod join;
 mod scan;
@@ -64,6 +65,7 @@ impl Builder<'_> {
                 self.note_chosen_scan(path);
                 self.create_scan(level, path)
             }
+            PathKind::Remote(remote) => self.create_remote_scan(level, remote),
             PathKind::NestLoop(_) | PathKind::Merge { .. } | PathKind::Hash { .. } => {
                 self.create_join(level, path)
             }

@@ -11,10 +11,11 @@ mod scans;
 mod verify;
 
 use crate::aggregate::{AggCall, Aggregation};
+use crate::foreign::ForeignScan;
 use crate::join::{HashJoin, MergeJoin};
 use crate::node::*;
 use crate::program::{Program, Step, StoredPart, Value};
-use crate::scan::{FunctionScan, IndexCondition, IndexTest, ScanCall, ScanColumns, ValuesRow};
+use crate::scan::{FunctionScan, IndexCondition, IndexTest, ScanCall, ScanColumns, ValuesRow, ValuesScan};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{SubPlanId, SubPlanKind};
 use crate::window::{Bound as FrameBound, WindowFunction, Windowing};
@@ -317,6 +318,12 @@ impl Pass<'_> {
             join.keys.iter().for_each(|key| self.value(&key.inner, &mut effect));
             join.inner_key_reads = effect.reads.clone();
         }
+        if let NodeKind::ForeignScan(scan) = &mut kind
+            && let Some(query) = &mut scan.remote
+        {
+            query.values.iter().for_each(|value| self.value(value, &mut effect));
+            query.value_reads = effect.reads.clone();
+        }
         if let NodeKind::ModifyTable(node) = &mut kind {
             self.find_unread_columns(node, &project);
         }
@@ -356,19 +363,13 @@ impl Pass<'_> {
                 scan_writes(&node.scan, effect);
                 node.tids.iter().for_each(|(value, _)| self.value(value, effect));
             }
+            NodeKind::ForeignScan(node) => self.foreign_scan(node, effect),
             NodeKind::FunctionScan(node) => self.function_scan(node, effect),
             NodeKind::TuplestoreScan(node) => {
                 self.value(&node.rows, effect);
                 effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
             }
-            NodeKind::ValuesScan(node) => {
-                effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
-                for row in &node.rows {
-                    if let ValuesRow::Computed(program) = row {
-                        self.program(program, effect);
-                    }
-                }
-            }
+            NodeKind::ValuesScan(node) => self.values_scan(node, effect),
             NodeKind::CteScan(node) => {
                 effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
                 // A store is filled once; what its query needs from outside, the reader needs.
@@ -424,6 +425,23 @@ impl Pass<'_> {
             | NodeKind::BitmapAnd(_)
             | NodeKind::BitmapOr(_)
             | NodeKind::Offload { .. } => {}
+        }
+    }
+
+    fn foreign_scan(&mut self, node: &ForeignScan, effect: &mut Effect) {
+        node.table.iter().for_each(|table| scan_writes(table, effect));
+        let Some(query) = &node.remote else { return };
+        query.values.iter().for_each(|value| self.value(value, effect));
+        self.filter(&query.recheck, effect);
+        effect.writes.extend(query.columns.iter().filter_map(|column| column.slot));
+    }
+
+    fn values_scan(&mut self, node: &ValuesScan, effect: &mut Effect) {
+        effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
+        for row in &node.rows {
+            if let ValuesRow::Computed(program) = row {
+                self.program(program, effect);
+            }
         }
     }
 

@@ -37,6 +37,7 @@ impl Builder<'_> {
         self.rechecks |= query.command != CommandType::Insert;
         let operation = query.command;
         let target = self.target_of(&query)?;
+        self.scanned_targets.extend((operation != CommandType::Insert).then_some((target.range, operation)));
         self.fill_targets(&mut query, &target)?;
         self.fold_query(&mut query)?;
         let conflict = query.on_conflict.take();
@@ -51,10 +52,17 @@ impl Builder<'_> {
         let path = path::cheapest_total(&planned.paths)
             .cloned()
             .ok_or_else(|| PgError::internal("failed to find a path for the statement"))?;
-        let child = self.create(&planned.level, &path)?;
+        let direct = match view_checks.is_empty() && policy_checks.is_empty() {
+            true => self.create_direct_modify(&planned.level, &path, &target, &returned)?,
+            false => None,
+        };
+        let child = direct.map_or_else(|| self.create(&planned.level, &path), Ok)?;
         let estimate = self.nodes[child.index()].estimate;
         let returning = !planned.level.returning.is_empty();
         let mut node = ModifyTable { returning, sets_tag, ..ModifyTable::new(&target, child, operation) };
+        if direct.is_some() {
+            return self.returning(node, planned.level.returning.clone(), &returned, &target, estimate);
+        }
         self.connect_source(&mut node, &target, &planned.level)?;
         for ViewCheck { view, mut condition } in view_checks {
             self.replace_row(&mut condition, target.range, target.new_range);

@@ -107,6 +107,9 @@ impl Builder<'_> {
             | NodeKind::Append { range: Some(_), .. } => {
                 children(kind).into_iter().all(|child| self.only_joins(child))
             }
+            NodeKind::ForeignScan(scan) if scan.remote.as_ref().is_some_and(|query| query.is_limited) => {
+                false
+            }
             _ => kind.scanned_range().is_some(),
         }
     }
@@ -137,7 +140,7 @@ impl Builder<'_> {
         SourceMark { range: item, table, row: MarkedRow::Values(slots), is_searchable }
     }
 
-    fn scanned_table(&self, range: usize) -> Oid {
+    pub(super) fn scanned_table(&self, range: usize) -> Oid {
         match self.ranges[range].kind {
             RangeKind::Relation { relid, .. } => relid,
             _ => 0,

@@ -2,6 +2,7 @@
 
 use super::append::{ColumnsByRange, item_row, member_columns};
 use crate::builder::Builder;
+use crate::foreign::ForeignSource;
 use crate::node::{NodeId, NodeKind, SetCall};
 use crate::planner::level::Level;
 use crate::planner::path::{Path, PathKind};
@@ -24,9 +25,16 @@ impl Builder<'_> {
         match &path.kind {
             PathKind::SeqScan { range, clauses } => {
                 let filter = self.clause_filter(clauses)?;
-                let sample = self.sample_of(*range)?;
-                let scan = self.scan_of(*range)?;
-                let id = self.node(NodeKind::SeqScan(SeqScan { scan, sample }));
+                let kind = match self.ranges[*range].kind {
+                    RangeKind::Relation { relkind: 'f', .. } => {
+                        NodeKind::ForeignScan(self.foreign_scan(ForeignSource::Table(*range))?)
+                    }
+                    _ => NodeKind::SeqScan(SeqScan {
+                        sample: self.sample_of(*range)?,
+                        scan: self.scan_of(*range)?,
+                    }),
+                };
+                let id = self.node(kind);
                 self.node_mut(id).filter = filter;
                 Ok(id)
             }
@@ -368,6 +376,10 @@ impl Builder<'_> {
                 NodeKind::IndexScan(node) => &mut node.scan,
                 NodeKind::BitmapHeapScan(node) => &mut node.scan,
                 NodeKind::TidScan(node) => &mut node.scan,
+                NodeKind::ForeignScan(node) => match &mut node.table {
+                    Some(table) => table,
+                    None => continue,
+                },
                 _ => continue,
             };
             let own;
@@ -392,11 +404,15 @@ impl Builder<'_> {
             let item = self.ranges[scan.range].parent.unwrap_or(scan.range);
             scan.row_type = self.row_types.get(&item).copied().unwrap_or(types::RECORD);
         }
+        self.fill_select_lists(&by_range);
     }
 }
 
 /// Whether a query level ends with its scans and joins, or is a UNION ALL.
 fn only_joins(path: &Path) -> bool {
+    if let PathKind::Remote(remote) = &path.kind {
+        return remote.targets.is_empty() && remote.limits.is_empty();
+    }
     !matches!(
         path.kind,
         PathKind::Compute { .. }

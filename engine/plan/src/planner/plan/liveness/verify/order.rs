@@ -33,7 +33,9 @@ pub(super) fn verify(plan: &Plan) -> PgResult<()> {
         plan.nodes.iter().flat_map(|node| needs(&node.kind).into_iter().map(move |need| (node, need))),
     );
     // Scans and joins that cannot have a row are not in the plan, nor are the equalities that they would have tested.
-    if needs.is_empty() || plan.nodes.iter().any(|node| is_empty(&node.kind)) {
+    // The equalities and the order of a remote query are only in its text.
+    let is_opaque = |kind: &NodeKind| is_empty(kind) || matches!(kind, NodeKind::ForeignScan(_));
+    if needs.is_empty() || plan.nodes.iter().any(|node| is_opaque(&node.kind)) {
         return Ok(());
     }
     let classes = Classes::of(plan);

@@ -1,0 +1,83 @@
+//! What EXPLAIN shows of a foreign scan.
+
+use super::{Explainer, Property};
+use crate::foreign::{ForeignScan, ForeignSource, RemoteQuery};
+use crate::join::JoinType;
+use crate::range::RangeKind;
+use redoubt_analyze::query::{CommandType, Expr};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, io, quote_literal};
+
+type Properties = Vec<(&'static str, Property)>;
+
+impl Explainer<'_> {
+    pub(super) fn foreign_title(&self, scan: &ForeignScan) -> PgResult<(&'static str, String, Properties)> {
+        let (name, operation) = match scan.direct_command() {
+            Some(CommandType::Update) => ("Foreign Update", "Update"),
+            Some(_) => ("Foreign Delete", "Delete"),
+            None => ("Foreign Scan", "Select"),
+        };
+        let (_, title, mut words) = match scan.source {
+            ForeignSource::Table(range) => self.scan_title(name, range)?,
+            _ => (name, name.to_owned(), Vec::new()),
+        };
+        words.insert(0, ("Operation", Property::Text(operation.to_owned())));
+        Ok(("Foreign Scan", title, words))
+    }
+
+    /// The properties that follow the filter.
+    pub(super) fn foreign_details(&self, scan: &ForeignScan) -> PgResult<Properties> {
+        let mut list = Vec::new();
+        match scan.source {
+            ForeignSource::Table(range) => {
+                list.extend(self.foreign_file(range)?.map(|name| ("Foreign File", name)))
+            }
+            _ => list.push(("Relations", self.relations(&scan.source)?)),
+        }
+        if let Some(query) = scan.remote.as_ref().filter(|_| self.options.verbose) {
+            list.push(("Remote SQL", self.remote_sql(query)?));
+        }
+        Ok(list.into_iter().map(|(name, text)| (name, Property::Text(text))).collect())
+    }
+
+    /// The file of a table of `file_fdw`.
+    fn foreign_file(&self, range: usize) -> PgResult<Option<String>> {
+        let RangeKind::Relation { relid, .. } = self.plan.ranges[range].kind else { return Ok(None) };
+        let options = self.context.catalog.foreign_table(relid)?.ftoptions;
+        Ok(options.iter().flatten().find_map(|option| option.strip_prefix("filename=").map(str::to_owned)))
+    }
+
+    fn relations(&self, source: &ForeignSource) -> PgResult<String> {
+        Ok(match source {
+            ForeignSource::Table(range) => self.scan_title("", *range)?.1.replacen(" on ", "", 1),
+            ForeignSource::Aggregate(_, input) => format!("Aggregate on ({})", self.relations(input)?),
+            ForeignSource::Join(join, sides) => {
+                let word = match join {
+                    JoinType::Left => "LEFT",
+                    JoinType::Full => "FULL",
+                    _ => "INNER",
+                };
+                format!("({}) {word} JOIN ({})", self.relations(&sides[0])?, self.relations(&sides[1])?)
+            }
+        })
+    }
+
+    /// Values that are not known before the scan starts are shown as `$1`, `$2` and so on.
+    fn remote_sql(&self, query: &RemoteQuery) -> PgResult<String> {
+        let (mut sql, mut parameters) = (query.texts[0].clone(), 0);
+        for (expr, following) in query.value_exprs.iter().zip(&query.texts[1..]) {
+            sql += &match expr {
+                Expr::Const { value: Datum::Null, .. } => "NULL".to_owned(),
+                Expr::Const { value, ty } => {
+                    quote_literal(&io::output_string(value, ty.type_oid, self.context.env)?)
+                }
+                _ => {
+                    parameters += 1;
+                    format!("${parameters}")
+                }
+            };
+            sql += following;
+        }
+        Ok(sql)
+    }
+}

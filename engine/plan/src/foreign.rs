@@ -1,0 +1,117 @@
+//! Scans of foreign tables, and the statements that `postgres_fdw` sends for them.
+
+use crate::join::JoinType;
+use crate::node::Filter;
+use crate::program::Value;
+use crate::scan::ScanColumns;
+use crate::slot::{Slot, SlotSet};
+use redoubt_analyze::query::{CommandType, Expr};
+use redoubt_functions::{Datum, Oid};
+
+/// A node whose rows come from a foreign data wrapper.
+#[derive(Debug)]
+pub struct ForeignScan {
+    /// What the rows are computed from.
+    pub source: ForeignSource,
+    /// The OIDs of its tables.
+    pub relids: Vec<Oid>,
+    /// Where a row goes, if it is a row of one table. Otherwise each [`RemoteColumn`] has a slot.
+    pub table: Option<ScanColumns>,
+    /// The command that changes the rows. Unless the remote query does that, each row ends with its `tableoid` and `ctid`.
+    pub target_of: Option<CommandType>,
+    /// The query for the remote server. A table of `file_fdw` has none.
+    pub remote: Option<RemoteQuery>,
+}
+
+impl ForeignScan {
+    /// The UPDATE or DELETE that the remote server runs in one statement, if the node is one.
+    pub fn direct_command(&self) -> Option<CommandType> {
+        self.target_of.filter(|_| self.table.is_none())
+    }
+}
+
+/// The relations behind a foreign scan.
+#[derive(Clone, Debug)]
+pub enum ForeignSource {
+    /// A foreign table, by its range-table entry.
+    Table(usize),
+    /// A join on the remote server.
+    Join(JoinType, Box<[ForeignSource; 2]>),
+    /// A grouping on the remote server, with the computed range that stands for its results.
+    Aggregate(usize, Box<ForeignSource>),
+}
+
+impl ForeignSource {
+    /// The range-table entries of all its tables. There is at least one.
+    pub fn tables(&self) -> Vec<usize> {
+        match self {
+            Self::Table(range) => vec![*range],
+            Self::Join(_, sides) => sides.iter().flat_map(Self::tables).collect(),
+            Self::Aggregate(_, input) => input.tables(),
+        }
+    }
+}
+
+/// A planned statement for the remote server.
+#[derive(Debug)]
+pub struct RemoteQuery {
+    /// The SQL before, between and after the values.
+    pub texts: Vec<String>,
+    /// The values, which are computed locally when the scan starts.
+    pub values: Vec<Value>,
+    /// The expressions that the values were compiled from.
+    pub value_exprs: Vec<Expr>,
+    /// The columns of its result.
+    pub columns: Vec<RemoteColumn>,
+    /// The remote conditions, if they read other tables. They are tested locally after a concurrent update of such a table.
+    pub recheck: Option<Filter>,
+    /// The slots that the values are computed from. The query is sent again when one of them changes.
+    pub value_reads: SlotSet,
+    /// Whether it has LIMIT or OFFSET.
+    pub is_limited: bool,
+}
+
+/// A column of a remote query's result.
+#[derive(Clone, Copy, Debug)]
+pub struct RemoteColumn {
+    /// The range-table entry that has its type and name.
+    pub range: usize,
+    /// Its position in that entry, from 0.
+    pub index: usize,
+    /// Where its value goes, unless [`ForeignScan::table`] says so.
+    pub slot: Option<Slot>,
+}
+
+/// A statement that is ready to be sent.
+pub struct RemoteStatement<'a> {
+    /// The SQL before, between and after the values.
+    pub texts: &'a [String],
+    /// The values with their types. The wrapper writes them as quoted literals.
+    pub values: Vec<(Datum, Oid)>,
+    /// Whether its rows are fetched in batches.
+    pub uses_cursor: bool,
+}
+
+/// What the planner knows of a table of `postgres_fdw`.
+#[derive(Debug)]
+pub struct RemoteTable {
+    /// The foreign table's OID.
+    pub relid: Oid,
+    /// The foreign server's OID.
+    pub server: Oid,
+    /// The remote table's name, qualified and quoted.
+    pub name: String,
+    /// The remote name of each attribute, quoted.
+    pub columns: Vec<String>,
+    /// The option `use_remote_estimate`.
+    pub uses_remote_estimate: bool,
+    /// The option `fdw_startup_cost`.
+    pub startup_cost: f64,
+    /// The option `fdw_tuple_cost`.
+    pub tuple_cost: f64,
+}
+
+/// Quotes a name for any server's SQL, whatever its key words.
+pub fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}

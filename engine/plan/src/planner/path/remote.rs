@@ -1,0 +1,219 @@
+//! Paths that a remote server computes for `postgres_fdw`.
+//!
+//! A remote path carries its query as clauses of SQL. A scan begins one; a join, a grouping, an order and a limit each extend it.
+
+pub(crate) mod deparse;
+mod estimate;
+mod grouping;
+mod join;
+mod order;
+pub(crate) mod sql;
+
+use crate::builder::Builder;
+use crate::foreign::{ForeignSource, RemoteTable};
+use crate::planner::conditions::clause::Clause;
+use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::inspect::mentions;
+use crate::planner::level::LevelPlanner;
+use crate::planner::path::{Path, PathKind};
+use crate::planner::relset::RelSet;
+use crate::range::RangeKind;
+use deparse::{Deparser, if_sent};
+use estimate::RemoteWork;
+use redoubt_analyze::properties::can_fail;
+use redoubt_analyze::query::{CommandType, Expr, Perms};
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use redoubt_functions::Oid;
+use sql::Sql;
+use std::rc::Rc;
+
+/// A query for a remote server, and the conditions that remain to be tested on its rows.
+#[derive(Clone, Debug)]
+pub(crate) struct RemotePath {
+    pub source: ForeignSource,
+    pub tables: RelSet,
+    /// The first table, whose options count for the whole query.
+    pub options: Rc<RemoteTable>,
+    /// The role whose user mapping is used; 0 is the current user.
+    pub user: Oid,
+    /// False if the statement changes a foreign table. A query that is sent again for each outer row would see the changes.
+    pub may_repeat: bool,
+    /// The results of a grouping. Other queries get their columns when the whole plan is known.
+    pub targets: Vec<Sql>,
+    pub from: Sql,
+    pub conditions: Vec<Sql>,
+    /// The query groups by so many of its first targets.
+    pub group_keys: usize,
+    pub having: Vec<Sql>,
+    pub order: Vec<Sql>,
+    /// LIMIT and OFFSET with their key words.
+    pub limits: Vec<Sql>,
+    /// The clauses of a table's scan that the remote server tests.
+    pub sent: Vec<Rc<Clause>>,
+    pub filter: Vec<Rc<Clause>>,
+    pub local_having: Vec<Expr>,
+    work: RemoteWork,
+}
+
+impl RemotePath {
+    /// Writes the query without the word SELECT.
+    pub(crate) fn sql(&self) -> Sql {
+        let keys = Vec::from_iter((1..=self.group_keys).map(|position| Sql::new(position.to_string())));
+        Sql::new("")
+            .list("", &self.targets, ", ")
+            .text(" FROM ")
+            .then(&self.from)
+            .list(" WHERE ", &self.conditions, " AND ")
+            .list(" GROUP BY ", &keys, ", ")
+            .list(" HAVING ", &self.having, " AND ")
+            .list(" ORDER BY ", &self.order, ", ")
+            .list(" ", &self.limits, " ")
+    }
+
+    /// Whether further steps may follow on the remote server. It knows of no security barrier, and might reorder them.
+    pub(crate) fn is_extensible(&self) -> bool {
+        self.filter.is_empty()
+            && self.local_having.is_empty()
+            && self.sent.iter().all(|clause| clause.security_level.is_none())
+    }
+
+    pub(crate) fn deparser<'d>(&'d self, builder: &'d Builder<'d>, locals: &'d RelSet) -> Deparser<'d> {
+        let sends_outer_columns = self.may_repeat;
+        Deparser {
+            builder,
+            tables: &self.tables,
+            locals,
+            sends_outer_columns,
+            is_conditional: false,
+            depth: 0,
+        }
+    }
+}
+
+impl LevelPlanner<'_, '_> {
+    /// Makes the paths of a table of `postgres_fdw`. Returns `None` for any other relation.
+    pub(crate) fn remote_scan_paths(
+        &mut self,
+        range: usize,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<Option<Vec<Rc<Path>>>> {
+        let RangeKind::Relation { relid, relkind: 'f', .. } = self.builder.ranges[range].kind else {
+            return Ok(None);
+        };
+        let Some(table) = self.builder.ctx.catalog.remote_table(relid)? else { return Ok(None) };
+        let is_parameterized = table.uses_remote_estimate && self.from.contains(range);
+        self.builder.remote_tables.insert(range, Rc::new(table));
+        let whole = Rc::new(self.remote_scan(range, clauses, &RelSet::new())?);
+        let base = self.bases.get_mut(&range).expect("registered");
+        (base.rows, base.tuples) = (whole.rows, base.tuples.max(whole.rows));
+        let mut paths = Vec::new();
+        self.add_remote_path(&mut paths, whole)?;
+        for outer in if is_parameterized { self.drivers(range) } else { Vec::new() } {
+            let all = [clauses, &self.clauses_under(range, &outer)?[..]].concat();
+            self.add(&mut paths, self.remote_scan(range, &all, &outer)?);
+        }
+        Ok(Some(paths))
+    }
+
+    /// Makes a scan that tests these clauses for each row of the `outer` relations.
+    pub(crate) fn remote_scan(&self, range: usize, clauses: &[Rc<Clause>], outer: &RelSet) -> PgResult<Path> {
+        let mut remote = self.builder.whole_remote_table(range)?;
+        // Only the remote server's estimate can show that it has an index for a query per outer row.
+        let locals = match remote.options.uses_remote_estimate {
+            true => self.locals.difference(outer),
+            false => self.locals.clone(),
+        };
+        let may_go_first = self.may_go_first(range);
+        let with_cost =
+            clauses.iter().map(|clause| Ok((self.builder.expr_cost(&clause.expr)?.total, clause)));
+        let mut by_cost = with_cost.collect::<PgResult<Vec<_>>>()?;
+        by_cost.sort_by(|a, b| a.0.total_cmp(&b.0));
+        for (_, clause) in by_cost {
+            // A filter tests cheap conditions first, and a query may rely on one of them to keep another from failing.
+            let is_guarded = !remote.filter.is_empty()
+                && visit::any(&clause.expr, &mut |node, _| can_fail(node) && mentions(node, &remote.tables));
+            match if_sent(remote.deparser(self.builder, &locals).expr(&clause.expr))? {
+                Some(sql) if may_go_first(clause) && !is_guarded => {
+                    remote.conditions.push(sql);
+                    remote.sent.push(clause.clone());
+                }
+                _ => remote.filter.push(clause.clone()),
+            }
+        }
+        let base = &self.bases[&range];
+        let settings = self.builder.ctx.settings;
+        remote.work = self.remote_estimate(&remote)?.unwrap_or(RemoteWork {
+            rows: clamp_rows(base.tuples * self.clauses_selectivity(&remote.sent)?),
+            startup: 0.0,
+            total: base.pages * settings.seq_page_cost + base.tuples * settings.cpu_tuple_cost,
+        });
+        Ok(Path { outer: outer.union(&base.lateral), ..self.remote_path(remote, base.width)? })
+    }
+
+    /// Adds a scan or a join to the paths of its relation, and notes it for the steps above.
+    fn add_remote_path(&mut self, paths: &mut Vec<Rc<Path>>, path: Rc<Path>) -> PgResult<()> {
+        self.remote_rels.insert(path.relids.clone(), path.clone());
+        super::add_path(paths, path.clone(), self.fraction > 0.0);
+        if let Some(sorted) = self.sorted_remotely(&path, &self.wanted_order)? {
+            super::add_path(paths, sorted, self.fraction > 0.0);
+        }
+        Ok(())
+    }
+
+    /// Returns the remote query that has exactly the rows of a relation, if there is one.
+    fn remote_rel(&self, relids: &RelSet) -> Option<(&Rc<Path>, &RemotePath)> {
+        let path = self.remote_rels.get(relids)?;
+        let PathKind::Remote(remote) = &path.kind else { return None };
+        (remote.is_extensible() && path.outer.is_empty()).then_some((path, &**remote))
+    }
+}
+
+impl Builder<'_> {
+    /// The name of a table's column in a remote query.
+    pub(crate) fn remote_column(&self, range: usize, index: usize) -> String {
+        format!("r{}.{}", range + 1, self.remote_tables[&range].columns[index])
+    }
+
+    /// The command that changes the rows which the scan of a table finds.
+    pub(crate) fn command_on(&self, range: usize) -> Option<CommandType> {
+        let item = self.ranges[range].parent.unwrap_or(range);
+        self.scanned_targets.iter().find(|(target, _)| *target == item).map(|(_, command)| *command)
+    }
+
+    fn whole_remote_table(&self, range: usize) -> PgResult<RemotePath> {
+        let options = self.remote_tables[&range].clone();
+        let item = self.ranges[range].parent.unwrap_or(range);
+        let permission = self.permissions.iter().find(|permission| permission.range == item);
+        Ok(RemotePath {
+            source: ForeignSource::Table(range),
+            tables: RelSet::single(range),
+            from: Sql::new(format!("{} r{}", options.name, range + 1)),
+            options,
+            user: permission.map_or(0, |permission| permission.check_as_user),
+            may_repeat: !self.may_change_foreign_table()?,
+            targets: Vec::new(),
+            conditions: Vec::new(),
+            group_keys: 0,
+            having: Vec::new(),
+            order: Vec::new(),
+            limits: Vec::new(),
+            sent: Vec::new(),
+            filter: Vec::new(),
+            local_having: Vec::new(),
+            work: RemoteWork::default(),
+        })
+    }
+
+    fn may_change_foreign_table(&self) -> PgResult<bool> {
+        for table in &self.permissions {
+            if ![Perms::INSERT, Perms::UPDATE, Perms::DELETE].iter().any(|write| table.perms.has(*write)) {
+                continue;
+            }
+            if table.relkind != 'r' || self.ctx.catalog.inheritance_tree(table.relid)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,298 @@
+//! Writes an expression as SQL for a remote server, if it means the same there (decision 93).
+
+use super::sql::Sql;
+use crate::builder::Builder;
+use crate::foreign::quoted;
+use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::inspect;
+use crate::planner::relset::RelSet;
+use crate::range::RangeKind;
+use redoubt_analyze::query::{Aggregate, AttributeKind, Call, CallForm, Expr, Var};
+use redoubt_analyze::visit;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Oid, builtin_type, quote_identifier, types};
+
+/// Objects with these OIDs are in `pg_catalog` on every server.
+pub(super) const CORE_OIDS: std::ops::Range<Oid> = 1..10_000;
+/// Deeper expressions stay local, so that their parentheses cannot exhaust the remote parser's stack.
+const MAX_DEPTH: usize = 100;
+
+/// The reason why an expression was not written.
+pub(crate) enum NotSent {
+    /// It has to be computed locally.
+    Local,
+    Failed(PgError),
+}
+
+impl From<PgError> for NotSent {
+    fn from(error: PgError) -> Self {
+        NotSent::Failed(error)
+    }
+}
+
+pub(crate) type Sent<T = Sql> = Result<T, NotSent>;
+
+/// Turns what has to stay local into `None`.
+pub(crate) fn if_sent<T>(result: Sent<T>) -> PgResult<Option<T>> {
+    match result {
+        Ok(sent) => Ok(Some(sent)),
+        Err(NotSent::Local) => Ok(None),
+        Err(NotSent::Failed(error)) => Err(error),
+    }
+}
+
+pub(crate) fn require(condition: bool) -> Sent<()> {
+    if condition { Ok(()) } else { Err(NotSent::Local) }
+}
+
+/// The place in a remote query that an expression is written for.
+#[derive(Clone, Copy)]
+pub(crate) struct Deparser<'d> {
+    pub builder: &'d Builder<'d>,
+    /// The tables of the remote query.
+    pub tables: &'d RelSet,
+    /// The ranges of the query level that have no row yet when the scan starts.
+    pub locals: &'d RelSet,
+    /// Whether columns of other ranges may be sent as values.
+    pub sends_outer_columns: bool,
+    /// Whether the query may skip the expression, so that computing it in advance could raise a needless error.
+    pub is_conditional: bool,
+    pub depth: usize,
+}
+
+impl Deparser<'_> {
+    pub(crate) fn expr(mut self, expr: &Expr) -> Sent {
+        redoubt_functions::interrupts::check_periodically()?;
+        self.depth += 1;
+        require(self.depth <= MAX_DEPTH)?;
+        let cast = cast_to(expr.ty().type_oid)?;
+        if self.is_value(expr) {
+            return Ok(Sql::value(expr).text(&cast));
+        }
+        let not = |negated: bool| if negated { "NOT " } else { "" };
+        let open = Sql::new("(");
+        let sql = match expr {
+            Expr::Var(var) => return self.column(var),
+            Expr::Relabel { arg, ty, .. } if ty.type_oid != arg.ty().type_oid => {
+                return Ok(self.expr(arg)?.text(&cast));
+            }
+            Expr::ArrayCoerce { arg, element, .. } if matches!(strip_relabel(element), Expr::CaseTest(_)) => {
+                return Ok(self.expr(arg)?.text(&cast));
+            }
+            // The collation is checked at the call that uses it.
+            Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => return self.expr(arg),
+            Expr::Aggregate(call) => return self.conditional().aggregate(call),
+            Expr::Call(call) if matches!(call.form, CallForm::Operator { .. }) => {
+                let operator = self.operator(call)?;
+                match &self.arguments(call)?[..] {
+                    [only] => open.text(&operator).then(only),
+                    both => open.list("", both, &operator),
+                }
+            }
+            Expr::Call(call) => return self.function(call),
+            Expr::ScalarArrayOp { call, any } => {
+                let operator = self.operator(call)? + if *any { "ANY (" } else { "ALL (" };
+                open.list("", &self.arguments(call)?, &operator).text(")")
+            }
+            Expr::Distinct { equality, negated } => {
+                open.list("", &self.arguments(equality)?, &format!(" IS {}DISTINCT FROM ", not(*negated)))
+            }
+            Expr::NullIf { equality, .. } => Sql::new("NULLIF(").list("", &self.arguments(equality)?, ", "),
+            Expr::And(args) => open.list("", &self.conditional().all(args)?, " AND "),
+            Expr::Or(args) => open.list("", &self.conditional().all(args)?, " OR "),
+            Expr::Not(arg) => open.text("NOT ").then(&self.expr(arg)?),
+            Expr::IsNull { arg, negated, row: false } => {
+                open.then(&self.expr(arg)?).text(&format!(" IS {}NULL", not(*negated)))
+            }
+            Expr::BooleanTest { arg, value, negated } => {
+                let word = value.map_or("UNKNOWN", |value| if value { "TRUE" } else { "FALSE" });
+                open.then(&self.expr(arg)?).text(&format!(" IS {}{word}", not(*negated)))
+            }
+            Expr::Coalesce { args, .. } => {
+                Sql::new("COALESCE(").list("", &self.conditional().all(args)?, ", ")
+            }
+            Expr::Case { arg, whens, otherwise, .. } => {
+                open.then(&self.conditional().case(arg.as_deref(), whens, otherwise)?)
+            }
+            Expr::Array { elements, .. } => {
+                open.text("ARRAY[").list("", &self.all(elements)?, ", ").text("]").text(&cast)
+            }
+            Expr::Subscript { arg, indexes, slice: false, .. } => {
+                let [(None, Some(index))] = &indexes[..] else { return Err(NotSent::Local) };
+                open.text("(").then(&self.expr(arg)?).text(")[").then(&self.expr(index)?).text("]")
+            }
+            _ => return Err(NotSent::Local),
+        };
+        Ok(sql.text(")"))
+    }
+
+    pub(crate) fn all<'e>(self, exprs: impl IntoIterator<Item = &'e Expr>) -> Sent<Vec<Sql>> {
+        exprs.into_iter().map(|expr| self.expr(expr)).collect()
+    }
+
+    /// Whether an expression can be computed once, before the remote query starts.
+    pub(crate) fn is_value(self, expr: &Expr) -> bool {
+        let mut is_value = true;
+        visit::visit(expr, 0, &mut |node, _| {
+            is_value &= match node {
+                Expr::Const { .. } | Expr::Param { .. } | Expr::SqlValue { .. } => true,
+                Expr::Var(var) => self.sends_outer_columns && !self.locals.contains(var.rt),
+                _ if self.is_conditional => false,
+                Expr::SubLink(link) => inspect::runs_once(link),
+                Expr::Call(call) => {
+                    !call.returns_set && (call.properties.is_immutable() || call.is_safe_to_try())
+                }
+                Expr::Relabel { .. } | Expr::CoerceViaIo { .. } | Expr::Array { .. } => true,
+                _ => false,
+            };
+            is_value && !matches!(node, Expr::SubLink(_))
+        });
+        is_value
+    }
+
+    /// Writes an item of ORDER BY. Only a type's default order is sent.
+    pub(super) fn sort_key(self, expr: &Expr, operator: Oid, descending: bool, nulls_first: bool) -> Sent {
+        let catalog = self.builder.ctx.catalog;
+        let family = catalog.default_btree_family(expr.ty().type_oid)?;
+        require(CORE_OIDS.contains(&family))?;
+        require(catalog.btree_members(operator)?.iter().any(|member| member.family == family))?;
+        Ok(self
+            .ordered(expr, expr.ty().collation)?
+            .text(if descending { " DESC" } else { " ASC" })
+            .text(if nulls_first { " NULLS FIRST" } else { " NULLS LAST" }))
+    }
+
+    pub(super) fn conditional(self) -> Self {
+        Deparser { is_conditional: true, ..self }
+    }
+
+    /// Writes a value whose order matters. Two servers need not agree on the order of a language, but they do on that of "C".
+    fn ordered(self, expr: &Expr, collation: Oid) -> Sent {
+        // The strings inside `jsonb` compare by the database's collation.
+        require(expr.ty().type_oid != types::JSONB)?;
+        if expr.ty().collation == 0 {
+            return self.expr(expr);
+        }
+        require(self.builder.is_by_code_point(collation))?;
+        Ok(Sql::new("(").then(&self.expr(expr)?).text(" COLLATE \"C\")"))
+    }
+
+    fn column(self, var: &Var) -> Sent {
+        let AttributeKind::Column(index) = var.kind() else { return Err(NotSent::Local) };
+        if let RangeKind::Computed(values) = &self.builder.ranges[var.rt].kind
+            && self.locals.contains(var.rt)
+        {
+            return self.expr(&values[index]);
+        }
+        require(self.tables.contains(var.rt) && self.builder.is_deterministic(var.collation))?;
+        let name = Sql::new(self.builder.remote_column(var.rt, index));
+        // A column that is declared as text may be of an enum on the remote server.
+        Ok(match var.type_oid {
+            types::TEXT | types::VARCHAR => name.text(&cast_to(var.type_oid)?),
+            _ => name,
+        })
+    }
+
+    /// Returns an operator's name between blanks.
+    fn operator(self, call: &Call) -> Sent<String> {
+        let CallForm::Operator { oid, .. } = call.form else { return Err(NotSent::Local) };
+        Ok(format!(" {} ", self.builder.ctx.catalog.operator(oid)?.ok_or(NotSent::Local)?.name))
+    }
+
+    /// Casts are written as calls too, because an explicit cast would truncate a string that an assignment refuses.
+    fn function(self, call: &Call) -> Sent {
+        let mut args = self.arguments(call)?;
+        if let Some(last) = args.last_mut().filter(|_| call.variadic) {
+            *last = Sql::new("VARIADIC ").then(last);
+        }
+        Ok(self.function_name(call.proc_oid)?.text("(").list("", &args, ", ").text(")"))
+    }
+
+    fn function_name(self, oid: Oid) -> Sent {
+        let function = self.builder.ctx.catalog.proc(oid)?.ok_or(NotSent::Local)?;
+        require(CORE_OIDS.contains(&oid) && function.properties.is_immutable())?;
+        Ok(Sql::new(quoted(&function.name)))
+    }
+
+    /// Writes the arguments of a call, if the remote server has its function and would use an equivalent collation.
+    fn arguments(self, call: &Call) -> Sent<Vec<Sql>> {
+        let collation = call.input_collation;
+        require(CORE_OIDS.contains(&call.proc_oid) && call.properties.is_immutable() && !call.returns_set)?;
+        require(self.builder.is_deterministic(collation))?;
+        if let CallForm::Operator { oid, symbol } = &call.form {
+            require(CORE_OIDS.contains(oid))?;
+            match &**symbol {
+                "<" | "<=" | ">" | ">=" => {
+                    return call.args.iter().map(|arg| self.ordered(arg, collation)).collect();
+                }
+                "=" | "<>" | "~~" | "!~~" | "||" | "->" | "->>" | "#>" | "#>>" | "?" => {
+                    return self.all(&call.args);
+                }
+                _ => {}
+            }
+        }
+        require(collation == 0 || self.has_collation_of_columns(&call.args, collation))?;
+        self.all(&call.args)
+    }
+
+    /// Whether the arguments read a remote column with this collation, and none with another.
+    fn has_collation_of_columns(self, args: &[Expr], collation: Oid) -> bool {
+        let (mut has_column, mut agrees) = (false, true);
+        for arg in args {
+            inspect::each_var(arg, &mut |var| {
+                if var.collation != 0 && self.locals.contains(var.rt) {
+                    has_column = true;
+                    agrees &= var.collation == collation && self.tables.contains(var.rt);
+                }
+            });
+        }
+        has_column && agrees
+    }
+
+    fn case(self, tested: Option<&Expr>, whens: &[(Expr, Expr)], otherwise: &Expr) -> Sent {
+        // The tested value is repeated in each arm, so it must be small.
+        require(tested.is_none_or(|tested| matches!(tested, Expr::Var(_))))?;
+        let mut sql = Sql::new("CASE");
+        for (condition, result) in whens {
+            let mut condition = condition.clone();
+            if let Some(tested) = tested {
+                inspect::replace_case_test(&mut condition, &mut |_| tested.clone());
+            }
+            sql = sql.text(" WHEN ").then(&self.expr(&condition)?).text(" THEN ").then(&self.expr(result)?);
+        }
+        Ok(sql.text(" ELSE ").then(&self.expr(otherwise)?).text(" END"))
+    }
+
+    fn aggregate(self, call: &Aggregate) -> Sent {
+        let name = &*call.name;
+        let is_ordered_set = call.direct_args > 0 || name == "mode";
+        // Some aggregates of JSON count as immutable, although they print times in the session's zone.
+        require(call.levels_up == 0 && !is_ordered_set && !name.starts_with("json"))?;
+        require(self.builder.is_deterministic(call.input_collation))?;
+        let shows_order = matches!(name, "min" | "max") || call.distinct && name != "count";
+        let argument = |arg: &Expr| match shows_order {
+            true => self.ordered(arg, arg.ty().collation),
+            false => self.expr(arg),
+        };
+        let args = call.args.iter().map(argument).collect::<Sent<Vec<_>>>()?;
+        let order = (call.order_by.iter())
+            .map(|key| self.sort_key(&key.expr, key.sort_operator, key.descending, key.nulls_first))
+            .collect::<Sent<Vec<_>>>()?;
+        let sql = self
+            .function_name(call.proc_oid)?
+            .text(if args.is_empty() { "(*" } else { "(" })
+            .list(if call.distinct { "DISTINCT " } else { "" }, &args, ", ")
+            .list(" ORDER BY ", &order, ", ");
+        Ok(sql.list(") FILTER (WHERE ", &self.all(&call.filter)?, "").text(")"))
+    }
+}
+
+/// Returns `::type` for a type that every server has, and whose text form does not depend on the server.
+pub(super) fn cast_to(type_oid: Oid) -> Sent<String> {
+    let info = builtin_type(type_oid).filter(|_| CORE_OIDS.contains(&type_oid)).ok_or(NotSent::Local)?;
+    let element = info.name.trim_start_matches('_');
+    let is_local = element.starts_with("reg") || element.starts_with("pg_");
+    require(matches!(info.typtype, 'b' | 'r' | 'm'))?;
+    require(!is_local && !matches!(element, "money" | "xml" | "aclitem"))?;
+    Ok(format!("::{}", quote_identifier(&info.name)))
+}

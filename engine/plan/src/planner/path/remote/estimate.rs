@@ -1,0 +1,72 @@
+//! What a remote query costs.
+
+use super::RemotePath;
+use super::deparse::{cast_to, if_sent};
+use crate::foreign::RemoteStatement;
+use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::level::LevelPlanner;
+use crate::planner::path::{Path, PathKind};
+use crate::planner::relset::RelSet;
+use redoubt_analyze::query::Expr;
+use redoubt_error::{PgError, PgResult, code};
+
+/// The rows and the costs of a query on the remote server, without their transfer.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct RemoteWork {
+    pub rows: f64,
+    pub startup: f64,
+    pub total: f64,
+}
+
+impl LevelPlanner<'_, '_> {
+    /// Makes the path that fetches the rows of a scan or a join, and filters them.
+    pub(super) fn remote_path(&self, remote: RemotePath, width: i32) -> PgResult<Path> {
+        let filter = self.exprs_cost(remote.filter.iter().map(|clause| &clause.expr))?;
+        let once = remote.options.startup_cost + filter.startup;
+        let per_row = remote.options.tuple_cost + self.builder.ctx.settings.cpu_tuple_cost + filter.total;
+        Ok(Path {
+            relids: remote.tables.clone(),
+            outer: RelSet::new(),
+            rows: clamp_rows(remote.work.rows * self.clauses_selectivity(&remote.filter)?),
+            startup: once + remote.work.startup,
+            total: once + remote.work.total + per_row * remote.work.rows,
+            width,
+            order: Vec::new(),
+            kind: PathKind::Remote(Box::new(remote)),
+        })
+    }
+
+    /// Asks the remote server to explain a scan or a join, if `use_remote_estimate` is on.
+    pub(super) fn remote_estimate(&self, remote: &RemotePath) -> PgResult<Option<RemoteWork>> {
+        if !remote.options.uses_remote_estimate {
+            return Ok(None);
+        }
+        let (sql, mut texts, mut values) = (remote.sql(), Vec::new(), Vec::new());
+        let mut text = format!("EXPLAIN SELECT NULL{}", sql.texts[0]);
+        for (expr, following) in sql.values.iter().zip(&sql.texts[1..]) {
+            if let Expr::Const { value, ty } = expr {
+                values.push((value.clone(), ty.type_oid));
+                texts.push(std::mem::take(&mut text));
+            } else {
+                // A planner takes the result of a subquery for an unknown value.
+                text +=
+                    &format!("(SELECT NULL{})", if_sent(cast_to(expr.ty().type_oid))?.unwrap_or_default());
+            }
+            text += following;
+        }
+        texts.push(text);
+        let statement = RemoteStatement { texts: &texts, values, uses_cursor: false };
+        let line = self.builder.ctx.catalog.remote_value(remote.options.relid, remote.user, statement)?;
+        let invalid = || PgError::new(code::PROTOCOL_VIOLATION, "the remote server's plan has no estimate");
+        parse_estimate(&line).map(Some).ok_or_else(invalid)
+    }
+}
+
+/// Reads the numbers in the first line of a plan.
+fn parse_estimate(line: &str) -> Option<RemoteWork> {
+    let number = |text: &str| text.parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0);
+    let (startup, rest) = line.rsplit_once("(cost=")?.1.split_once("..")?;
+    let (total, rest) = rest.split_once(" rows=")?;
+    let rows = clamp_rows(number(rest.split_once(' ')?.0)?);
+    Some(RemoteWork { rows, startup: number(startup)?, total: number(total)? })
+}

@@ -1,0 +1,101 @@
+//! Joins of tables on one remote server.
+
+use super::deparse::{NotSent, Sent, if_sent, require};
+use super::sql::Sql;
+use super::{RemotePath, RemoteWork};
+use crate::foreign::ForeignSource;
+use crate::join::JoinType;
+use crate::planner::conditions::clause::Clause;
+use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::level::LevelPlanner;
+use crate::planner::relset::RelSet;
+use redoubt_error::PgResult;
+use std::rc::Rc;
+
+/// A remote query cannot return more columns than this.
+pub(super) const MAX_TARGETS: usize = 1600;
+
+impl LevelPlanner<'_, '_> {
+    /// Adds the path that joins two relations remotely. One such path is enough, since the remote server chooses the join order.
+    pub(crate) fn add_remote_join(
+        &mut self,
+        sides: [&RelSet; 2],
+        join: JoinType,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<()> {
+        if self.remote_rels.is_empty() {
+            return Ok(());
+        }
+        let joined = sides[0].union(sides[1]);
+        if self.remote_rels.contains_key(&joined) || !self.needs_only_columns_of(&joined) {
+            return Ok(());
+        }
+        let Some(remote) = if_sent(self.remote_join(sides, join, clauses))? else { return Ok(()) };
+        let path = Rc::new(self.remote_path(remote, self.join_rels[&joined].width)?);
+        let mut paths = self.join_rels[&joined].paths.clone();
+        self.add_remote_path(&mut paths, path)?;
+        self.join_rels.get_mut(&joined).expect("made before its paths").paths = paths;
+        Ok(())
+    }
+
+    /// Row marks, placeholders, system columns and whole rows each need a scan of their own table.
+    fn needs_only_columns_of(&self, tables: &RelSet) -> bool {
+        let columns = Vec::from_iter(tables.iter().flat_map(|range| self.builder.used_columns(range)));
+        self.query.row_marks.is_empty()
+            && self.from.iter().all(|range| self.builder.command_on(range).is_none())
+            && !self.witnesses.overlaps(tables)
+            && columns.len() <= MAX_TARGETS
+            && columns.iter().all(|attno| *attno > 0)
+    }
+
+    fn remote_join(&self, sides: [&RelSet; 2], join: JoinType, clauses: &[Rc<Clause>]) -> Sent<RemotePath> {
+        let [Some((_, left)), Some((_, right))] = sides.map(|side| self.remote_rel(side)) else {
+            return Err(NotSent::Local);
+        };
+        require((left.options.server, left.user) == (right.options.server, right.user))?;
+        // A side's own conditions may go into ON unless the join preserves that side's rows.
+        let both = [&left.conditions[..], &right.conditions[..]].concat();
+        let (words, mut on, conditions) = match join {
+            JoinType::Inner => (" INNER JOIN ", both, Vec::new()),
+            JoinType::Left => (" LEFT JOIN ", right.conditions.clone(), left.conditions.clone()),
+            JoinType::Full if both.is_empty() => (" FULL JOIN ", Vec::new(), Vec::new()),
+            _ => return Err(NotSent::Local),
+        };
+        let mut remote = RemotePath {
+            source: ForeignSource::Join(join, Box::new([left.source.clone(), right.source.clone()])),
+            tables: left.tables.union(&right.tables),
+            options: if right.options.uses_remote_estimate { &right.options } else { &left.options }.clone(),
+            conditions,
+            sent: Vec::new(),
+            ..left.clone()
+        };
+        let mut has_key = false;
+        for clause in clauses {
+            let is_inner = join == JoinType::Inner;
+            match if_sent(remote.deparser(self.builder, &self.locals).expr(&clause.expr))? {
+                Some(sql) if is_inner || !clause.pushed_down => {
+                    has_key |= clause.equality.is_some() && clause.joins(sides[0], sides[1]).is_some();
+                    on.push(sql);
+                }
+                Some(sql) => remote.conditions.push(sql),
+                None if is_inner || clause.pushed_down => remote.filter.push(clause.clone()),
+                None => return Err(NotSent::Local),
+            }
+        }
+        require(has_key || join != JoinType::Full)?;
+        if on.is_empty() {
+            on.push(Sql::new("true"));
+        }
+        remote.from =
+            Sql::new("(").then(&left.from).text(words).then(&right.from).list(" ON ", &on, " AND ").text(")");
+        // Foreign tables have no statistics, so an equality is assumed to follow a foreign key.
+        let (left, right) = (left.work, right.work);
+        let rows = if has_key { left.rows.max(right.rows) } else { clamp_rows(left.rows * right.rows) };
+        remote.work = self.remote_estimate(&remote)?.unwrap_or(RemoteWork {
+            rows,
+            startup: left.startup + right.startup,
+            total: left.total + right.total + rows * self.builder.ctx.settings.cpu_operator_cost,
+        });
+        Ok(remote)
+    }
+}

@@ -1,0 +1,40 @@
+//! SQL text for a remote server, with gaps for the values that are computed locally.
+
+use redoubt_analyze::query::Expr;
+
+/// A statement or a part of one. Users' values are never in its text.
+#[derive(Clone, Debug)]
+pub(crate) struct Sql {
+    /// The text before, between and after the values.
+    pub texts: Vec<String>,
+    pub values: Vec<Expr>,
+}
+
+impl Sql {
+    pub(crate) fn new(text: impl Into<String>) -> Sql {
+        Sql { texts: vec![text.into()], values: Vec::new() }
+    }
+
+    /// A literal without a type.
+    pub(crate) fn value(expr: &Expr) -> Sql {
+        Sql { texts: vec![String::new(); 2], values: vec![expr.clone()] }
+    }
+
+    pub(crate) fn text(mut self, text: &str) -> Sql {
+        self.texts.last_mut().expect("text follows the last value").push_str(text);
+        self
+    }
+
+    pub(crate) fn then(self, other: &Sql) -> Sql {
+        let mut sql = self.text(&other.texts[0]);
+        sql.texts.extend_from_slice(&other.texts[1..]);
+        sql.values.extend_from_slice(&other.values);
+        sql
+    }
+
+    /// Appends the prefix and the items, or nothing if there are no items.
+    pub(crate) fn list(self, prefix: &str, items: &[Sql], separator: &str) -> Sql {
+        let words = std::iter::once(prefix).chain(std::iter::repeat(separator));
+        items.iter().zip(words).fold(self, |sql, (item, word)| sql.text(word).then(item))
+    }
+}

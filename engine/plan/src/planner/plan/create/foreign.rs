@@ -1,0 +1,128 @@
+//! Foreign scan nodes.
+
+use super::append::ColumnsByRange;
+use crate::builder::Builder;
+use crate::foreign::{ForeignScan, ForeignSource, RemoteColumn, RemoteQuery};
+use crate::node::{NodeId, NodeKind};
+use crate::planner::level::Level;
+use crate::planner::path::remote::RemotePath;
+use crate::planner::path::remote::sql::Sql;
+use crate::range::RangeKind;
+use redoubt_analyze::query::{Expr, LockStrength, LockWait};
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+
+impl Builder<'_> {
+    /// Describes a foreign scan, without a remote query.
+    pub(crate) fn foreign_scan(&self, source: ForeignSource) -> PgResult<Box<ForeignScan>> {
+        let (table, target_of) = match source {
+            ForeignSource::Table(range) => (Some(self.scan_of(range)?), self.command_on(range)),
+            _ => (None, None),
+        };
+        let relids = source.tables().into_iter().map(|range| self.scanned_table(range)).collect();
+        Ok(Box::new(ForeignScan { source, relids, table, target_of, remote: None }))
+    }
+
+    pub(super) fn create_remote_scan(&mut self, level: &Level, path: &RemotePath) -> PgResult<NodeId> {
+        let mut scan = self.foreign_scan(path.source.clone())?;
+        let locking = scan.table.as_ref().map(|table| self.locking_clause(level, table.range));
+        let sql = path.sql().text(&locking.unwrap_or_default());
+        let query = scan.remote.insert(self.remote_query(sql)?);
+        query.is_limited = !path.limits.is_empty();
+        let has_column = |expr: &Expr| visit::any(expr, &mut |node, _| matches!(node, Expr::Var(_)));
+        if self.rechecks && query.value_exprs.iter().any(has_column) {
+            query.recheck = self.clause_filter(&path.sent)?;
+        }
+        let filter = match path.source {
+            ForeignSource::Aggregate(range, _) => {
+                for index in 0..path.targets.len() {
+                    let slot = Some(self.column(range, index as i16 + 1));
+                    query.columns.push(RemoteColumn { range, index, slot });
+                }
+                self.filter(&path.local_having)?
+            }
+            _ => self.clause_filter(&path.filter)?,
+        };
+        let id = self.node(NodeKind::ForeignScan(scan));
+        self.node_mut(id).filter = filter;
+        Ok(id)
+    }
+
+    /// Compiles the values of a remote statement.
+    pub(crate) fn remote_query(&mut self, sql: Sql) -> PgResult<RemoteQuery> {
+        let Sql { texts, values: mut value_exprs } = sql;
+        let mark = self.trail_mark();
+        let values = value_exprs.iter().map(|expr| self.compile(expr)).collect::<PgResult<_>>()?;
+        self.name_subplans(&mut value_exprs, mark);
+        let (columns, value_reads) = Default::default();
+        Ok(RemoteQuery { texts, values, value_exprs, columns, recheck: None, value_reads, is_limited: false })
+    }
+
+    /// The positions of a table's columns that have not been dropped.
+    pub(crate) fn live_columns(&self, range: usize) -> Vec<usize> {
+        let RangeKind::Relation { desc, .. } = &self.ranges[range].kind else { return Vec::new() };
+        (0..desc.len()).filter(|index| !desc.attrs[*index].dropped).collect()
+    }
+
+    /// Begins each remote query with SELECT and the columns that the finished plan reads.
+    pub(super) fn fill_select_lists(&mut self, by_range: &ColumnsByRange) {
+        let mut nodes = std::mem::take(&mut self.nodes);
+        for node in &mut nodes {
+            let NodeKind::ForeignScan(scan) = &mut node.kind else { continue };
+            if scan.direct_command().is_some() {
+                continue;
+            }
+            let columns = self.fetched_columns(scan, by_range);
+            let Some(query) = &mut scan.remote else { continue };
+            let mut names = Vec::from_iter(columns.iter().map(|it| self.remote_column(it.range, it.index)));
+            query.columns.extend(columns);
+            if scan.target_of.is_some() {
+                // Rows of different remote partitions may have the same ctid.
+                names.push("tableoid, ctid".into());
+            } else if query.columns.is_empty() {
+                names.push("NULL".into());
+            }
+            query.texts[0].insert_str(0, &format!("SELECT {}", names.join(", ")));
+        }
+        self.nodes = nodes;
+    }
+
+    fn fetched_columns(&self, scan: &ForeignScan, by_range: &ColumnsByRange) -> Vec<RemoteColumn> {
+        let mut columns = Vec::new();
+        if let Some(table) = &scan.table {
+            let mut indexes = self.live_columns(table.range);
+            if scan.target_of.is_none() && table.whole_row.is_none() {
+                indexes.retain(|index| table.columns.iter().any(|(attno, _)| *attno as usize == index + 1));
+            }
+            columns.extend(indexes.into_iter().map(|index| RemoteColumn {
+                range: table.range,
+                index,
+                slot: None,
+            }));
+        } else if let ForeignSource::Join(..) = scan.source {
+            for range in scan.source.tables() {
+                for &(attno, slot) in
+                    by_range.get(&range).into_iter().flatten().filter(|(attno, _)| *attno > 0)
+                {
+                    columns.push(RemoteColumn { range, index: attno as usize - 1, slot: Some(slot) });
+                }
+            }
+        }
+        columns
+    }
+
+    fn locking_clause(&self, level: &Level, range: usize) -> String {
+        if self.command_on(range).is_some() {
+            return " FOR UPDATE".into();
+        }
+        let item = self.ranges[range].parent.unwrap_or(range);
+        let Some(mark) = level.row_marks.iter().find(|mark| mark.rt == item) else { return String::new() };
+        let strength = if mark.strength <= LockStrength::Share { "SHARE" } else { "UPDATE" };
+        let wait = match mark.wait {
+            LockWait::Block => "",
+            LockWait::Skip => " SKIP LOCKED",
+            LockWait::Error => " NOWAIT",
+        };
+        format!(" FOR {strength}{wait}")
+    }
+}

@@ -1,0 +1,74 @@
+//! An UPDATE or DELETE of a foreign table that the remote server runs as one statement.
+
+use super::modify::Target;
+use crate::builder::Builder;
+use crate::facts::TriggerEvent;
+use crate::foreign::RemoteColumn;
+use crate::node::{Estimate, NodeId, NodeKind};
+use crate::planner::inspect;
+use crate::planner::level::Level;
+use crate::planner::path::remote::RemotePath;
+use crate::planner::path::remote::deparse::{NotSent, Sent, if_sent, require};
+use crate::planner::path::remote::sql::Sql;
+use crate::planner::path::{Path, PathKind};
+use crate::planner::relset::RelSet;
+use redoubt_analyze::query::{CommandType, Returned};
+use redoubt_error::PgResult;
+
+impl Builder<'_> {
+    /// Makes the node that sends the statement, unless a row needs local work before it is changed.
+    /// The node delivers each changed row as the target's new row.
+    pub(super) fn create_direct_modify(
+        &mut self,
+        level: &Level,
+        path: &Path,
+        target: &Target,
+        returned: &[(usize, Returned)],
+    ) -> PgResult<Option<NodeId>> {
+        let PathKind::Remote(remote) = &path.kind else { return Ok(None) };
+        let is_read =
+            |range| level.returning.iter().any(|it| inspect::mentions(&it.expr, &RelSet::single(range)));
+        if returned.iter().any(|(range, _)| is_read(*range)) {
+            return Ok(None);
+        }
+        let Some(sql) = if_sent(self.direct_statement(level, remote, target))? else { return Ok(None) };
+        let range = target.range;
+        let indexes = if level.returning.is_empty() { Vec::new() } else { self.live_columns(range) };
+        let names = Vec::from_iter(indexes.iter().map(|index| Sql::new(self.remote_column(range, *index))));
+        let mut query = self.remote_query(sql.list(" RETURNING ", &names, ", "))?;
+        let column = |index| RemoteColumn { range, index, slot: Some(target.new_row.plus(index)) };
+        query.columns = indexes.into_iter().map(column).collect();
+        let mut scan = self.foreign_scan(remote.source.clone())?;
+        (scan.table, scan.remote) = (None, Some(query));
+        let id = self.node(NodeKind::ForeignScan(scan));
+        self.node_mut(id).estimate =
+            Estimate { startup: path.startup, total: path.total, rows: path.rows, width: path.width };
+        Ok(Some(id))
+    }
+
+    fn direct_statement(&self, level: &Level, remote: &RemotePath, target: &Target) -> Sent {
+        require(remote.is_extensible() && remote.tables.singleton() == Some(target.range))?;
+        let rules = &target.rules;
+        let (words, event) = match self.command_on(target.range) {
+            Some(CommandType::Delete) => ("DELETE FROM ", TriggerEvent::Delete),
+            Some(CommandType::Update) if rules.generated.is_empty() && rules.partition.is_empty() => {
+                ("UPDATE ", TriggerEvent::Update)
+            }
+            _ => return Err(NotSent::Local),
+        };
+        require(!rules.triggers.iter().any(|trigger| trigger.is_row() && trigger.is_for(event)))?;
+        let deparser = remote.deparser(self, &level.locals);
+        let mut assignments = Vec::new();
+        for entry in level.targets.iter().filter(|entry| entry.target_attno > 0) {
+            // A literal without a type takes that of the remote column.
+            let value = match deparser.is_value(&entry.expr) {
+                true => Sql::value(&entry.expr),
+                false => deparser.expr(&entry.expr)?,
+            };
+            let column = &remote.options.columns[entry.target_attno as usize - 1];
+            assignments.push(Sql::new(format!("{column} = ")).then(&value));
+        }
+        let sql = Sql::new(words).then(&remote.from).list(" SET ", &assignments, ", ");
+        Ok(sql.list(" WHERE ", &remote.conditions, " AND "))
+    }
+}
