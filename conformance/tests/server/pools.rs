@@ -233,12 +233,12 @@ fn a_notification_is_stored_once_for_all_listeners() {
     let mut bystander = RawClient::session(server.port);
     bystander.query("LISTEN other");
     bystander.query("BEGIN");
-    let (before_mb, usage) = (peak_mb(&server), "SELECT pg_notification_queue_usage() BETWEEN 0.15 AND 0.16");
+    let (before_mb, usage) = (peak_mb(&server), "SELECT pg_notification_queue_usage() BETWEEN 0.03 AND 0.04");
     server.psql(&format!(
         "SELECT count(pg_notify(CASE g % 2 WHEN 0 THEN 'even' ELSE 'odd' END, repeat(' ', 3996) || g))
          FROM generate_series(1, {COUNT}) g"
     ));
-    // 8 MB of 50.
+    // 8 MB of 256, whatever the memory limit is.
     assert_eq!(server.psql(usage), "t");
     for (number, listener) in listeners.iter_mut().enumerate() {
         let mut received = match number % 2 {
@@ -275,7 +275,8 @@ fn listening_again_loses_nothing_and_channels_are_the_sessions_memory() {
 
 #[test]
 fn a_full_queue_refuses_notifications_until_its_listener_leaves() {
-    let server = start("full_queue", 200);
+    let settings = ["--copies=1", "--postgres-version=18", "-cmax_notify_queue_pages=6400"];
+    let server = Server::start_with(&scratch_dir("full_queue").join("data"), unused_port(), &settings);
     let [mut listener, mut sender] = [(); 2].map(|()| RawClient::session(server.port));
     listener.query("LISTEN news");
     listener.query("BEGIN");

@@ -155,10 +155,7 @@ impl Session {
     /// The share of the queue that is in use.
     fn notify_queue_usage(&self) -> f64 {
         let pages = self.settings.int(Parameter::MaxNotifyQueuePages) as usize;
-        let mut max_bytes = QUEUE_MAX_BYTES.min(pages * redoubt_page::PAGE_BYTES);
-        if let limit_kb @ 1.. = self.settings.int(Parameter::MemoryLimit) {
-            max_bytes = max_bytes.min(limit_kb as usize * 1024 / 4);
-        }
+        let max_bytes = QUEUE_MAX_BYTES.min(pages * redoubt_page::PAGE_BYTES);
         (self.instance.notifications.queued_bytes() as f64 / max_bytes as f64).min(1.0)
     }
 
