@@ -92,6 +92,19 @@ fn five_hundred_sessions_with_250_statements_each_fit_400_mb() {
     check_pool("large_pool", 400, 500, 250);
 }
 
+/// A session whose role can call `counted()` only because another role has planned its query.
+fn session_without_usage(server: &Server) -> RawClient {
+    server.psql(
+        "CREATE ROLE guest; CREATE SCHEMA closed CREATE TABLE t (a int); GRANT SELECT ON closed.t TO guest;
+         CREATE FUNCTION counted() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM closed.t); END';
+         CREATE FUNCTION as_owner() RETURNS int SECURITY DEFINER LANGUAGE plpgsql AS 'BEGIN RETURN f() + counted(); END'",
+    );
+    let mut client = RawClient::session(server.port);
+    client.query("SET ROLE guest; SELECT as_owner()");
+    assert_eq!(outcome(&client.query("SELECT counted()")), "0");
+    client
+}
+
 #[test]
 fn idle_sessions_evict_before_a_statement_fails() {
     let server = start("idle_pool", 200);
@@ -103,6 +116,7 @@ fn idle_sessions_evict_before_a_statement_fails() {
     let [mut idle, mut in_transaction] = [(); 2].map(|()| pooled_session(&server, 250));
     let mut caller = RawClient::session(server.port);
     assert_eq!(outcome(&caller.query("SELECT f()")), "1");
+    let mut guest = session_without_usage(&server);
     in_transaction.query("BEGIN ISOLATION LEVEL REPEATABLE READ; DECLARE c CURSOR FOR SELECT 5");
     // Its portal is bound before the eviction, and run after it.
     let s8 = execute("s8");
@@ -118,6 +132,11 @@ fn idle_sessions_evict_before_a_statement_fails() {
     assert_eq!(outcome(&sync(&mut in_transaction, run)), "8");
     assert_eq!(outcome(&sync(&mut in_transaction, &execute("s7"))), "7");
     assert_eq!(outcome(&in_transaction.query("FETCH c")), "5");
+    assert_eq!(outcome(&guest.query("SELECT counted()")), "0");
+    server.psql("INSERT INTO closed.t SELECT generate_series(1, 2000)");
+    assert_eq!(outcome(&guest.query("SELECT counted()")), "2000");
+    server.psql("ALTER TABLE closed.t ADD b int");
+    assert_eq!(outcome(&guest.query("SELECT counted()")), "42501");
     assert_eq!(outcome(&caller.query("SELECT f()")), "1");
 }
 

@@ -6,7 +6,7 @@ mod executions;
 mod growth;
 mod weighing;
 
-pub use eviction::EvictedPlan;
+pub use eviction::{EvictedPlan, ResolvedNames};
 pub(crate) use executions::KeptExecutions;
 pub use weighing::FIRST_CUSTOM_PLANS;
 pub(crate) use weighing::MAX_PARTITIONS;

@@ -20,7 +20,7 @@ use redoubt_analyze::{
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, StatementKind, UtilityStatement};
-use redoubt_statement::plan_cache::{CachedPlan, unless_data_exception};
+use redoubt_statement::plan_cache::{CachedPlan, ResolvedNames, unless_data_exception};
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -76,6 +76,8 @@ pub(super) enum Shape {
 enum Kept {
     Simple(Arc<Simple>),
     Query(Arc<CachedPlan>, Columns),
+    /// A query whose plan was dropped to free memory.
+    Evicted(Box<ResolvedNames>),
 }
 
 impl Shape {
@@ -352,13 +354,26 @@ impl Expression {
         Ok(custom.inspect(|custom| generic.note_custom(custom)).map(|custom| (custom, columns)))
     }
 
+    /// Whether an earlier plan has checked USAGE on the schemas that the query names.
+    fn has_resolved_names(&self, machine: &Machine<'_>, scope: &StatementScope<'_>) -> bool {
+        self.ready.lock().as_ref().is_some_and(|ready| match &ready.plan {
+            Kept::Simple(_) => false,
+            _ if !self.fits(machine, &ready.shapes) => false,
+            Kept::Query(cached, _) => cached.resolved_names().hold(scope),
+            Kept::Evicted(names) => names.hold(scope),
+        })
+    }
+
     /// Plans and locks, for the variables' values if they are given.
     fn plan_for(&self, machine: &Machine<'_>, values: &[Datum], columns: &mut Columns) -> PgResult<Planned> {
         let (tx, dml) = (machine.caller.tx, self.dml()?);
         let plan = |scope: &StatementScope<'_>| {
             let env = scope.env();
             let params = self.params(machine);
-            let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+            // USAGE is checked only for names that are looked up under the scope's own path, and not under a copy.
+            let copy = self.has_resolved_names(machine, scope).then(|| scope.path.clone());
+            let path = copy.as_ref().unwrap_or(&scope.path);
+            let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path, params };
             let (mut query, params) = analyze_statement(&dml, context)?;
             *columns = columns_of(&query);
             visit::params_to_constants(&mut query, values);

@@ -6,7 +6,7 @@ use crate::run::Planned;
 use crate::scope::StatementScope;
 use crate::transaction::{StatementState, Transaction};
 use redoubt_error::{PgResult, unless_transient};
-use redoubt_functions::Settings as FormatSettings;
+use redoubt_functions::{Oid, Settings as FormatSettings};
 use std::sync::{Arc, Weak};
 
 /// What stays of an evicted plan.
@@ -16,7 +16,33 @@ pub struct EvictedPlan {
     custom: CustomPlans,
 }
 
+/// The conditions under which a statement's names mean what they meant for an earlier plan. While they hold, planning it
+/// again needs no USAGE on its schemas, just as running that plan would not.
+#[derive(Clone)]
+pub struct ResolvedNames {
+    made_under: Circumstances,
+    only_for: Option<Oid>,
+}
+
+impl ResolvedNames {
+    /// Whether the conditions still hold.
+    pub fn hold(&self, scope: &StatementScope<'_>) -> bool {
+        self.made_under.hold(scope) && self.only_for.is_none_or(|user| user == scope.facts().user_oid())
+    }
+
+    /// Shares its list of dependencies with other sessions.
+    pub fn interned(mut self) -> Self {
+        self.made_under.catalogs.intern();
+        self
+    }
+}
+
 impl CachedPlan {
+    /// Returns the conditions under which its names were resolved.
+    pub fn resolved_names(&self) -> ResolvedNames {
+        ResolvedNames { made_under: self.made_under.clone(), only_for: self.planned.only_for }
+    }
+
     /// False if it has a constant such as `date 'today'`, which planning would read anew.
     pub fn is_evictable(&self) -> bool {
         self.planned.dated_us.is_none()

@@ -29,9 +29,12 @@ impl KeptPlans {
     /// Each query is planned again when it runs next.
     pub fn evict(&self) {
         for place in self.0.take().iter().filter_map(Weak::upgrade) {
-            place
-                .lock()
-                .take_if(|ready| matches!(&ready.plan, Kept::Query(cached, _) if cached.is_evictable()));
+            if let Some(ready) = &mut *place.lock()
+                && let Kept::Query(cached, _) = &ready.plan
+                && cached.is_evictable()
+            {
+                ready.plan = Kept::Evicted(Box::new(cached.resolved_names().interned()));
+            }
         }
     }
 }

@@ -62,7 +62,11 @@ impl Expression {
     /// Leaves the machine with a scope that is new enough to compute it in, or with none.
     fn simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<Simple>>> {
         let mut known = match &*self.ready.lock() {
-            Some(Ready { plan: Kept::Query(..), shapes }) if self.fits(machine, shapes) => return Ok(None),
+            Some(Ready { plan: Kept::Query(..) | Kept::Evicted(_), shapes })
+                if self.fits(machine, shapes) =>
+            {
+                return Ok(None);
+            }
             Some(Ready { plan: Kept::Simple(simple), shapes }) if self.fits(machine, shapes) => {
                 Some(simple.clone())
             }
