@@ -118,7 +118,11 @@ fn a_slot_returns_a_transaction_that_is_larger_than_work_mem() {
     let mut session = RawClient::session(server.port);
     // A call that fails consumes nothing.
     assert_eq!(outcome(&session.query(&format!("SET LOCAL temp_file_limit = '1MB'; {changes}"))), "53400");
-    assert_eq!(outcome(&session.query(changes)), "8000");
+    let peek = "SELECT count(*) FROM (SELECT pg_logical_slot_peek_changes('s', NULL, NULL)) s";
+    assert_eq!(outcome(&session.query(peek)), "8002");
+    // A subquery may be scanned again, and the limit has no room for a second copy.
+    let nested = format!("SET LOCAL temp_file_limit = '24MB'; SELECT ({changes})");
+    assert_eq!(outcome(&session.query(&nested)), "8000");
     assert_peak_below(&mut session, 8, changes);
     assert_eq!((&*outcome(&session.query(changes)), open_files(&server)), ("0", 0));
 }

@@ -3,7 +3,7 @@
 use crate::context::ExecContext;
 use crate::spill::{TupleStore, Work};
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, TableValue};
+use redoubt_functions::{Datum, Rows, TableValue};
 use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -18,6 +18,14 @@ struct Shared(Mutex<TupleStore>);
 impl TableValue for Shared {
     fn row_count(&self) -> usize {
         lock(self).len()
+    }
+}
+
+impl TupleStore {
+    /// Returns rows of one value as a function's set, whose only item is the store itself. A scan that reads the set
+    /// several times then needs no copy, which could fail after the function has had its effects.
+    pub fn into_shared_set(self) -> Rows {
+        Box::new(std::iter::once(Ok(Datum::Table(Arc::new(Shared(Mutex::new(self)))))))
     }
 }
 

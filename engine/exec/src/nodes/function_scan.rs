@@ -3,6 +3,7 @@
 use crate::exec::Exec;
 use crate::node::Node;
 use crate::spill::tuple_store::TupleStore;
+use crate::transition_table::TransitionTable;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, RecordValue, Rows};
 use redoubt_plan::scan::{ScanCall, ScanFunction};
@@ -30,6 +31,8 @@ struct CallState {
 enum Source {
     Set(Rows),
     Value(Datum),
+    /// The store that the function has handed over, with all of its rows.
+    Stored(Datum),
 }
 
 impl FunctionScanState {
@@ -95,15 +98,24 @@ impl CallState {
         let value = match self.source.take() {
             None => None,
             Some(Source::Value(value)) => Some(value),
+            Some(Source::Stored(store)) => {
+                let value = TransitionTable::row_of(&store, row)?;
+                self.source = Some(Source::Stored(store));
+                value
+            }
             Some(Source::Set(mut rows)) => {
                 let value = rows.next().transpose()?;
+                if let Some(store @ Datum::Table(_)) = value {
+                    self.source = Some(Source::Stored(store));
+                    return self.fetch(x, function, row);
+                }
                 self.source = value.is_some().then_some(Source::Set(rows));
                 value
             }
         };
         let found = value.is_some();
         deliver(x, function, value)?;
-        if found && self.keeps_rows {
+        if found && self.keeps_rows && !matches!(self.source, Some(Source::Stored(_))) {
             self.kept.push(x, &self.slots)?;
         }
         Ok(found)

@@ -2,6 +2,7 @@
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
+use crate::transition_table::TransitionTable;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Rows};
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
@@ -37,7 +38,7 @@ impl Node for ProjectSetState {
             }
             let mut any = false;
             for (rows, call) in self.rows.iter_mut().zip(&node.calls) {
-                let value = match rows.as_mut().and_then(Iterator::next) {
+                let value = match rows.as_mut().and_then(next_value) {
                     Some(value) => {
                         any = true;
                         value?
@@ -60,5 +61,17 @@ impl Node for ProjectSetState {
         self.rows.iter_mut().for_each(|rows| *rows = None);
         self.active = false;
         self.child.rescan(x, changed)
+    }
+}
+
+/// Takes the next value of a set. If the function has handed over its store, the set continues with that store's rows.
+#[inline]
+fn next_value(rows: &mut Rows) -> Option<PgResult<Datum>> {
+    match rows.next() {
+        Some(Ok(store @ Datum::Table(_))) => {
+            *rows = Box::new((0..).map_while(move |row| TransitionTable::row_of(&store, row).transpose()));
+            rows.next()
+        }
+        other => other,
     }
 }

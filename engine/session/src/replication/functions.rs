@@ -11,7 +11,7 @@ use redoubt_exec::StoreWriter;
 use redoubt_functions::types::{
     BOOL, BYTEA, INT4, INT8, INTERVAL, NAME, OID, PG_LSN, TEXT, TIMESTAMPTZ, XID,
 };
-use redoubt_functions::{CallContext, Datum, Interval, Rows, timestamp};
+use redoubt_functions::{CallContext, Datum, Interval, Rows, TupleDesc, timestamp};
 use redoubt_page::Lsn;
 use redoubt_sql::replication::{Options, format_lsn};
 use redoubt_statement::changes::format::Message;
@@ -122,6 +122,7 @@ fn emit(env: &Env<'_>, args: &[Datum], content: &[u8]) -> PgResult<Datum> {
 
 struct Gathered {
     is_binary: bool,
+    desc: TupleDesc,
     rows: StoreWriter,
 }
 
@@ -132,7 +133,8 @@ impl Sink for Gathered {
             // A message may have any bytes.
             false => Datum::text(String::from_utf8_lossy(&data).replace('\0', "\u{fffd}")),
         };
-        self.rows.push([Datum::Lsn(lsn.get()), Datum::Oid(commit.xid.low_bits()), data])
+        self.rows
+            .push([row(&self.desc, vec![Datum::Lsn(lsn.get()), Datum::Oid(commit.xid.low_bits()), data])])
     }
 }
 
@@ -153,7 +155,8 @@ fn changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> Pg
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     let mut up_to = if let Datum::Lsn(lsn @ 1..) = args[1] { end.lsn.min(Lsn::new(lsn)) } else { end.lsn };
-    let mut gathered = Gathered { is_binary, rows: StoreWriter::new(env.tx.work()) };
+    let desc = columns(&[("lsn", PG_LSN), ("xid", XID), ("data", if is_binary { BYTEA } else { TEXT })]);
+    let mut gathered = Gathered { is_binary, desc, rows: StoreWriter::new(env.tx.work()) };
     while let Some(commit) = decoder.reader.next_commit(&end, up_to)? {
         decoder.decode(&commit, env.scope, &mut gathered)?;
         if matches!(args[2], Datum::Int4(limit @ 1..) if gathered.rows.store.len() >= limit as usize) {
@@ -163,8 +166,7 @@ fn changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> Pg
     if consumes {
         env.facts.backend.note_permanent(slot.confirm(up_to)?);
     }
-    let desc = columns(&[("lsn", PG_LSN), ("xid", XID), ("data", if is_binary { BYTEA } else { TEXT })]);
-    Ok(gathered.rows.store.into_set(move |fields| row(&desc, fields.to_vec())))
+    Ok(gathered.rows.store.into_shared_set())
 }
 
 fn plugin_options(array: &Datum) -> PgResult<Options> {
