@@ -144,3 +144,5 @@ SELECT all_of('SELECT true; SELECT 1');
 CREATE TABLE wide (n bigint, m numeric(5, 2));
 SELECT DISTINCT n FROM t LEFT JOIN wide USING (n) ORDER BY t.n;
 SELECT m FROM (SELECT n FROM t) s (m) JOIN wide USING (m) GROUP BY wide.m;
+SET work_mem = '64kB'; SET temp_file_limit = 0;
+SELECT count(*) FROM all_of('SELECT generate_series(1, 20000)');

@@ -83,6 +83,18 @@ fn holders_take_less_memory_than_their_rows() {
 }
 
 #[test]
+fn holders_pass_temp_file_limit_without_strict() {
+    let server = start(200, &["-cwork_mem=64kB", "-ctemp_file_limit=0"]);
+    // The inner side of a join counts against the limit in every release.
+    for holder in HOLDERS.iter().filter(|holder| !holder.contains("JOIN")) {
+        let answer = RawClient::session(server.port).query(&holder.replace("$rows", "200"));
+        assert_eq!(outcome(&answer), "200", "{holder}");
+    }
+    server.psql("CREATE MATERIALIZED VIEW m AS SELECT generate_series(1, 5000) g; CREATE UNIQUE INDEX ON m (g)");
+    server.psql("REFRESH MATERIALIZED VIEW CONCURRENTLY m");
+}
+
+#[test]
 fn holders_store_more_than_the_memory_limit() {
     run_holders(200_000, &["-credoubt.memory_limit=300MB"], 48);
 }
@@ -110,7 +122,7 @@ fn a_portal_keeps_the_rest_of_its_rows_in_a_file() {
 
 #[test]
 fn a_slot_returns_a_transaction_that_is_larger_than_work_mem() {
-    let server = start(8000, &["-cwork_mem=256kB", "-cwal_level=logical"]);
+    let server = start(8000, &["-cwork_mem=256kB", "-cwal_level=logical", "-credoubt.strict=on"]);
     server.psql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
     server.psql("INSERT INTO t TABLE v");
     let changes =
@@ -129,7 +141,7 @@ fn a_slot_returns_a_transaction_that_is_larger_than_work_mem() {
 
 #[test]
 fn a_holder_that_fails_leaves_no_file() {
-    let server = start(500, &["-cwork_mem=64kB", "-ctemp_file_limit=200kB"]);
+    let server = start(500, &["-cwork_mem=64kB", "-ctemp_file_limit=200kB", "-credoubt.strict=on"]);
     let mut session = RawClient::session(server.port);
     for holder in HOLDERS {
         assert_eq!(outcome(&session.query(&holder.replace("$rows", "500"))), "53400", "{holder}");

@@ -348,7 +348,7 @@ impl Execution {
     pub fn run_and_keep_rows(&mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
         let work = &ctx.storage.work;
         let mut rows = TupleStore::new(work, self.plan.columns.len());
-        self.fetch(ctx, u64::MAX, &mut |row| rows.push_row(work, row.iter().cloned()))?;
+        self.fetch(ctx, u64::MAX, &mut |row| rows.push_result(work, row.iter().cloned()))?;
         self.kept = Some(Box::new((rows, 0)));
         Ok(())
     }
@@ -506,7 +506,7 @@ impl Execution {
             ctx.storage.relations.in_next_command(&ctx.storage.snapshot, &mut |ctx| {
                 while execution.step(ctx)? {
                     if other.is_none() {
-                        rows.push_row(&ctx.storage.work, execution.row().iter().cloned())?;
+                        rows.push_result(&ctx.storage.work, execution.row().iter().cloned())?;
                     } else if query.is_some() {
                         selected(Selected::Row(execution.row()))?;
                     }

@@ -38,7 +38,7 @@ impl TransitionTable {
 
     /// Adds a row.
     pub(crate) fn push(&mut self, work: &Work, record: Datum) -> PgResult<()> {
-        lock(self.0.get_or_insert_default()).push_row(work, [record])
+        lock(self.0.get_or_insert_default()).push_result(work, [record])
     }
 
     /// Moves the rows of another table to the end of this one.
@@ -51,7 +51,7 @@ impl TransitionTable {
         let (mut own, mut more) = (lock(own), lock(&more));
         (0..more.len()).try_for_each(|row| {
             ctx.check_for_interrupts()?;
-            own.push_row(&ctx.storage.work, more.row(row)?.iter().cloned())
+            own.push_result(&ctx.storage.work, more.row(row)?.iter().cloned())
         })
     }
 

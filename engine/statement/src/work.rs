@@ -3,6 +3,7 @@
 use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
 use redoubt_exec::{Work, WorkSpace};
+use redoubt_version::Leniency;
 use std::path::PathBuf;
 
 /// Where temporary files go: they have names for a moment only.
@@ -36,12 +37,24 @@ impl Transaction<'_> {
         let settings = self.settings.borrow();
         let sort_bytes = settings.int(Parameter::WorkMem) as usize * 1024;
         let hash_bytes = sort_bytes as f64 * settings.real(Parameter::HashMemMultiplier);
+        let file_bytes = u64::try_from(settings.int(Parameter::TempFileLimit)).ok().map(|kib| kib * 1024);
         Work {
             sort_bytes,
             hash_bytes: hash_bytes.min(usize::MAX as f64) as usize,
             statement_bytes: settings.int(Parameter::StatementMemory) as u64 * 1024,
-            file_bytes: u64::try_from(settings.int(Parameter::TempFileLimit)).ok().map(|kib| kib * 1024),
+            file_bytes,
+            result_file_bytes: file_bytes.and_then(|limit| self.result_file_bytes(limit)),
             space: self.state.work_space.clone(),
         }
+    }
+
+    /// Release 0.5.0 keeps results in memory. Whatever fits there must therefore fit into their files.
+    #[cold]
+    fn result_file_bytes(self, temp_file_bytes: u64) -> Option<u64> {
+        let memory_bytes = match self.settings.int(Parameter::MemoryLimit) {
+            0 => u64::MAX,
+            kib => kib as u64 * 1024,
+        };
+        (!self.refuses(Leniency::StoredRowsBeyondFileLimit)).then_some(temp_file_bytes.max(memory_bytes))
     }
 }

@@ -69,6 +69,8 @@ leniencies! {
         /// COPY FREEZE beside an open cursor, into a partitioned table, or into one that the current subtransaction has not created
         /// or truncated. The rows stay unfrozen.
         IneffectiveCopyFreeze,
+        /// Exceeding `temp_file_limit` with transition tables, cursors, functions' results and other [stored rows](limits.md#what-grows-with-rows).
+        StoredRowsBeyondFileLimit,
         /// Changing between READ COMMITTED and REPEATABLE READ after a query, or setting DEFERRABLE then at these levels.
         LateTransactionModes,
         /// `fatal` and `panic` for `client_min_messages`.

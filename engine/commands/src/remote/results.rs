@@ -81,7 +81,7 @@ impl Remote {
                     if row.len() != *columns {
                         return Err(violation());
                     }
-                    rows.push_row(work, row)?;
+                    rows.push_result(work, row)?;
                 }
                 (b'D', None) => {
                     outcome = Some(Outcome::Failed(failure("an earlier call has read a part of the result")))

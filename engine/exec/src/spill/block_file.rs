@@ -26,6 +26,13 @@ impl BlockFile {
         Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, blocks: 0, free: Vec::new() })
     }
 
+    /// Makes a file for results that are kept for later.
+    pub(super) fn for_results(work: &Work) -> PgResult<BlockFile> {
+        let mut made = BlockFile::new(work)?;
+        work.result_file_bytes.into_iter().for_each(|limit| made.file.count_apart(limit));
+        Ok(made)
+    }
+
     /// Kibibytes of disk.
     pub(crate) fn kib(&self) -> u64 {
         self.file.bytes() >> 10

@@ -32,6 +32,8 @@ pub struct TupleStore {
     first_held: usize,
     held: Option<Reservation>,
     limit: usize,
+    /// Whether it holds a result for a later reader, as opposed to the working rows of a plan node.
+    is_result: bool,
     spilled: Option<Box<Spilled>>,
 }
 
@@ -55,7 +57,7 @@ impl StoreWriter {
     /// As [`TupleStore::push_row`].
     #[inline]
     pub fn push(&mut self, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
-        self.store.push_row(&self.work, row)
+        self.store.push_result(&self.work, row)
     }
 }
 
@@ -131,6 +133,16 @@ impl TupleStore {
         result.inspect_err(|_| self.take_back_row())
     }
 
+    /// Keeps a row of a result, such as a cursor's or a function's. [`Work::result_file_bytes`] applies to its file.
+    ///
+    /// # Errors
+    /// As [`TupleStore::push_row`].
+    #[inline]
+    pub fn push_result(&mut self, work: &Work, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
+        self.is_result = true;
+        self.push_row(work, row)
+    }
+
     #[cold]
     fn take_back_row(&mut self) {
         let start = self.values.len() - self.width;
@@ -143,7 +155,7 @@ impl TupleStore {
     fn write_out(&mut self, work: &Work) -> PgResult<()> {
         let spilled = match &mut self.spilled {
             Some(spilled) => spilled,
-            None => self.spilled.insert(Box::new(Spilled::new(work)?)),
+            None => self.spilled.insert(Box::new(Spilled::new(work, self.is_result)?)),
         };
         let runs = spilled.runs.len();
         let written = spilled.write(self.first_held, self.rows - self.first_held, self.width, &self.values);
@@ -227,9 +239,9 @@ impl TupleStore {
 }
 
 impl Spilled {
-    fn new(work: &Work) -> PgResult<Spilled> {
+    fn new(work: &Work, is_result: bool) -> PgResult<Spilled> {
         Ok(Spilled {
-            file: BlockFile::new(work)?,
+            file: if is_result { BlockFile::for_results(work)? } else { BlockFile::new(work)? },
             stream: Stream::default(),
             format: RowFormat::default(),
             runs: Vec::new(),

@@ -22,7 +22,7 @@ pub struct WorkSpace {
 impl WorkSpace {
     /// An empty space. `directory` is where temporary files go, `owner` part of their names.
     pub fn new(directory: PathBuf, owner: i32) -> WorkSpace {
-        let files = Files { directory, owner, made: AtomicU64::new(0), bytes: AtomicU64::new(0) };
+        let files = Files { directory, owner, ..Files::default() };
         WorkSpace { account: Arc::default(), files: Arc::new(files) }
     }
 
@@ -44,7 +44,7 @@ impl WorkSpace {
 
     /// Bytes in temporary files now.
     pub fn file_bytes(&self) -> u64 {
-        self.files.bytes.load(Ordering::Relaxed)
+        self.files.bytes.load(Ordering::Relaxed) + self.files.result_bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -59,6 +59,8 @@ pub struct Work {
     pub statement_bytes: u64,
     /// Bytes of temporary files that the session may have (`temp_file_limit`), if that is limited.
     pub file_bytes: Option<u64>,
+    /// A separate limit for the files of results that are kept for later, if they do not count against the one above.
+    pub result_file_bytes: Option<u64>,
     /// Where it all is counted.
     pub space: WorkSpace,
 }
@@ -71,6 +73,7 @@ impl Work {
             hash_bytes: 8 << 20,
             statement_bytes: 1 << 30,
             file_bytes: None,
+            result_file_bytes: None,
             space: space.clone(),
         }
     }
@@ -109,6 +112,7 @@ impl Work {
             file: ScratchFile::new(file, block_bytes),
             bytes: 0,
             limit: self.file_bytes,
+            is_counted_apart: false,
             files: files.clone(),
         })
     }
@@ -239,12 +243,14 @@ impl Drop for Reservation {
 }
 
 /// A session's temporary files.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Files {
     directory: PathBuf,
     owner: i32,
     made: AtomicU64,
     bytes: AtomicU64,
+    /// The bytes of the files that count against [`Work::result_file_bytes`] instead.
+    result_bytes: AtomicU64,
 }
 
 /// A file without a name.
@@ -253,6 +259,7 @@ pub struct TempFile {
     file: ScratchFile,
     bytes: u64,
     limit: Option<u64>,
+    is_counted_apart: bool,
     files: Arc<Files>,
 }
 
@@ -273,6 +280,16 @@ impl TempFile {
         self.file.read(block, bytes).map_err(|error| file_error(&error, "read from"))
     }
 
+    /// Makes an empty file count against the separate limit for results.
+    pub(super) fn count_apart(&mut self, limit: u64) {
+        assert_eq!(self.bytes, 0);
+        (self.limit, self.is_counted_apart) = (Some(limit), true);
+    }
+
+    fn counter(&self) -> &AtomicU64 {
+        if self.is_counted_apart { &self.files.result_bytes } else { &self.files.bytes }
+    }
+
     /// Its length.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
@@ -283,9 +300,9 @@ impl TempFile {
     /// # Errors
     /// `53400` when the session's files are larger than they may be.
     pub fn extend(&mut self, bytes: u64) -> PgResult<()> {
-        let all = self.files.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let all = self.counter().fetch_add(bytes, Ordering::Relaxed) + bytes;
         if let Some(limit) = self.limit.filter(|limit| all > *limit) {
-            self.files.bytes.fetch_sub(bytes, Ordering::Relaxed);
+            self.counter().fetch_sub(bytes, Ordering::Relaxed);
             let message = format!("temporary file size exceeds temp_file_limit ({}kB)", limit >> 10);
             return Err(PgError::new(code::CONFIGURATION_LIMIT_EXCEEDED, message));
         }
@@ -296,7 +313,7 @@ impl TempFile {
 
 impl Drop for TempFile {
     fn drop(&mut self) {
-        self.files.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.counter().fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 

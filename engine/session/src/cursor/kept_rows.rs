@@ -53,7 +53,7 @@ impl KeptRows {
             }
             None => [Datum::Null, Datum::Null],
         });
-        self.store.push_row(work, statement.row().iter().cloned().chain(place.into_iter().flatten()))
+        self.store.push_result(work, statement.row().iter().cloned().chain(place.into_iter().flatten()))
     }
 
     /// The values of a row that is kept.

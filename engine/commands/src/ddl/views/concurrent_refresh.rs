@@ -47,7 +47,7 @@ impl NewRows {
         fill_from(tx, view.oid, planned, &[], None, None, &mut |row| {
             by_digest.push(Entry::of(&view.desc, row, place, &mut tuple)?)?;
             place += 1;
-            rows.push_row(&work, row.iter().cloned())
+            rows.push_result(&work, row.iter().cloned())
         })?;
         Ok(NewRows { rows, by_digest })
     }
@@ -269,6 +269,8 @@ impl Sort {
     }
 
     fn new(work: &Work, order: fn(&Entry, &Entry) -> PgResult<Ordering>) -> Sort {
+        // The query has not asked for these sorts, so they get the limit of stored results.
+        let work = &Work { file_bytes: work.result_file_bytes.or(work.file_bytes), ..work.clone() };
         Sort { entries: ExternalSort::new(work, work.sort_bytes), order, is_empty: true }
     }
 
