@@ -90,13 +90,32 @@ fn holders_pass_temp_file_limit_without_strict() {
         let answer = RawClient::session(server.port).query(&holder.replace("$rows", "200"));
         assert_eq!(outcome(&answer), "200", "{holder}");
     }
-    server.psql("CREATE MATERIALIZED VIEW m AS SELECT generate_series(1, 5000) g; CREATE UNIQUE INDEX ON m (g)");
+    server.psql(
+        "CREATE MATERIALIZED VIEW m AS SELECT generate_series(1, 5000) g; CREATE UNIQUE INDEX ON m (g)",
+    );
     server.psql("REFRESH MATERIALIZED VIEW CONCURRENTLY m");
 }
 
 #[test]
 fn holders_store_more_than_the_memory_limit() {
     run_holders(200_000, &["-credoubt.memory_limit=300MB"], 48);
+}
+
+#[test]
+fn held_cursors_share_their_files_and_reuse_the_space() {
+    let server = start(100, &["-cwork_mem=64kB", "-ctemp_file_limit=5MB", "-credoubt.strict=on"]);
+    let mut session = RawClient::session(server.port);
+    for number in 0..60 {
+        let close = if number > 20 { format!("CLOSE c{};", number - 1) } else { String::new() };
+        let sql = format!("{close} DECLARE c{number} CURSOR WITH HOLD FOR SELECT g + {number}, w FROM v");
+        assert_eq!(outcome(&session.query(&sql)), "");
+    }
+    assert_eq!(open_files(&server), 8);
+    for number in (0..20).chain([59]) {
+        assert_eq!(outcome(&session.query(&format!("FETCH 50 c{number}"))), (50 + number).to_string());
+    }
+    session.query("CLOSE ALL");
+    assert_eq!(open_files(&server), 0);
 }
 
 #[test]

@@ -10,6 +10,7 @@ pub(crate) mod external_sort;
 mod heap;
 pub(crate) mod row_format;
 pub(crate) mod sorted_row;
+mod store_file;
 pub(crate) mod tuple_store;
 mod work;
 

@@ -110,6 +110,11 @@ impl Stream {
         Ok(())
     }
 
+    /// Gives its blocks to the file's other streams.
+    pub(super) fn release(mut self, file: &mut BlockFile) {
+        file.free.append(&mut self.blocks);
+    }
+
     /// Nothing more is written soon: what is left goes to the file, so that the stream holds no memory.
     ///
     /// # Errors

@@ -5,15 +5,17 @@
 //! row brings its run back; a few runs are kept, for readers in several places. A reader is just a row number, so it
 //! may go in either direction.
 //!
-//! A store borrows nothing and may outlive its transaction. Its memory and its file go when it is dropped.
+//! A store borrows nothing and may outlive its transaction. Its memory and its blocks are freed when it is dropped.
 
-use super::block_file::{BlockFile, Cursor, Stream};
+use super::block_file::{Cursor, Stream};
 use super::row_format::RowFormat;
+use super::store_file::StoreFile;
 use super::work::{Reservation, Work, row_bytes};
 use crate::exec::Exec;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Rows};
 use redoubt_plan::Slot;
+use std::sync::Arc;
 
 /// Bytes of rows in memory that make a run.
 const RUN_BYTES: usize = 32 << 10;
@@ -64,7 +66,7 @@ impl StoreWriter {
 /// The part in a file.
 #[derive(Debug)]
 struct Spilled {
-    file: BlockFile,
+    file: Arc<StoreFile>,
     stream: Stream,
     format: RowFormat,
     /// Per run, its first row and where it begins.
@@ -241,7 +243,7 @@ impl TupleStore {
 impl Spilled {
     fn new(work: &Work, is_result: bool) -> PgResult<Spilled> {
         Ok(Spilled {
-            file: if is_result { BlockFile::for_results(work)? } else { BlockFile::new(work)? },
+            file: StoreFile::open(work, is_result)?,
             stream: Stream::default(),
             format: RowFormat::default(),
             runs: Vec::new(),
@@ -268,7 +270,7 @@ impl Spilled {
                 rows.next();
             }
             self.runs.push((first, self.stream.bytes()));
-            self.stream.put(&mut self.file, &self.scratch)?;
+            self.stream.put(&mut self.file.lock(), &self.scratch)?;
         }
         self.scratch.clear();
         self.scratch.shrink_to(2 * RUN_BYTES);
@@ -303,10 +305,16 @@ impl Spilled {
         let mut values = replaced.map_or_else(Vec::new, |at| self.kept.swap_remove(at).values);
         values.clear();
         let mut cursor = Cursor::at(start);
-        let bytes = cursor.next(&mut self.file, &self.stream, false)?.unwrap_or_default();
+        let bytes = cursor.next(&mut self.file.lock(), &self.stream, false)?.unwrap_or_default();
         self.format.read(bytes, (after - first) * width, &mut values)?;
         self.kept.push(Kept { run, used: 0, is_large: bytes.len() > LARGE_RUN_BYTES, values });
         Ok(self.kept.len() - 1)
+    }
+}
+
+impl Drop for Spilled {
+    fn drop(&mut self) {
+        std::mem::take(&mut self.stream).release(&mut self.file.lock());
     }
 }
 

@@ -1,5 +1,6 @@
 //! How much a statement may hold, in memory and in temporary files.
 
+use super::store_file::ResultFiles;
 use redoubt_crypto::ScratchFile;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -40,6 +41,10 @@ impl WorkSpace {
     /// What the session holds.
     pub fn account(&self) -> &Arc<Account> {
         &self.account
+    }
+
+    pub(super) fn result_files(&self) -> &ResultFiles {
+        &self.files.results
     }
 
     /// Bytes in temporary files now.
@@ -251,6 +256,7 @@ struct Files {
     bytes: AtomicU64,
     /// The bytes of the files that count against [`Work::result_file_bytes`] instead.
     result_bytes: AtomicU64,
+    results: ResultFiles,
 }
 
 /// A file without a name.

@@ -1,0 +1,47 @@
+//! The files of tuple stores. A session may hold any number of cursors, so their stores share a bounded number of files.
+
+use super::block_file::BlockFile;
+use super::work::Work;
+use redoubt_error::PgResult;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+/// So many results of a session get a file each, whose space is freed as soon as the result is dropped.
+const MAX_RESULT_FILES: usize = 8;
+
+/// The file of one store or of several.
+#[derive(Debug)]
+pub(super) struct StoreFile {
+    blocks: Mutex<BlockFile>,
+    /// The limits that it was made under. It serves no store that has other limits.
+    limits: [Option<u64>; 2],
+}
+
+/// The files that hold a session's results.
+#[derive(Debug, Default)]
+pub(super) struct ResultFiles(Mutex<Vec<Weak<StoreFile>>>);
+
+impl StoreFile {
+    /// Finds or makes the file for a store that begins to spill.
+    pub(super) fn open(work: &Work, is_result: bool) -> PgResult<Arc<StoreFile>> {
+        let limits = [work.file_bytes, work.result_file_bytes];
+        let new = |blocks| Arc::new(StoreFile { blocks: Mutex::new(blocks), limits });
+        if !is_result {
+            return BlockFile::new(work).map(new);
+        }
+        let mut files = work.space.result_files().0.lock().unwrap_or_else(PoisonError::into_inner);
+        files.retain(|file| file.strong_count() > 0);
+        if files.len() >= MAX_RESULT_FILES
+            && let Some(shared) = files.iter().filter_map(Weak::upgrade).rfind(|file| file.limits == limits)
+        {
+            return Ok(shared);
+        }
+        let file = new(BlockFile::for_results(work)?);
+        files.push(Arc::downgrade(&file));
+        Ok(file)
+    }
+
+    /// Only the session's own thread takes the lock, so nobody reads on after a panic.
+    pub(super) fn lock(&self) -> MutexGuard<'_, BlockFile> {
+        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
