@@ -386,7 +386,7 @@ do $$ begin for i in 1..{n} loop begin insert into t values (i / 2, 0); exceptio
 do $$ begin for i in 1..{n} loop begin perform set_config('app.round', i::text, true); exception when others then null;
  end; end loop; end $$;
 
--- job: transactions: row locks, n = 10000
+-- job: rows: row locks, n = 10000
 create table t (a int primary key, b int);
 insert into t select i, i from generate_series(1, {n}) i; analyze t;
 -- timed
@@ -398,7 +398,7 @@ select count(pg_advisory_xact_lock(i)) from generate_series(1, {n}) i;
 -- job: transactions: notifications, n = 2000
 select count(pg_notify('c', i::text)) from generate_series(1, {n}) i;
 
--- job: transactions: row triggers, n = 2000
+-- job: rows: row triggers, n = 2000
 create table t (a int primary key, b int);
 create table log (a int);
 create function f() returns trigger language plpgsql as 'begin insert into log values (new.a); return new; end';

@@ -1,13 +1,17 @@
 //! `make growth`: everyday jobs at their usual size and at ten times that, and the questions that tools ask of the
 //! catalogs, timed beside PostgreSQL. `conformance/growth/README.md` has the options and the format of the jobs.
 
+mod memory;
+mod others;
+
 use redoubt_conformance::raw_client::{RawClient, startup};
 use redoubt_conformance::{Suite, Target, readable_copy, redoubt_binary, scratch_dir, unused_port};
+use std::net::TcpStream;
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-const JOBS: &str = include_str!("../../growth/jobs.sql");
-const INTROSPECTION: &str = include_str!("../../growth/introspection.sql");
+const JOBS: &str = include_str!("../../../growth/jobs.sql");
+const INTROSPECTION: &str = include_str!("../../../growth/introspection.sql");
 
 /// How many times PostgreSQL's time a job may take at ten times its size, and a question to the catalogs.
 const JOB_BAR: f64 = 3.0;
@@ -19,8 +23,20 @@ struct Options {
     only: String,
     scale: f64,
     limit_s: f64,
+    /// If set, only the jobs that grow in rows are run, at this size and under a memory limit.
+    rows: Option<u64>,
     /// Of servers that run already: PostgreSQL's and Redoubt's.
     ports: Option<[u16; 2]>,
+}
+
+impl Options {
+    fn chooses(&self, job: &Job) -> bool {
+        self.only.split(',').any(|word| job.name.contains(word))
+    }
+
+    fn size_of(&self, job: &Job) -> u64 {
+        (job.n * self.scale).ceil() as u64
+    }
 }
 
 #[derive(Default)]
@@ -28,6 +44,7 @@ struct Job {
     name: &'static str,
     n: f64,
     set_up: Vec<String>,
+    /// What follows the set-up. In `others.sql` it cleans up.
     timed: Vec<String>,
 }
 
@@ -46,7 +63,7 @@ fn main() -> ExitCode {
 }
 
 fn options() -> Result<Options, String> {
-    let mut options = Options { only: String::new(), scale: 1.0, limit_s: 30.0, ports: None };
+    let mut options = Options { only: String::new(), scale: 1.0, limit_s: 30.0, rows: None, ports: None };
     let mut arguments = std::env::args().skip(1);
     while let Some(option) = arguments.next() {
         let value = arguments.next().ok_or_else(|| format!("{option} wants a value"))?;
@@ -55,6 +72,7 @@ fn options() -> Result<Options, String> {
             "--only" => options.only = value,
             "--scale" => options.scale = value.parse().map_err(|_| wrong())?,
             "--limit-s" => options.limit_s = value.parse().map_err(|_| wrong())?,
+            "--rows" => options.rows = Some(value.parse().map_err(|_| wrong())?),
             "--ports" => {
                 let ports = value.split_once(',').and_then(|(a, b)| Some([a.parse().ok()?, b.parse().ok()?]));
                 options.ports = Some(ports.ok_or_else(wrong)?);
@@ -73,7 +91,9 @@ fn parse(text: &'static str) -> Vec<Job> {
         let mut job = Job { name, n: n.parse().expect("n is a number"), ..Job::default() };
         for line in lines {
             match job.timed.last_mut() {
-                _ if line == "-- timed" => job.set_up = std::mem::take(&mut job.timed),
+                _ if matches!(line, "-- timed" | "-- clean up") => {
+                    job.set_up = std::mem::take(&mut job.timed)
+                }
                 Some(statement) if line.starts_with(' ') => statement.push_str(line),
                 _ => job.timed.push(line.into()),
             }
@@ -93,20 +113,33 @@ fn run(options: &Options) -> Result<bool, String> {
         Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
     let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
     theirs.fsync = true;
-    ours.settings = &["redoubt.verify_plans=off"];
+    ours.settings = match options.rows {
+        Some(_) => memory::LIMITED_SERVER,
+        None => &["redoubt.verify_plans=off", "max_connections=300"],
+    };
     theirs.start_fresh()?;
     ours.start_fresh()?;
     compare(options, [theirs.port, ours.port])
 }
 
 fn compare(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
-    let is_chosen = |job: &&Job| options.only.split(',').any(|word| job.name.contains(word));
-    let size = |job: &Job| (job.n * options.scale).ceil() as u64;
+    if let Some(rows) = options.rows {
+        return Ok(summarize(&memory::run_beyond_limit(options, ports[1], rows)));
+    }
+    let is_chosen = |job: &&Job| options.chooses(job);
+    let size = |job: &Job| options.size_of(job);
     let mut verdicts = Vec::new();
-    println!("{:48}{:>7}{:>20}{:>20}  ratio", "times in ms, at n and 10 n", "n", "PostgreSQL", "Redoubt");
+    println!(
+        "{:48}{:>7}{:>20}{:>20}{:>16}  ratio",
+        "times in ms, at n and 10 n", "n", "PostgreSQL", "Redoubt", "its peak in MB"
+    );
     for job in parse(JOBS).iter().filter(is_chosen) {
         let time = |port, n| Database::new(port, job, n, options)?.time(&job.timed);
-        let mut outcomes = ports.map(|port| [size(job), 10 * size(job)].map(|n| time(port, n)));
+        let (sizes, mut peaks_mb) = ([size(job), 10 * size(job)], Vec::new());
+        let mut outcomes = [
+            sizes.map(|n| time(ports[0], n)),
+            sizes.map(|n| memory::measure(ports[1], job, n, options, &mut peaks_mb)),
+        ];
         if let [[_, Ok((theirs, _))], [_, Ok((ours, _))]] = &mut outcomes
             && *ours > *theirs * JOB_BAR
         {
@@ -120,7 +153,7 @@ fn compare(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
                 *ours = ours.min(time(ports[1], 10 * size(job))?.0);
             }
         }
-        verdicts.push(report(job, size(job), &outcomes, JOB_BAR));
+        verdicts.push(report(job, size(job), &outcomes, &peaks_mb, JOB_BAR));
     }
     let questions = parse(INTROSPECTION);
     let (schema, questions) = questions.split_first().expect("the first job makes the tables");
@@ -129,16 +162,27 @@ fn compare(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
         let mut databases = [theirs?, ours?];
         for job in questions.iter().filter(is_chosen) {
             let outcomes = databases.each_mut().map(|database| [database.best_time(&job.timed)]);
-            verdicts.push(report(job, size(schema), &outcomes, INTROSPECTION_BAR));
+            verdicts.push(report(job, size(schema), &outcomes, &[], INTROSPECTION_BAR));
         }
     }
+    verdicts.extend(others::compare(options, ports[1])?);
+    Ok(summarize(&verdicts))
+}
+
+fn summarize(verdicts: &[bool]) -> bool {
     let passed = verdicts.iter().filter(|passed| **passed).count();
     println!("{passed} of {} are within their bar", verdicts.len());
-    Ok(passed == verdicts.len() && passed > 0)
+    passed == verdicts.len() && passed > 0
 }
 
 /// Prints a job's line and says whether it passes.
-fn report<const SIZES: usize>(job: &Job, n: u64, [theirs, ours]: &[[Outcome; SIZES]; 2], bar: f64) -> bool {
+fn report<const SIZES: usize>(
+    job: &Job,
+    n: u64,
+    [theirs, ours]: &[[Outcome; SIZES]; 2],
+    peaks_mb: &[f64],
+    bar: f64,
+) -> bool {
     let time = |outcome: &Outcome| match outcome {
         Ok((seconds, _)) => format!("{:10.1}", seconds * 1e3),
         Err(_) => format!("{:>10}", "-"),
@@ -150,19 +194,24 @@ fn report<const SIZES: usize>(job: &Job, n: u64, [theirs, ours]: &[[Outcome; SIZ
         (Ok((_, a)), Ok((_, b))) if a != b => {
             Err(format!("the rows differ: {:?}", a.iter().zip(b).find(|(a, b)| a != b)))
         }
+        _ if peaks_mb.iter().any(|peak| *peak > memory::BAR_MB) => Err(format!("OVER {} MB", memory::BAR_MB)),
         (Ok((theirs, _)), Ok((ours, _))) => Ok(ours / theirs),
     });
     let words = match &verdict {
         Ok(ratio) => format!("{ratio:.1}{}", if *ratio > bar { " OVER" } else { "" }),
         Err(error) => error.clone(),
     };
-    println!("{:48}{n:>7}{:>20}{:>20}  {words}", job.name, times(theirs), times(ours));
+    let peaks = String::from_iter(peaks_mb.iter().map(|peak| format!("{peak:8.1}")));
+    println!("{:48}{n:>7}{:>20}{:>20}{peaks:>16}  {words}", job.name, times(theirs), times(ours));
     verdict.is_ok_and(|ratio| ratio <= bar)
 }
 
 /// A session in a new database.
 struct Database {
     client: RawClient,
+    port: u16,
+    /// The sessions that `\open` has added.
+    idle: Vec<RawClient>,
     n: u64,
     limit_s: f64,
 }
@@ -170,13 +219,11 @@ struct Database {
 impl Database {
     fn new(port: u16, job: &Job, n: u64, options: &Options) -> Result<Database, String> {
         let mut administrator = RawClient::session(port);
-        ask(&mut administrator, "DROP DATABASE IF EXISTS redoubt_growth")?;
+        ask(&mut administrator, "DROP DATABASE IF EXISTS redoubt_growth WITH (FORCE)")?;
         ask(&mut administrator, "CREATE DATABASE redoubt_growth")?;
-        let mut client = RawClient::connect(port);
-        client.send_bytes(&startup(b"user\0postgres\0database\0redoubt_growth\0\0"));
-        client.until_ready();
+        let mut client = connect(port, options.limit_s)?;
         ask(&mut client, &format!("SET statement_timeout = '{}s'", options.limit_s))?;
-        let mut database = Database { client, n, limit_s: options.limit_s };
+        let mut database = Database { client, port, idle: Vec::new(), n, limit_s: options.limit_s };
         database.time(&job.set_up).map_err(|error| format!("setting up: {error}"))?;
         Ok(database)
     }
@@ -191,7 +238,11 @@ impl Database {
             };
             for text in texts {
                 let started = Instant::now();
-                rows.extend(ask(&mut self.client, &text)?);
+                match text.as_str() {
+                    "\\open" => self.idle.push(connect(self.port, self.limit_s)?),
+                    "\\connect" => drop(connect(self.port, self.limit_s)?),
+                    _ => rows.extend(ask(&mut self.client, &text)?),
+                }
                 seconds += started.elapsed().as_secs_f64();
                 if seconds > self.limit_s {
                     return Err(format!("over {} s", self.limit_s));
@@ -209,6 +260,19 @@ impl Database {
         }
         Ok((best, rows))
     }
+}
+
+/// Opens a session that waits for an answer well beyond the limit of a job.
+fn connect(port: u16, limit_s: f64) -> Result<RawClient, String> {
+    let open = || {
+        let stream = TcpStream::connect(("127.0.0.1", port))?;
+        let client = RawClient::over(stream.try_clone()?);
+        stream.set_read_timeout(Duration::try_from_secs_f64(2.0 * limit_s + 120.0).ok()).map(|()| client)
+    };
+    let mut client = open().map_err(|error: std::io::Error| format!("port {port}: {error}"))?;
+    client.send_bytes(&startup(b"user\0postgres\0database\0redoubt_growth\0\0"));
+    let refusal = client.until_ready().into_iter().find(|message| message.kind == b'E');
+    refusal.map_or(Ok(client), |message| Err(message.error()))
 }
 
 fn ask(client: &mut RawClient, text: &str) -> Result<Vec<String>, String> {

@@ -1,0 +1,39 @@
+//! The memory that Redoubt takes for a job, and jobs whose rows exceed its memory limit.
+
+use crate::{Database, JOBS, Job, Options, Outcome, ask, parse};
+
+/// No statement of a job may take more at ten times its size.
+pub(crate) const BAR_MB: f64 = 128.0;
+/// The settings of the server for `--rows`.
+pub(crate) const LIMITED_SERVER: &[&str] =
+    &["redoubt.verify_plans=off", "redoubt.memory_limit=300MB", "shared_buffers=32MB"];
+
+/// Runs a job, and adds the peak of its largest statement to `peaks_mb`. The set-up counts too.
+pub(crate) fn measure(port: u16, job: &Job, n: u64, options: &Options, peaks_mb: &mut Vec<f64>) -> Outcome {
+    const PEAK: &str =
+        "SELECT peak_statement_bytes / 2 ^ 20 FROM redoubt_session_memory() WHERE pid = pg_backend_pid()";
+    let mut database = Database::new(port, job, n, options)?;
+    let outcome = database.time(&job.timed)?;
+    let peak = ask(&mut database.client, PEAK)?.concat();
+    peaks_mb.push(peak.parse().map_err(|_| format!("the peak is no number: {peak}"))?);
+    Ok(outcome)
+}
+
+/// Runs each job that grows in rows at this size, and says which have finished.
+pub(crate) fn run_beyond_limit(options: &Options, port: u16, rows: u64) -> Vec<bool> {
+    println!("{:48}{:>10}{:>12}", format!("{rows} rows"), "seconds", "peak in MB");
+    let finishes = |job: &Job| {
+        let mut peaks_mb = Vec::new();
+        let outcome = measure(port, job, rows, options, &mut peaks_mb);
+        match &outcome {
+            Ok((seconds, _)) => println!("{:48}{seconds:10.1}{:12.1}", job.name, peaks_mb[0]),
+            Err(error) => println!("{:48}{error}", job.name),
+        }
+        outcome.is_ok()
+    };
+    parse(JOBS)
+        .iter()
+        .filter(|job| job.name.starts_with("rows:") && options.chooses(job))
+        .map(finishes)
+        .collect()
+}
