@@ -95,7 +95,6 @@ fn what_cannot_spill_fails_alone() {
         "SELECT array_agg(i) FROM generate_series(1, 10000000) i",
         "SELECT string_agg(repeat('x', 100), '') FROM generate_series(1, 10000000) i",
         "SELECT cardinality(ARRAY(SELECT generate_series(1, 10000000)))",
-        "WITH RECURSIVE r(i) AS (SELECT 1 UNION SELECT i + 1 FROM r) SELECT count(*) FROM r",
     ] {
         let error = fails(&format!("{limit}{query}"));
         assert!(error.contains("out of memory"), "{query}: {error}");
@@ -106,6 +105,27 @@ fn what_cannot_spill_fails_alone() {
     );
     assert_eq!(server.psql(&again), "2");
     assert_eq!(open_files(&server), 0);
+}
+
+#[test]
+fn hashed_subqueries_and_recursive_unions_spill() {
+    let server = Server::start(&scratch_dir("memory").join("data"));
+    server
+        .psql("CREATE TABLE t AS SELECT i AS a, i % 30000 AS b FROM generate_series(1, 40000) i; ANALYZE t");
+    let answer = |query: &str| {
+        server.psql(&format!("SET work_mem = '64kB'; SET redoubt.statement_memory = '1MB'; {query}"))
+    };
+    let cycle = "WITH RECURSIVE r(i) AS (SELECT 1 UNION SELECT coalesce(nullif(i, 30000), 20000) + 1 FROM r)";
+    let exists = "SELECT count(*) FROM t WHERE a < 0 OR EXISTS (SELECT FROM t u WHERE u.b = t.a)";
+    assert!(answer(&format!("EXPLAIN {exists}")).contains("hashed SubPlan"));
+    for (query, expected) in [
+        (exists, "29999"),
+        ("SELECT count(*) FROM t WHERE a::text NOT IN (SELECT b::text FROM t)", "10001"),
+        ("SELECT ((NULL::int, 39999) IN (SELECT b, a FROM t)) IS NULL", "t"),
+        (&format!("{cycle} SELECT count(*) FROM r"), "30000"),
+    ] {
+        assert_eq!(answer(query), expected, "{query}");
+    }
 }
 
 /// The most memory that a process has had, in KiB.

@@ -7,8 +7,10 @@
 
 pub(crate) mod block_file;
 pub(crate) mod external_sort;
+mod hash_file;
 mod heap;
 pub(crate) mod row_format;
+pub(crate) mod row_set;
 pub(crate) mod sorted_row;
 mod store_file;
 pub(crate) mod tuple_store;

@@ -5,8 +5,8 @@ use crate::interpret::is_true;
 use crate::keys::{equal_values, hash_collated};
 use crate::node::PlanState;
 use crate::rows::RowStore;
+use crate::spill::row_set::RowSet;
 use crate::spill::{Reservation, row_bytes};
-use hashbrown::HashTable;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum};
 use redoubt_plan::program::Value;
@@ -36,12 +36,11 @@ impl SubPlanState {
 
 /// The rows of a hashed ANY.
 struct Hashed {
-    index: HashTable<(u64, u32)>,
     /// Rows without NULLs.
-    rows: RowStore,
+    rows: RowSet,
     /// Rows with some NULL: they can only make the answer unknown.
     with_nulls: RowStore,
-    /// The planner hashes what it expects to fit; it has to stay in memory.
+    /// The memory of the rows with NULLs, which do not spill.
     held: Reservation,
 }
 
@@ -202,7 +201,7 @@ impl<'a> Exec<'a> {
             self.restart(state)?;
             state.hashed = Some(self.hash_subplan(state, keys)?);
         }
-        let hashed = state.hashed.as_ref().expect("just made");
+        let hashed = state.hashed.as_mut().expect("just made");
         if hashed.rows.len() == 0 && hashed.with_nulls.len() == 0 {
             return Ok(Datum::Bool(false));
         }
@@ -212,30 +211,22 @@ impl<'a> Exec<'a> {
             return self.probe_with_nulls(hashed, &slots, test, true);
         }
         let hash = hash_collated(self, keys.iter().map(|key| (key.equality.order(), self.get(key.left))))?;
-        let mut failure = None;
-        let found = hashed.index.find(hash, |&(known, row)| {
-            known == hash
-                && keys.iter().zip(hashed.rows.row(row as usize)).all(|(key, value)| {
-                    equal_values(self, &key.equality, self.get(key.left), value).unwrap_or_else(|error| {
-                        failure.get_or_insert(error);
-                        false
-                    })
-                })
-        });
-        if found.is_some() {
-            return Ok(Datum::Bool(true));
-        }
-        match failure {
-            Some(error) => Err(error),
-            None => self.probe_with_nulls(hashed, &slots, test, false),
-        }
+        let is_found = hashed.rows.contains(hash, |row| {
+            for (key, value) in keys.iter().zip(row) {
+                if !equal_values(self, &key.equality, self.get(key.left), value)? {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        })?;
+        if is_found { Ok(Datum::Bool(true)) } else { self.probe_with_nulls(hashed, &slots, test, false) }
     }
 
     /// Compares row by row where NULLs are involved: NULL if some comparison is neither true nor
     /// false.
     fn probe_with_nulls(
         &mut self,
-        hashed: &Hashed,
+        hashed: &mut Hashed,
         slots: &[Slot],
         test: &'a Value,
         all: bool,
@@ -244,8 +235,14 @@ impl<'a> Exec<'a> {
         let whole = if all { hashed.rows.len() } else { 0 };
         for at in 0..whole + hashed.with_nulls.len() {
             self.ctx.check_for_interrupts()?;
-            let (store, row) = if at < whole { (&hashed.rows, at) } else { (&hashed.with_nulls, at - whole) };
-            store.load(self, slots, row);
+            if at < whole {
+                slots
+                    .iter()
+                    .zip(hashed.rows.row(at)?)
+                    .for_each(|(slot, value)| self.set(*slot, value.clone()));
+            } else {
+                hashed.with_nulls.load(self, slots, at - whole);
+            }
             match self.value(test)? {
                 value if is_true(value) => return Ok(Datum::Bool(true)),
                 Datum::Null => unknown = true,
@@ -261,8 +258,7 @@ impl<'a> Exec<'a> {
     fn hash_subplan(&mut self, state: &mut SubPlanState, keys: &'a [HashedKey]) -> PgResult<Hashed> {
         let slots: Vec<Slot> = keys.iter().map(|key| key.right).collect();
         let mut hashed = Hashed {
-            index: HashTable::new(),
-            rows: RowStore::new(slots.len()),
+            rows: RowSet::new(&self.ctx.storage.work, slots.len()),
             with_nulls: RowStore::new(slots.len()),
             held: self.ctx.storage.work.reserve(),
         };
@@ -274,11 +270,23 @@ impl<'a> Exec<'a> {
             }
             let hash =
                 hash_collated(self, keys.iter().map(|key| (key.equality.order(), self.get(key.right))))?;
-            let row = hashed.rows.len() as u32;
-            hashed.rows.push(self, &slots);
-            hashed.held.add(row_bytes(hashed.rows.row(row as usize)) + 2 * size_of::<(u64, u32)>())?;
-            hashed.index.insert_unique(hash, (hash, row), |(hash, _)| *hash);
+            let values = slots.iter().map(|slot| self.get(*slot).clone());
+            if hashed.rows.has_spilled() {
+                // Duplicates would fill a long run of the file's buckets.
+                let row = encoded(slots.iter().map(|slot| self.get(*slot)));
+                if hashed.rows.contains(hash, |known| Ok(row.is_some() && encoded(known) == row))? {
+                    continue;
+                }
+            }
+            hashed.rows.insert(&self.ctx.storage.work, hash, values)?;
         }
         Ok(hashed)
     }
+}
+
+/// The stored form of a row, if it has one. Rows with the same form are equal by any operator.
+fn encoded<'d>(row: impl IntoIterator<Item = &'d Datum>) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    row.into_iter().try_for_each(|value| redoubt_access::value::encode(value, &mut bytes)).ok()?;
+    Some(bytes)
 }

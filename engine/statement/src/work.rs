@@ -38,23 +38,25 @@ impl Transaction<'_> {
         let sort_bytes = settings.int(Parameter::WorkMem) as usize * 1024;
         let hash_bytes = sort_bytes as f64 * settings.real(Parameter::HashMemMultiplier);
         let file_bytes = u64::try_from(settings.int(Parameter::TempFileLimit)).ok().map(|kib| kib * 1024);
+        let statement_bytes = settings.int(Parameter::StatementMemory) as u64 * 1024;
+        let memory_bytes = match settings.int(Parameter::MemoryLimit) {
+            0 => u64::MAX,
+            kib => kib as u64 * 1024,
+        };
         Work {
             sort_bytes,
             hash_bytes: hash_bytes.min(usize::MAX as f64) as usize,
-            statement_bytes: settings.int(Parameter::StatementMemory) as u64 * 1024,
+            row_set_bytes: (statement_bytes / 2).min(memory_bytes / 8),
+            statement_bytes,
             file_bytes,
-            result_file_bytes: file_bytes.and_then(|limit| self.result_file_bytes(limit)),
+            result_file_bytes: file_bytes.and_then(|limit| self.result_file_bytes(limit, memory_bytes)),
             space: self.state.work_space.clone(),
         }
     }
 
     /// Release 0.5.0 keeps results in memory. Whatever fits there must therefore fit into their files.
     #[cold]
-    fn result_file_bytes(self, temp_file_bytes: u64) -> Option<u64> {
-        let memory_bytes = match self.settings.int(Parameter::MemoryLimit) {
-            0 => u64::MAX,
-            kib => kib as u64 * 1024,
-        };
+    fn result_file_bytes(self, temp_file_bytes: u64, memory_bytes: u64) -> Option<u64> {
         (!self.refuses(Leniency::StoredRowsBeyondFileLimit)).then_some(temp_file_bytes.max(memory_bytes))
     }
 }

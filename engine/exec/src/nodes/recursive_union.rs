@@ -4,10 +4,8 @@
 use crate::exec::Exec;
 use crate::keys::{hash_collated, same_key};
 use crate::node::{Node, PlanState};
-use crate::rows::RowStore;
+use crate::spill::row_set::RowSet;
 use crate::spill::tuple_store::TupleStore;
-use crate::spill::{Reservation, row_bytes};
-use hashbrown::HashTable;
 use redoubt_error::PgResult;
 use redoubt_plan::node::RecursiveUnion;
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
@@ -20,14 +18,7 @@ pub(crate) struct RecursiveUnionState {
     /// The rows of this round, which the next works on.
     next_table: TupleStore,
     /// UNION: all rows so far.
-    seen: Option<Seen>,
-}
-
-/// Rows that have come out, which have to stay in memory.
-struct Seen {
-    index: HashTable<(u64, u32)>,
-    rows: RowStore,
-    held: Reservation,
+    seen: Option<RowSet>,
 }
 
 impl RecursiveUnionState {
@@ -45,32 +36,21 @@ impl RecursiveUnionState {
     /// Whether the current row is new; remembers it.
     fn is_new(&mut self, x: &Exec<'_>, node: &RecursiveUnion) -> PgResult<bool> {
         let Some(keys) = &node.distinct else { return Ok(true) };
-        let Seen { index, rows, held } = self.seen.get_or_insert_with(|| Seen {
-            index: HashTable::new(),
-            rows: RowStore::new(keys.len()),
-            held: x.ctx.storage.work.reserve(),
-        });
+        let work = &x.ctx.storage.work;
+        let seen = self.seen.get_or_insert_with(|| RowSet::new(work, keys.len()));
         let hash = hash_collated(x, keys.iter().map(|key| (key.equality.order(), x.get(key.slot))))?;
-        let mut failure = None;
-        let found = index.find(hash, |&(known, row)| {
-            known == hash
-                && keys.iter().zip(rows.row(row as usize)).all(|(key, value)| {
-                    same_key(x, &key.equality, x.get(key.slot), value).unwrap_or_else(|error| {
-                        failure.get_or_insert(error);
-                        false
-                    })
-                })
-        });
-        if found.is_some() {
-            return Ok(false);
+        let is_known = seen.contains(hash, |row| {
+            for (key, value) in keys.iter().zip(row) {
+                if !same_key(x, &key.equality, x.get(key.slot), value)? {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        })?;
+        if !is_known {
+            seen.insert(work, hash, keys.iter().map(|key| x.get(key.slot).clone()))?;
         }
-        if let Some(error) = failure {
-            return Err(error);
-        }
-        index.insert_unique(hash, (hash, rows.len() as u32), |(hash, _)| *hash);
-        rows.push_row(keys.iter().map(|key| x.get(key.slot).clone()));
-        held.add(row_bytes(rows.row(rows.len() - 1)) + 2 * size_of::<(u64, u32)>())?;
-        Ok(true)
+        Ok(!is_known)
     }
 }
 

@@ -60,6 +60,8 @@ pub struct Work {
     pub sort_bytes: usize,
     /// Bytes that a hash table may hold: `work_mem` times `hash_mem_multiplier`.
     pub hash_bytes: usize,
+    /// Bytes that the hash table of a subquery or a recursive UNION may hold. Beyond that each look-up reads a file.
+    pub row_set_bytes: u64,
     /// Bytes that the session's statements may hold in memory in all.
     pub statement_bytes: u64,
     /// Bytes of temporary files that the session may have (`temp_file_limit`), if that is limited.
@@ -76,6 +78,7 @@ impl Work {
         Work {
             sort_bytes: 4 << 20,
             hash_bytes: 8 << 20,
+            row_set_bytes: 32 << 20,
             statement_bytes: 1 << 30,
             file_bytes: None,
             result_file_bytes: None,

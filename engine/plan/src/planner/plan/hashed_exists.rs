@@ -15,6 +15,8 @@ use std::rc::Rc;
 const ENTRY_BYTES: f64 = 32.0;
 /// No more calls are counted on, since a LIMIT may end them.
 const MAX_CALLS: f64 = 100.0;
+/// If the calls would cost as much as so many whole scans, even a hash table that exceeds its memory is better.
+const MAX_SCANS: f64 = 1000.0;
 /// A call that costs no more is served well by an index.
 const LOOK_UP_COST: f64 = 25.0;
 
@@ -43,7 +45,9 @@ impl Builder<'_> {
         let first_row = each.startup + (each.total - each.startup) / each.rows.max(1.0);
         let calls = (self.expression_rows * self.expression_loops).clamp(1.0, MAX_CALLS);
         let pays = whole.total >= all.total || whole.total > LOOK_UP_COST && first_row * calls >= all.total;
-        if !pays || all.rows * self.hashed_row_bytes(&query.target_list)? > memory_bytes {
+        let is_quadratic = first_row * self.expression_rows * self.expression_loops > MAX_SCANS * all.total
+            && whole.total >= all.total;
+        if !pays || !is_quadratic && all.rows * self.hashed_row_bytes(&query.target_list)? > memory_bytes {
             return Ok(None);
         }
         let any = SubLink {
