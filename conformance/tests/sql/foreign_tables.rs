@@ -11,6 +11,10 @@ const SCHEMA: &str = "
     INSERT INTO stored VALUES (1, 'a', 'low'), (2, 'B', 'high'), (3, 'c', 'low');
     CREATE TABLE guarded (id int);
     CREATE FOREIGN TABLE t (name text, mood text) INHERITS (guarded) SERVER far OPTIONS (table_name 'stored');
+    CREATE VIEW typed (digits, doc, flag, n, big) AS
+        VALUES ('10', '[1]'::json, true, 1.26, 2000000000), ('9', '[2]', NULL, 1.34, 1);
+    CREATE FOREIGN TABLE retyped (digits int, doc jsonb, flag text, n numeric(5,1), big int8)
+        SERVER far OPTIONS (table_name 'typed', fetch_size '1');
     ALTER TABLE guarded ENABLE ROW LEVEL SECURITY;
     CREATE POLICY p ON guarded USING (id::text <> '2')";
 
@@ -23,10 +27,27 @@ fn remote_work_changes_no_answer() {
         ("SELECT name FROM t ORDER BY name LIMIT 1", "B"),
         ("SELECT min(name), min(mood), count(*) FILTER (WHERE name < 'a') FROM t", "B|high|1"),
         ("UPDATE t SET mood = 'low' WHERE mood = 'high' RETURNING id", "2"),
+        ("UPDATE t SET mood = CASE id WHEN 1 THEN 'high' END WHERE id = 1 RETURNING mood", "high"),
+        ("SELECT digits FROM retyped ORDER BY 1 LIMIT 1", "9"),
+        ("SELECT digits FROM retyped WHERE doc @> '1'", "10"),
+        ("SELECT n, sum(digits), sum(big * 2), min(flag) FROM retyped GROUP BY n", "1.3|19|4000000002|t"),
+        ("SELECT flag FROM retyped GROUP BY 1 ORDER BY 1 LIMIT 1", "t"),
+        ("SELECT count(DISTINCT name ORDER BY name) FROM t", "3"),
+        // A rollback closes the remote cursor that the subquery left unfinished.
+        (
+            "BEGIN; DECLARE c CURSOR FOR SELECT EXISTS (SELECT FROM retyped WHERE big > id) FROM stored;
+             MOVE c; SAVEPOINT s; MOVE c; ROLLBACK TO s; FETCH c; COMMIT",
+            "t",
+        ),
         // A condition that can fail does not see the rows that a policy hides.
         ("SET ROLE pg_read_all_data; SELECT id FROM guarded WHERE 1 / (id - 2) = 1", "3"),
         // Nor does it see those that a cheaper local condition removes.
         ("SELECT id FROM t WHERE name COLLATE \"en-x-icu\" >= 'c' AND 1 / (id - 2) = 1", "3"),
+        ("SELECT id FROM t GROUP BY id HAVING min(id)::text <> '2' AND 1 / (min(id) - 2) + 1 = 2", "3"),
+        (
+            "SELECT t.id FROM t JOIN t u ON t.id = u.id AND (t.id + u.id)::text <> '4' AND 2 / (t.id + u.id - 4) + 1 = 2",
+            "3",
+        ),
         // A subquery does not see its own statement's changes.
         ("UPDATE t SET name = (SELECT name FROM t u WHERE u.id = t.id % 3 + 1)", ""),
         ("SELECT string_agg(name, '' ORDER BY id) FROM stored", "Bca"),

@@ -51,9 +51,11 @@ pub fn read(
         if !statement.uses_cursor {
             return table.run_at_once(&text, read.target_of, &mut each);
         }
-        let number = Connections::of(scope.tx).next_cursor();
+        let connections = Connections::of(scope.tx);
+        let number = connections.next_cursor();
         sql = format!("DECLARE c{number} NO SCROLL CURSOR FOR {text}; ");
-        sql.extend(cursor.replace(number).map(|unfinished| format!("CLOSE c{unfinished}; ")));
+        let unfinished = cursor.replace(number).filter(|earlier| connections.is_surely_open(*earlier));
+        sql.extend(unfinished.map(|unfinished| format!("CLOSE c{unfinished}; ")));
     }
     let number = cursor.ok_or_else(changed_wrapper)?;
     let fetch_size = table

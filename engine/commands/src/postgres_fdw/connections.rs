@@ -17,6 +17,8 @@ use std::sync::Arc;
 pub struct Connections {
     all: RefCell<Vec<Connection>>,
     cursors: Cell<u64>,
+    /// The number of the first cursor since the last remote rollback.
+    first_cursor_since_rollback: Cell<u64>,
     /// Those of `dblink`, which follow no transaction.
     pub links: crate::dblink::Links,
 }
@@ -63,6 +65,9 @@ impl Connections {
             };
             connection.remote.take_if(|remote| remote.clear_up(&sql).is_err());
             connection.depth = level;
+            if !commits {
+                self.first_cursor_since_rollback.set(self.cursors.get());
+            }
         }
         all.retain(Connection::is_kept);
     }
@@ -120,6 +125,11 @@ impl Connections {
             );
         }
         Ok(closed > 0)
+    }
+
+    /// False if a rollback to a savepoint may have closed this unfinished cursor.
+    pub(super) fn is_surely_open(&self, cursor: u64) -> bool {
+        cursor >= self.first_cursor_since_rollback.get()
     }
 
     pub(super) fn next_cursor(&self) -> u64 {

@@ -86,6 +86,7 @@ impl RemotePath {
             locals,
             sends_outer_columns,
             is_conditional: false,
+            returns_text: matches!(self.source, ForeignSource::Aggregate(..)),
             depth: 0,
         }
     }

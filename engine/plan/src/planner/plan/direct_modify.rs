@@ -14,6 +14,7 @@ use crate::planner::path::{Path, PathKind};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::query::{CommandType, Returned};
 use redoubt_error::PgResult;
+use redoubt_functions::types::{TEXT, VARCHAR};
 
 impl Builder<'_> {
     /// Makes the node that sends the statement, unless a row needs local work before it is changed.
@@ -63,6 +64,8 @@ impl Builder<'_> {
             // A literal without a type takes that of the remote column.
             let value = match deparser.is_value(&entry.expr) {
                 true => Sql::value(&entry.expr),
+                // The remote column may be of an enum, to which computed text cannot be assigned.
+                false if matches!(entry.expr.ty().type_oid, TEXT | VARCHAR) => return Err(NotSent::Local),
                 false => deparser.expr(&entry.expr)?,
             };
             let column = &remote.options.columns[entry.target_attno as usize - 1];

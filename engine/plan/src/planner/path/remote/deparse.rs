@@ -57,6 +57,8 @@ pub(crate) struct Deparser<'d> {
     pub sends_outer_columns: bool,
     /// Whether the query may skip the expression, so that computing it in advance could raise a needless error.
     pub is_conditional: bool,
+    /// Whether text may reach the result. It must then be what a scan fetches: `t` for a remote boolean, where a cast gives `true`.
+    pub returns_text: bool,
     pub depth: usize,
 }
 
@@ -185,12 +187,37 @@ impl Deparser<'_> {
             return self.expr(&values[index]);
         }
         require(self.tables.contains(var.rt) && self.builder.is_deterministic(var.collation))?;
-        let name = Sql::new(self.builder.remote_column(var.rt, index));
-        // A column that is declared as text may be of an enum on the remote server.
-        Ok(match var.type_oid {
-            types::TEXT | types::VARCHAR => name.text(&cast_to(var.type_oid)?),
-            _ => name,
-        })
+        // The remote column may have another type than the declared one. If it has the same, the cast costs nothing.
+        let (name, cast) = (self.builder.remote_column(var.rt, index), cast_to(var.type_oid)?);
+        Ok(Sql::new(match var.type_oid {
+            types::TEXT | types::VARCHAR if self.returns_text => {
+                format!("(CASE WHEN {name}::text IS NOT NULL THEN concat({name}) END){cast}")
+            }
+            types::NUMERIC | types::TIMESTAMP | types::TIMESTAMPTZ if var.typmod >= 0 => {
+                let rounded = redoubt_functions::builtin_type_name(var.type_oid, Some(var.typmod))?;
+                format!("{name}::{}", rounded.ok_or(NotSent::Local)?)
+            }
+            _ => name + &cast,
+        }))
+    }
+
+    /// Writes a number or a time that is compared with a constant or a parameter.
+    /// The column gets no cast, so that a remote index on `integer` serves a column that is declared as `bigint`.
+    fn search_arguments(self, args: &[Expr]) -> Sent<Vec<Sql>> {
+        use types::{DATE, FLOAT4, FLOAT8, INT2, INT4, INT8, NUMERIC, TIMESTAMP, TIMESTAMPTZ};
+        let ([Expr::Var(var), value] | [value, Expr::Var(var)]) = args else { return Err(NotSent::Local) };
+        let AttributeKind::Column(index) = var.kind() else { return Err(NotSent::Local) };
+        require(matches!(
+            var.type_oid,
+            INT2 | INT4 | INT8 | NUMERIC | FLOAT4 | FLOAT8 | DATE | TIMESTAMP | TIMESTAMPTZ
+        ))?;
+        require(self.tables.contains(var.rt) && !self.returns_text)?;
+        require(!visit::any(value, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_))))?;
+        let argument = |arg: &Expr| match arg {
+            Expr::Var(_) => Ok(Sql::new(self.builder.remote_column(var.rt, index))),
+            _ => self.expr(arg),
+        };
+        args.iter().map(argument).collect()
     }
 
     /// Returns an operator's name between blanks.
@@ -221,6 +248,11 @@ impl Deparser<'_> {
         require(self.builder.is_deterministic(collation))?;
         if let CallForm::Operator { oid, symbol } = &call.form {
             require(CORE_OIDS.contains(oid))?;
+            if matches!(&**symbol, "=" | "<>" | "<" | "<=" | ">" | ">=")
+                && let Some(args) = if_sent(self.search_arguments(&call.args))?
+            {
+                return Ok(args);
+            }
             match &**symbol {
                 "<" | "<=" | ">" | ">=" => {
                     return call.args.iter().map(|arg| self.ordered(arg, collation)).collect();
@@ -269,7 +301,8 @@ impl Deparser<'_> {
         // Some aggregates of JSON count as immutable, although they print times in the session's zone.
         require(call.levels_up == 0 && !is_ordered_set && !name.starts_with("json"))?;
         require(self.builder.is_deterministic(call.input_collation))?;
-        let shows_order = matches!(name, "min" | "max") || call.distinct && name != "count";
+        let shows_order =
+            matches!(name, "min" | "max") || call.distinct && (name != "count" || !call.order_by.is_empty());
         let argument = |arg: &Expr| match shows_order {
             true => self.ordered(arg, arg.ty().collation),
             false => self.expr(arg),

@@ -1,7 +1,7 @@
 //! GROUP BY, aggregates and HAVING on a remote server.
 
 use super::RemotePath;
-use super::deparse::{CORE_OIDS, Sent, if_sent, require};
+use super::deparse::{CORE_OIDS, Deparser, Sent, if_sent, require};
 use super::join::MAX_TARGETS;
 use crate::foreign::ForeignSource;
 use crate::planner::estimate::cost::Cost;
@@ -33,7 +33,8 @@ impl LevelPlanner<'_, '_> {
             )?;
         }
         // A key must be written in the same way wherever it occurs, also inside CASE.
-        let deparser = input.deparser(self.builder, &self.locals).conditional();
+        let deparser =
+            Deparser { returns_text: true, ..input.deparser(self.builder, &self.locals).conditional() };
         let results = Vec::from_iter((0..count).map(|index| self.builder.computed_var(spec.range, index)));
         let mut grouped = RemotePath {
             source: ForeignSource::Aggregate(spec.range, Box::new(input.source.clone())),
@@ -42,11 +43,10 @@ impl LevelPlanner<'_, '_> {
             sent: Vec::new(),
             ..input.clone()
         };
-        for condition in &spec.having {
-            match if_sent(deparser.expr(condition))? {
-                Some(sql) => grouped.having.push(sql),
-                None => grouped.local_having.push(condition.clone()),
-            }
+        // The conditions stay together, because one may keep another from failing.
+        match if_sent(deparser.all(&spec.having))? {
+            Some(conditions) => grouped.having = conditions,
+            None => grouped.local_having = spec.having.clone(),
         }
         Ok(grouped)
     }

@@ -9,6 +9,8 @@ use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::level::LevelPlanner;
 use crate::planner::relset::RelSet;
+use redoubt_analyze::properties::can_fail;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
@@ -69,10 +71,12 @@ impl LevelPlanner<'_, '_> {
             sent: Vec::new(),
             ..left.clone()
         };
-        let mut has_key = false;
+        let (mut has_key, mut may_fail) = (false, false);
         for clause in clauses {
             let is_inner = join == JoinType::Inner;
-            match if_sent(remote.deparser(self.builder, &self.locals).expr(&clause.expr))? {
+            let sent = if_sent(remote.deparser(self.builder, &self.locals).expr(&clause.expr))?;
+            may_fail |= sent.is_some() && visit::any(&clause.expr, &mut |node, _| can_fail(node));
+            match sent {
                 Some(sql) if is_inner || !clause.pushed_down => {
                     has_key |= clause.equality.is_some() && clause.joins(sides[0], sides[1]).is_some();
                     on.push(sql);
@@ -82,6 +86,8 @@ impl LevelPlanner<'_, '_> {
                 None => return Err(NotSent::Local),
             }
         }
+        // A local condition may be what keeps a remote one from failing.
+        require(!may_fail || remote.filter.is_empty())?;
         require(has_key || join != JoinType::Full)?;
         if on.is_empty() {
             on.push(Sql::new("true"));
