@@ -83,8 +83,39 @@ fn holders_take_less_memory_than_their_rows() {
 }
 
 #[test]
+fn holders_pass_temp_file_limit_without_strict() {
+    let server = start(200, &["-cwork_mem=64kB", "-ctemp_file_limit=0"]);
+    // The inner side of a join counts against the limit in every release.
+    for holder in HOLDERS.iter().filter(|holder| !holder.contains("JOIN")) {
+        let answer = RawClient::session(server.port).query(&holder.replace("$rows", "200"));
+        assert_eq!(outcome(&answer), "200", "{holder}");
+    }
+    server.psql(
+        "CREATE MATERIALIZED VIEW m AS SELECT generate_series(1, 5000) g; CREATE UNIQUE INDEX ON m (g)",
+    );
+    server.psql("REFRESH MATERIALIZED VIEW CONCURRENTLY m");
+}
+
+#[test]
 fn holders_store_more_than_the_memory_limit() {
     run_holders(200_000, &["-credoubt.memory_limit=300MB"], 48);
+}
+
+#[test]
+fn held_cursors_share_their_files_and_reuse_the_space() {
+    let server = start(100, &["-cwork_mem=64kB", "-ctemp_file_limit=5MB", "-credoubt.strict=on"]);
+    let mut session = RawClient::session(server.port);
+    for number in 0..60 {
+        let close = if number > 20 { format!("CLOSE c{};", number - 1) } else { String::new() };
+        let sql = format!("{close} DECLARE c{number} CURSOR WITH HOLD FOR SELECT g + {number}, w FROM v");
+        assert_eq!(outcome(&session.query(&sql)), "");
+    }
+    assert_eq!(open_files(&server), 8);
+    for number in (0..20).chain([59]) {
+        assert_eq!(outcome(&session.query(&format!("FETCH 50 c{number}"))), (50 + number).to_string());
+    }
+    session.query("CLOSE ALL");
+    assert_eq!(open_files(&server), 0);
 }
 
 #[test]
@@ -110,7 +141,7 @@ fn a_portal_keeps_the_rest_of_its_rows_in_a_file() {
 
 #[test]
 fn a_slot_returns_a_transaction_that_is_larger_than_work_mem() {
-    let server = start(8000, &["-cwork_mem=256kB", "-cwal_level=logical"]);
+    let server = start(8000, &["-cwork_mem=256kB", "-cwal_level=logical", "-credoubt.strict=on"]);
     server.psql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
     server.psql("INSERT INTO t TABLE v");
     let changes =
@@ -118,14 +149,18 @@ fn a_slot_returns_a_transaction_that_is_larger_than_work_mem() {
     let mut session = RawClient::session(server.port);
     // A call that fails consumes nothing.
     assert_eq!(outcome(&session.query(&format!("SET LOCAL temp_file_limit = '1MB'; {changes}"))), "53400");
-    assert_eq!(outcome(&session.query(changes)), "8000");
+    let peek = "SELECT count(*) FROM (SELECT pg_logical_slot_peek_changes('s', NULL, NULL)) s";
+    assert_eq!(outcome(&session.query(peek)), "8002");
+    // A subquery may be scanned again, and the limit has no room for a second copy.
+    let nested = format!("SET LOCAL temp_file_limit = '24MB'; SELECT ({changes})");
+    assert_eq!(outcome(&session.query(&nested)), "8000");
     assert_peak_below(&mut session, 8, changes);
     assert_eq!((&*outcome(&session.query(changes)), open_files(&server)), ("0", 0));
 }
 
 #[test]
 fn a_holder_that_fails_leaves_no_file() {
-    let server = start(500, &["-cwork_mem=64kB", "-ctemp_file_limit=200kB"]);
+    let server = start(500, &["-cwork_mem=64kB", "-ctemp_file_limit=200kB", "-credoubt.strict=on"]);
     let mut session = RawClient::session(server.port);
     for holder in HOLDERS {
         assert_eq!(outcome(&session.query(&holder.replace("$rows", "500"))), "53400", "{holder}");

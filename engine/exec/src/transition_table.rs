@@ -3,7 +3,7 @@
 use crate::context::ExecContext;
 use crate::spill::{TupleStore, Work};
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, TableValue};
+use redoubt_functions::{Datum, Rows, TableValue};
 use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -21,6 +21,14 @@ impl TableValue for Shared {
     }
 }
 
+impl TupleStore {
+    /// Returns rows of one value as a function's set, whose only item is the store itself. A scan that reads the set
+    /// several times then needs no copy, which could fail after the function has had its effects.
+    pub fn into_shared_set(self) -> Rows {
+        Box::new(std::iter::once(Ok(Datum::Table(Arc::new(Shared(Mutex::new(self)))))))
+    }
+}
+
 impl TransitionTable {
     /// The value of that parameter.
     pub fn to_datum(&self) -> Datum {
@@ -30,7 +38,7 @@ impl TransitionTable {
 
     /// Adds a row.
     pub(crate) fn push(&mut self, work: &Work, record: Datum) -> PgResult<()> {
-        lock(self.0.get_or_insert_default()).push_row(work, [record])
+        lock(self.0.get_or_insert_default()).push_result(work, [record])
     }
 
     /// Moves the rows of another table to the end of this one.
@@ -43,7 +51,7 @@ impl TransitionTable {
         let (mut own, mut more) = (lock(own), lock(&more));
         (0..more.len()).try_for_each(|row| {
             ctx.check_for_interrupts()?;
-            own.push_row(&ctx.storage.work, more.row(row)?.iter().cloned())
+            own.push_result(&ctx.storage.work, more.row(row)?.iter().cloned())
         })
     }
 

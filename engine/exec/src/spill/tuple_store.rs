@@ -5,15 +5,17 @@
 //! row brings its run back; a few runs are kept, for readers in several places. A reader is just a row number, so it
 //! may go in either direction.
 //!
-//! A store borrows nothing and may outlive its transaction. Its memory and its file go when it is dropped.
+//! A store borrows nothing and may outlive its transaction. Its memory and its blocks are freed when it is dropped.
 
-use super::block_file::{BlockFile, Cursor, Stream};
+use super::block_file::{Cursor, Stream};
 use super::row_format::RowFormat;
+use super::store_file::StoreFile;
 use super::work::{Reservation, Work, row_bytes};
 use crate::exec::Exec;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Rows};
 use redoubt_plan::Slot;
+use std::sync::Arc;
 
 /// Bytes of rows in memory that make a run.
 const RUN_BYTES: usize = 32 << 10;
@@ -32,6 +34,8 @@ pub struct TupleStore {
     first_held: usize,
     held: Option<Reservation>,
     limit: usize,
+    /// Whether it holds a result for a later reader, as opposed to the working rows of a plan node.
+    is_result: bool,
     spilled: Option<Box<Spilled>>,
 }
 
@@ -55,14 +59,14 @@ impl StoreWriter {
     /// As [`TupleStore::push_row`].
     #[inline]
     pub fn push(&mut self, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
-        self.store.push_row(&self.work, row)
+        self.store.push_result(&self.work, row)
     }
 }
 
 /// The part in a file.
 #[derive(Debug)]
 struct Spilled {
-    file: BlockFile,
+    file: Arc<StoreFile>,
     stream: Stream,
     format: RowFormat,
     /// Per run, its first row and where it begins.
@@ -131,6 +135,16 @@ impl TupleStore {
         result.inspect_err(|_| self.take_back_row())
     }
 
+    /// Keeps a row of a result, such as a cursor's or a function's. [`Work::result_file_bytes`] applies to its file.
+    ///
+    /// # Errors
+    /// As [`TupleStore::push_row`].
+    #[inline]
+    pub fn push_result(&mut self, work: &Work, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
+        self.is_result = true;
+        self.push_row(work, row)
+    }
+
     #[cold]
     fn take_back_row(&mut self) {
         let start = self.values.len() - self.width;
@@ -143,7 +157,7 @@ impl TupleStore {
     fn write_out(&mut self, work: &Work) -> PgResult<()> {
         let spilled = match &mut self.spilled {
             Some(spilled) => spilled,
-            None => self.spilled.insert(Box::new(Spilled::new(work)?)),
+            None => self.spilled.insert(Box::new(Spilled::new(work, self.is_result)?)),
         };
         let runs = spilled.runs.len();
         let written = spilled.write(self.first_held, self.rows - self.first_held, self.width, &self.values);
@@ -227,9 +241,9 @@ impl TupleStore {
 }
 
 impl Spilled {
-    fn new(work: &Work) -> PgResult<Spilled> {
+    fn new(work: &Work, is_result: bool) -> PgResult<Spilled> {
         Ok(Spilled {
-            file: BlockFile::new(work)?,
+            file: StoreFile::open(work, is_result)?,
             stream: Stream::default(),
             format: RowFormat::default(),
             runs: Vec::new(),
@@ -256,7 +270,7 @@ impl Spilled {
                 rows.next();
             }
             self.runs.push((first, self.stream.bytes()));
-            self.stream.put(&mut self.file, &self.scratch)?;
+            self.stream.put(&mut self.file.lock(), &self.scratch)?;
         }
         self.scratch.clear();
         self.scratch.shrink_to(2 * RUN_BYTES);
@@ -291,10 +305,16 @@ impl Spilled {
         let mut values = replaced.map_or_else(Vec::new, |at| self.kept.swap_remove(at).values);
         values.clear();
         let mut cursor = Cursor::at(start);
-        let bytes = cursor.next(&mut self.file, &self.stream, false)?.unwrap_or_default();
+        let bytes = cursor.next(&mut self.file.lock(), &self.stream, false)?.unwrap_or_default();
         self.format.read(bytes, (after - first) * width, &mut values)?;
         self.kept.push(Kept { run, used: 0, is_large: bytes.len() > LARGE_RUN_BYTES, values });
         Ok(self.kept.len() - 1)
+    }
+}
+
+impl Drop for Spilled {
+    fn drop(&mut self) {
+        std::mem::take(&mut self.stream).release(&mut self.file.lock());
     }
 }
 
