@@ -129,6 +129,14 @@ const AFTER_BIND: &[(&str, &str)] = &[
     ("bind p INSERT INTO t VALUES (4, 4) | ALTER TABLE t DROP id, ADD note int | execute p 0", "42804"),
     // A query sees the rows of its Bind, and a change those of its Execute.
     ("bind _ SELECT count(*) FROM t | aside DELETE FROM t | execute _ 0", "3"),
+    (
+        "CREATE INDEX i ON t (id) WHERE n < 0 | bind _ SELECT sum(n) FROM t | aside DELETE FROM t | aside REINDEX INDEX i | execute _ 0",
+        "6",
+    ),
+    (
+        "CREATE INDEX i ON t (id) WHERE n < 0 | bind _ SELECT sum(n) FROM t | aside DELETE FROM t | aside DROP INDEX i | execute _ 0",
+        "6",
+    ),
     ("bind p DELETE FROM t WHERE id > 2 RETURNING id | INSERT INTO t VALUES (4, 4) | execute p 0", "3 4"),
 ];
 

@@ -12,8 +12,8 @@ use redoubt_catalog::rows::{PgAttribute, PgTrigger};
 use redoubt_catalog::{CatalogView, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_plan::Plan;
-use std::collections::BTreeMap;
+use redoubt_plan::{NodeKind, Plan};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The definitions of a plan's tables at one time.
@@ -59,6 +59,15 @@ fn column(table: &Relation, row: &PgAttribute) -> Option<Column> {
 
 fn trigger(row: &PgTrigger) -> Trigger {
     (row.oid, row.tgfoid, row.tgtype, row.tgenabled, row.tgdeferrable, row.tginitdeferred)
+}
+
+fn scanned_indexes(plan: &Plan) -> BTreeSet<Oid> {
+    let indexes = plans_of(plan).flat_map(|plan| &plan.nodes).filter_map(|node| match &node.kind {
+        NodeKind::IndexScan(scan) => Some(scan.index.oid),
+        NodeKind::BitmapIndexScan(scan) => Some(scan.index.oid),
+        _ => None,
+    });
+    indexes.collect()
 }
 
 impl Definition {
@@ -121,6 +130,15 @@ impl TableDefinitions {
             let table = catalog.relation_by_oid(oid)?;
             let definition = table.map(|table| Definition::of(&catalog, &table, named.contains(&oid)));
             definitions.insert(oid, definition.transpose()?);
+        }
+        if !changes_rows(plan) {
+            // A new plan would cost a query its snapshot, so only what the query reads counts.
+            let scanned = scanned_indexes(plan);
+            for Definition { rest, .. } in definitions.values_mut().flatten() {
+                rest.indexes.retain(|(index, _)| scanned.contains(index));
+                rest.constraints.clear();
+                rest.triggers.clear();
+            }
         }
         let mut column_names = BTreeMap::new();
         for oid in definitions.keys().chain(plans_of(plan).flat_map(|plan| &plan.row_types)) {
