@@ -15,3 +15,10 @@ DELETE FROM child WHERE id = 1;
 DELETE FROM parent WHERE id = 2;
 UPDATE parent SET id = 4 WHERE id = 3;
 DO $$BEGIN UPDATE parent SET id = 100 WHERE id = 4; EXCEPTION WHEN check_violation THEN RAISE NOTICE 'depth %', pg_trigger_depth(); END$$;
+-- The condition of an AFTER STATEMENT trigger is tested within the action, and before any AFTER trigger has run.
+CREATE TRIGGER after_direct AFTER DELETE ON child WHEN (pg_trigger_depth() = 0) EXECUTE FUNCTION report();
+CREATE TRIGGER after_action AFTER DELETE ON child WHEN (pg_trigger_depth() = 1) EXECUTE FUNCTION report();
+DELETE FROM child WHERE false;
+CREATE FUNCTION has_children() RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN EXISTS (TABLE child); END';
+CREATE TRIGGER had_children AFTER DELETE ON parent WHEN (has_children()) EXECUTE FUNCTION report();
+DELETE FROM parent;

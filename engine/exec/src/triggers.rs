@@ -118,6 +118,8 @@ struct Done {
     /// The columns that the statement assigns.
     assigned: Arc<[i16]>,
     changed: ChangedRows,
+    /// Whether each AFTER STATEMENT trigger applied when the last part of the statement with this event ended.
+    applies: Vec<(Oid, bool)>,
     /// A row trigger has seen the rows. Further changes count as a new statement.
     is_closed: bool,
 }
@@ -343,17 +345,29 @@ impl<'a> Exec<'a> {
         )))
     }
 
-    /// A part of the statement has changed its last row.
-    pub(crate) fn end_statement_part(&mut self, node: &ModifyTable) {
+    /// A part of the statement has changed its last row. The conditions of its AFTER STATEMENT triggers are tested now.
+    pub(crate) fn end_statement_part(&mut self, node: &ModifyTable) -> PgResult<()> {
         let is_it = |part: &Touched| {
             part.is_named && part.ended_at == u64::MAX && Arc::ptr_eq(&part.rules, &node.rules)
         };
         if let Some(at) = self.touched.iter().rposition(is_it) {
-            let part = Touched { ended_at: self.events.end(), ..self.touched.remove(at) };
+            let mut part = Touched { ended_at: self.events.end(), ..self.touched.remove(at) };
+            for Done { event, assigned, applies, .. } in &mut part.done {
+                let triggers = node.rules.triggers.iter();
+                for trigger in triggers
+                    .filter(|trigger| is_wanted(trigger, *event, TriggerTiming::After, false, assigned))
+                {
+                    applies.push((
+                        trigger.oid,
+                        Fired::new(trigger, *event).applies(self.ctx.storage.relations)?,
+                    ));
+                }
+            }
             let behind =
                 self.touched.iter().rposition(|other| other.ended_at != u64::MAX).map_or(0, |at| at + 1);
             self.touched.insert(behind, part);
         }
+        Ok(())
     }
 
     /// Whether a user's trigger is to fire after the change of the current row.
@@ -450,6 +464,8 @@ impl Firing<'_> {
                 if moved.is_ok() {
                     moved = known.changed.append(ctx, &mut done.changed);
                 }
+                known.applies.retain(|(oid, _)| done.applies.iter().all(|(later, _)| later != oid));
+                known.applies.append(&mut done.applies);
                 let more = done.assigned.iter().filter(|attno| !known.assigned.contains(attno));
                 known.assigned = known.assigned.iter().chain(more).copied().collect();
                 false
@@ -495,13 +511,15 @@ impl Firing<'_> {
         for mut touched in ended.into_iter().filter(|touched| touched.is_named) {
             self.ctx.storage.txn.advance_command()?;
             // What an INSERT has updated comes before what it has inserted.
-            for Done { event, assigned, changed, .. } in touched.done.iter().rev() {
+            for Done { event, assigned, changed, applies, .. } in touched.done.iter().rev() {
                 for trigger in &touched.rules.triggers {
                     if !is_wanted(trigger, *event, TriggerTiming::After, false, assigned) {
                         continue;
                     }
                     let fired = Fired { changed: Some(changed), ..Fired::new(trigger, *event) };
-                    if fired.applies(self.ctx.storage.relations)? {
+                    let tested =
+                        applies.iter().find(|(oid, _)| *oid == trigger.oid).map(|(_, applies)| *applies);
+                    if tested.map_or_else(|| fired.applies(self.ctx.storage.relations), Ok)? {
                         fired.fire_queued(self.ctx.storage.relations, touched.user)?;
                     }
                 }
@@ -524,6 +542,7 @@ impl Touched {
             event,
             assigned: assigned(node, event),
             changed: ChangedRows::default(),
+            applies: Vec::new(),
             is_closed: false,
         };
         Touched {

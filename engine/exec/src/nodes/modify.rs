@@ -256,7 +256,7 @@ impl Node for ModifyTableState {
         let _reuse = redoubt_access::compression::Reuse::begin();
         let found = self.next_changed(x, node)?;
         if !found {
-            x.end_statement_part(node);
+            x.end_statement_part(node)?;
         }
         Ok(found)
     }
