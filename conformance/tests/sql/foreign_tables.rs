@@ -39,6 +39,12 @@ fn remote_work_changes_no_answer() {
              MOVE c; SAVEPOINT s; MOVE c; ROLLBACK TO s; FETCH c; COMMIT",
             "t",
         ),
+        // Sorted rows outlast the savepoint of the first fetch.
+        (
+            "BEGIN; DECLARE c CURSOR FOR SELECT digits FROM retyped ORDER BY 1;
+             SAVEPOINT s; MOVE c; ROLLBACK TO s; FETCH c; COMMIT",
+            "10",
+        ),
         // A condition that can fail does not see the rows that a policy hides.
         ("SET ROLE pg_read_all_data; SELECT id FROM guarded WHERE 1 / (id - 2) = 1", "3"),
         // Nor does it see those that a cheaper local condition removes.

@@ -51,6 +51,10 @@ pub fn read(
         if !statement.uses_cursor {
             return table.run_at_once(&text, read.target_of, &mut each);
         }
+        // A rollback to the savepoint would close the remote cursor, where a local sort or join would keep its rows.
+        if !statement.is_plain_scan && scope.tx.subtransactions() > 0 {
+            return table.run_at_once(&text, None, &mut each);
+        }
         let connections = Connections::of(scope.tx);
         let number = connections.next_cursor();
         sql = format!("DECLARE c{number} NO SCROLL CURSOR FOR {text}; ");

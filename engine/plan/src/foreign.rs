@@ -69,6 +69,8 @@ pub struct RemoteQuery {
     pub value_reads: SlotSet,
     /// Whether it has LIMIT or OFFSET.
     pub is_limited: bool,
+    /// Whether it only scans a table, in any order and once for the statement.
+    pub is_plain_scan: bool,
 }
 
 /// A column of a remote query's result.
@@ -90,6 +92,8 @@ pub struct RemoteStatement<'a> {
     pub values: Vec<(Datum, Oid)>,
     /// Whether its rows are fetched in batches.
     pub uses_cursor: bool,
+    /// See [`RemoteQuery::is_plain_scan`].
+    pub is_plain_scan: bool,
 }
 
 /// What the planner knows of a table of `postgres_fdw`.

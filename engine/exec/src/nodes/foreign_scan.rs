@@ -134,7 +134,7 @@ fn bind<'a>(x: &mut Exec<'a>, query: &'a RemoteQuery, uses_cursor: bool) -> PgRe
         x.run(&value.program)?;
         values.push((x.get(value.slot).clone(), expr.ty().type_oid));
     }
-    Ok(RemoteStatement { texts: &query.texts, values, uses_cursor })
+    Ok(RemoteStatement { texts: &query.texts, values, uses_cursor, is_plain_scan: query.is_plain_scan })
 }
 
 /// Converts the remote server's text to a value of the column's type.

@@ -55,7 +55,7 @@ impl LevelPlanner<'_, '_> {
             text += following;
         }
         texts.push(text);
-        let statement = RemoteStatement { texts: &texts, values, uses_cursor: false };
+        let statement = RemoteStatement { texts: &texts, values, uses_cursor: false, is_plain_scan: false };
         let line = self.builder.ctx.catalog.remote_value(remote.options.relid, remote.user, statement)?;
         let invalid = || PgError::new(code::PROTOCOL_VIOLATION, "the remote server's plan has no estimate");
         parse_estimate(&line).map(Some).ok_or_else(invalid)

@@ -30,6 +30,9 @@ impl Builder<'_> {
         let query = scan.remote.insert(self.remote_query(sql)?);
         query.is_limited = !path.limits.is_empty();
         let has_column = |expr: &Expr| visit::any(expr, &mut |node, _| matches!(node, Expr::Var(_)));
+        query.is_plain_scan = matches!(path.source, ForeignSource::Table(_))
+            && path.order.is_empty()
+            && !query.value_exprs.iter().any(has_column);
         if self.rechecks && query.value_exprs.iter().any(has_column) {
             query.recheck = self.clause_filter(&path.sent)?;
         }
@@ -55,7 +58,16 @@ impl Builder<'_> {
         let values = value_exprs.iter().map(|expr| self.compile(expr)).collect::<PgResult<_>>()?;
         self.name_subplans(&mut value_exprs, mark);
         let (columns, value_reads) = Default::default();
-        Ok(RemoteQuery { texts, values, value_exprs, columns, recheck: None, value_reads, is_limited: false })
+        Ok(RemoteQuery {
+            texts,
+            values,
+            value_exprs,
+            columns,
+            recheck: None,
+            value_reads,
+            is_limited: false,
+            is_plain_scan: false,
+        })
     }
 
     /// The positions of a table's columns that have not been dropped.
