@@ -106,6 +106,9 @@ const IMPLIED_COLUMNS: &[(&str, &str)] = &[
       FROM abs(7) LEFT JOIN aurora_replica_status() r ON true GROUP BY 1, current_read_lsn, highest_lsn_rcvd", ""),
     ("DO $$ BEGIN EXECUTE 'CREATE VIEW dumped AS ' || pg_get_viewdef('lags'); END $$", ""),
     ("SELECT current_read_lsn = durable_lsn, highest_lsn_rcvd, max FROM dumped", "t||"),
+    ("SELECT num_nulls(active_txns, NOT is_current, last_transport_error + 1, now() - last_error_timestamp, feedback_epoch, iops, read_ios,
+      log_stream_speed_in_kib_per_second, log_buffer_sequence_number, oldest_read_view_trx_id, oldest_read_view_lsn)
+      FROM aurora_replica_status()", "11"),
     ("SELECT (SELECT current_read_lsn) = durable_lsn FROM aurora_replica_status()", "t"),
     ("SELECT current_read_lsn FROM aurora_replica_status() a, aurora_replica_status() b", "42703"),
     ("SELECT seen.current_read_lsn FROM aurora_replica_status(), seen", "42703"),

@@ -12,13 +12,31 @@ const AURORA_REPLICA_STATUS: Oid = 8901;
 /// A whole row also has `cpu`.
 const COLUMNS_IN_STAR: usize = 10;
 const DURABLE_LSN: usize = 2;
-/// Aurora's names that are not in the row, each with the column that has its value. The others are NULL.
-const IMPLIED_COLUMNS: [(&str, Option<usize>); 4] = [
-    ("cur_replay_latency_in_usec", None),
-    ("current_read_lsn", Some(DURABLE_LSN)),
-    ("highest_lsn_rcvd", None),
-    ("pending_read_ios", None),
+/// Aurora's columns that are not in the row.
+const IMPLIED_COLUMNS: [(&str, Implied); 15] = [
+    ("active_txns", Implied::Null(types::INT8)),
+    ("cur_replay_latency_in_usec", Implied::Null(types::INT8)),
+    ("current_read_lsn", Implied::SameAs(DURABLE_LSN)),
+    ("feedback_epoch", Implied::Null(types::INT4)),
+    ("highest_lsn_rcvd", Implied::Null(types::INT8)),
+    ("iops", Implied::Null(types::INT8)),
+    ("is_current", Implied::Null(types::BOOL)),
+    ("last_error_timestamp", Implied::Null(types::TIMESTAMPTZ)),
+    ("last_transport_error", Implied::Null(types::INT4)),
+    ("log_buffer_sequence_number", Implied::Null(types::INT8)),
+    ("log_stream_speed_in_kib_per_second", Implied::Null(types::FLOAT8)),
+    ("oldest_read_view_lsn", Implied::Null(types::INT8)),
+    ("oldest_read_view_trx_id", Implied::Null(types::INT8)),
+    ("pending_read_ios", Implied::Null(types::INT8)),
+    ("read_ios", Implied::Null(types::INT8)),
 ];
+
+enum Implied {
+    /// It has the value of the row's column with this index.
+    SameAs(usize),
+    /// It is not measured, and has this type.
+    Null(Oid),
+}
 
 /// Whether `*` includes a column of a call's result.
 pub(crate) fn is_in_star(call: &Expr, index: usize) -> bool {
@@ -38,8 +56,8 @@ impl Analyzer<'_> {
         let implied = IMPLIED_COLUMNS.into_iter().find(|(known, _)| *known == name.as_str());
         let Some(((up, at), (_, source))) = found.zip(implied) else { return Ok(None) };
         Ok(Some(match source {
-            Some(index) => self.expand_item(up, at, column.pos).swap_remove(index).1,
-            None => Expr::Const { value: Datum::Null, ty: self.plain_type(types::INT8)? },
+            Implied::SameAs(index) => self.expand_item(up, at, column.pos).swap_remove(index).1,
+            Implied::Null(ty) => Expr::Const { value: Datum::Null, ty: self.plain_type(ty)? },
         }))
     }
 
