@@ -1,5 +1,5 @@
 //! The processes that run a directory's members, as the kernel shows them: those with a member's command that hold one of its
-//! lock files. No pid file is believed, since it may be stale, or copied from a directory whose server runs.
+//! locks. No pid file is believed, since it may be stale, or copied from a directory whose server runs.
 
 use crate::datadir::requests;
 use crate::error::{Context, Result};
@@ -41,7 +41,7 @@ pub(crate) fn announce(dir: &Path) -> Option<File> {
 /// Those that this user can see, sorted by kind.
 pub(crate) fn processes(dir: &Path) -> Vec<Process> {
     // A writer that has fenced another has locked only its pid file.
-    let files = folders(dir).flat_map(|folder| [folder.join(LOCK_FILE), folder.join("pid")]);
+    let files = folders(dir).flat_map(|folder| [folder.join(LOCK_FILE), folder.join("pid"), folder]);
     let locks =
         Vec::from_iter(files.filter_map(|path| Some((path.canonicalize().ok()?, path.metadata().ok()?))));
     let pids = entries(Path::new("/proc")).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
@@ -120,7 +120,9 @@ impl Process {
             let Ok(open) = descriptor.metadata() else { return false };
             files.iter().any(|(path, file)| {
                 (file.dev(), file.ino()) == (open.dev(), open.ino())
-                    && (file.nlink() == 1 || descriptor.read_link().is_ok_and(|target| target == *path))
+                    && (file.is_dir()
+                        || file.nlink() == 1
+                        || descriptor.read_link().is_ok_and(|target| target == *path))
                     && is_writable_or_locked(&descriptor)
             })
         })

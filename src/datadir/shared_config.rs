@@ -20,12 +20,13 @@ use files::{HBA_FILE, MAIN_FILE, SharedFile};
 use record::{Author, DEFAULT, INHERITED, Record, Replica, Step};
 use redoubt_client::{MetadataError, MetadataStore, Placement};
 use redoubt_crypto::MasterKeys;
+use redoubt_io::DirectoryLock;
 use redoubt_session::SystemChange;
 use redoubt_session::settings::Parameter;
 use redoubt_wire::DEFAULT_HBA_FILE;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -424,10 +425,8 @@ impl SharedConfig {
     }
 
     /// Keeps other threads and processes from the files.
-    fn lock(&self) -> Result<File> {
-        let lock = File::create(self.start.directory.join("configuration.lock"))?;
-        lock.lock()?;
-        Ok(lock)
+    fn lock(&self) -> Result<DirectoryLock> {
+        Ok(DirectoryLock::wait_for_named(&self.start.directory, "configuration.lock")?)
     }
 }
 

@@ -188,6 +188,27 @@ fn members_that_are_missing_are_named_and_those_started_by_hand_are_stopped() {
 }
 
 #[test]
+fn deleted_lock_files_let_no_second_process_in() {
+    let shell = Shell::new();
+    for (name, layout, members) in
+        [("embedded", "", &[][..]), ("processes", "--processes", &["node --id 1", "writer --exclusive"][..])]
+    {
+        let server = shell.start(name, &format!("--copies=1 {layout}"));
+        let start = format!("start {layout} -p {} -cunix_socket_directories=", unused_ports(6));
+        for words in [&*start].iter().chain(members) {
+            let line = format!(
+                "find {name} -name .lock -delete; timeout 60 \"$0\" --detailed-exit-codes {words} -D {name}"
+            );
+            shell.check(&line, 12, "redoubt: ");
+        }
+        shell.check(&format!("redoubt salvage --from {name} -D salvaged"), 1, "in use by another process");
+        server.psql("CREATE TABLE t ()");
+        shell.check(&format!("find {name} -name .lock -delete; redoubt stop -D {name}"), 0, "server stopped");
+        assert_eq!(server.stop(), Some(0));
+    }
+}
+
+#[test]
 fn a_paused_cluster_and_its_standby() {
     let shell = Shell::new();
     let primary = shell.start(

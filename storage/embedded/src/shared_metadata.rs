@@ -1,22 +1,22 @@
 //! A metadata store that several processes of one machine use: control files, and a lock around each change.
 
-use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use redoubt_client::{MetadataError, MetadataStore, Revised};
+use redoubt_io::DirectoryLock;
 use redoubt_io::portable::{PortableOptions, PortableStorage};
 
 use crate::metadata::ControlFileMetadata;
 
 const LOCK_NAME: &str = ".changing";
 
-/// Control files in a directory. Changes are made under an exclusive lock of a file beside them, which goes with the
+/// Control files in a directory. Changes are made under an exclusive lock, which goes with the
 /// process that holds it, however that ends; so a change is a compare-and-set among all processes.
 /// Reading takes no lock: a file is replaced whole.
 pub struct SharedFileMetadata {
     files: ControlFileMetadata<PortableStorage>,
-    lock_path: PathBuf,
+    directory: PathBuf,
 }
 
 impl SharedFileMetadata {
@@ -27,18 +27,11 @@ impl SharedFileMetadata {
     pub fn open(directory: &Path) -> io::Result<Self> {
         std::fs::create_dir_all(directory)?;
         // Whoever opens clears away unfinished files; nobody may be making one at that moment.
-        let lock_path = directory.join(LOCK_NAME);
-        let _lock = lock(&lock_path)?;
+        let _lock = DirectoryLock::wait_for_named(directory, LOCK_NAME)?;
         let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
         let storage = PortableStorage::open(directory, options)?;
-        Ok(Self { files: ControlFileMetadata::new(storage), lock_path })
+        Ok(Self { files: ControlFileMetadata::new(storage), directory: directory.into() })
     }
-}
-
-fn lock(path: &Path) -> io::Result<File> {
-    let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-    file.lock()?;
-    Ok(file)
 }
 
 impl MetadataStore for SharedFileMetadata {
@@ -48,7 +41,7 @@ impl MetadataStore for SharedFileMetadata {
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
         let failure = |error: io::Error| MetadataError::Failed(format!("{key}: {error}"));
-        let _lock = lock(&self.lock_path).map_err(failure)?;
+        let _lock = DirectoryLock::wait_for_named(&self.directory, LOCK_NAME).map_err(failure)?;
         self.files.compare_and_set(key, expected, value)
     }
 }

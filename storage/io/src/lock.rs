@@ -1,10 +1,25 @@
-//! The lock that keeps two processes from opening one data directory.
+//! Locks that keep processes from using one directory at the same time.
+//!
+//! A lock has two parts. One is an exclusive `flock` on a lock file. Releases up to 0.5.0 know only that, and only that reaches
+//! other machines on a network file system. But the file can be deleted, so the other part is on the directory itself.
+//!
+//! That part cannot be a `flock`: a directory has only one, and 0.5.0 waits for it at every start. It is a byte-range lock on the
+//! open file description. A directory cannot be opened for writing, so it takes only read locks. A process therefore sets its own
+//! first, and then looks for another's. Of two that do so at once, at least one sees the other.
 
+use nix::fcntl::{FcntlArg, fcntl};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Once;
+use std::time::Duration;
 
 const FILE_NAME: &str = ".lock";
+/// Each lock file's name has a range of this many bytes in the directory. A holder locks the byte at its process id, which Linux
+/// keeps below this number.
+const RANGE_BYTES: i64 = 1 << 22;
+/// The directory's part of a lock cannot be waited for, so it is polled.
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Why a directory could not be locked.
 #[derive(Debug, thiserror::Error)]
@@ -14,10 +29,10 @@ pub enum LockError {
     Held {
         /// The directory.
         directory: PathBuf,
-        /// The holder's process id as it wrote it down, if it can be read.
+        /// The holder's process id, if it is known.
         holder: Option<u32>,
     },
-    /// The lock file could not be used.
+    /// The directory or the lock file could not be opened or locked.
     #[error("could not lock {}: {source}", directory.display())]
     Io {
         /// The directory.
@@ -31,7 +46,9 @@ pub enum LockError {
 /// locks nothing. So whoever holds it knows that the former holder is gone.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    _file: File,
+    // Released first, so that whoever gets the file next finds the directory free.
+    _directory: File,
+    file: File,
 }
 
 impl DirectoryLock {
@@ -40,23 +57,79 @@ impl DirectoryLock {
     /// # Errors
     /// [`LockError`].
     pub fn acquire(directory: &Path) -> Result<Self, LockError> {
+        let mut lock = Self::acquire_named(directory, FILE_NAME)?;
+        // The number is for the message alone, so that a failure to write it, on a full disk say, is no matter.
+        let _ = lock.file.set_len(0).and_then(|()| writeln!(lock.file, "{}", std::process::id()));
+        Ok(lock)
+    }
+
+    /// Takes another lock in a directory, without waiting. `name` is that of its file. Locks with different names are independent.
+    ///
+    /// # Errors
+    /// [`LockError`].
+    pub fn acquire_named(directory: &Path, name: &str) -> Result<Self, LockError> {
         let io_error = |source| LockError::Io { directory: directory.to_owned(), source };
-        let path = directory.join(FILE_NAME);
-        let options = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
-        let mut file = options.map_err(io_error)?;
+        let held = |holder| LockError::Held { directory: directory.to_owned(), holder };
+        let mut file = open_lock_file(directory, name).map_err(io_error)?;
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
                 let mut text = String::new();
-                let holder = file.read_to_string(&mut text).ok().and_then(|_| text.trim().parse().ok());
-                return Err(LockError::Held { directory: directory.to_owned(), holder });
+                return Err(held(file.read_to_string(&mut text).ok().and_then(|_| text.trim().parse().ok())));
             }
             Err(TryLockError::Error(source)) => return Err(io_error(source)),
         }
-        // The number is for the message alone, so that a failure to write it, on a full disk say, is no matter.
-        let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
-        Ok(Self { _file: file })
+        let handle = File::open(directory).map_err(io_error)?;
+        match lock_range(&handle, name) {
+            None => Ok(Self { _directory: handle, file }),
+            holder => Err(held(holder)),
+        }
     }
+
+    /// As [`DirectoryLock::acquire_named`], but waits until the lock is free.
+    ///
+    /// # Errors
+    /// When the directory or the lock file cannot be opened or locked.
+    pub fn wait_for_named(directory: &Path, name: &str) -> io::Result<Self> {
+        loop {
+            let file = open_lock_file(directory, name)?;
+            file.lock()?;
+            let handle = File::open(directory)?;
+            if lock_range(&handle, name).is_none() {
+                return Ok(Self { _directory: handle, file });
+            }
+            drop((handle, file));
+            std::thread::park_timeout(RETRY_INTERVAL);
+        }
+    }
+}
+
+fn open_lock_file(directory: &Path, name: &str) -> io::Result<File> {
+    OpenOptions::new().read(true).write(true).create(true).truncate(false).open(directory.join(name))
+}
+
+/// Sets this process's lock in the range of `name`, until `directory` is closed. Returns the process id of another holder.
+fn lock_range(directory: &File, name: &str) -> Option<u32> {
+    let range = |kind: libc::c_int, l_start, l_len| libc::flock {
+        l_type: kind as libc::c_short,
+        l_whence: libc::SEEK_SET as libc::c_short,
+        l_start,
+        l_len,
+        l_pid: 0,
+    };
+    let start = i64::from(crc32fast::hash(name.as_bytes())) * RANGE_BYTES;
+    let own = range(libc::F_RDLCK, start + i64::from(std::process::id()) % RANGE_BYTES, 1);
+    let mut other = range(libc::F_WRLCK, start, RANGE_BYTES);
+    let tested = fcntl(directory, FcntlArg::F_OFD_SETLK(&own))
+        .and_then(|_| fcntl(directory, FcntlArg::F_OFD_GETLK(&mut other)));
+    if let Err(error) = tested {
+        static WARNING: Once = Once::new();
+        WARNING.call_once(
+            || tracing::warn!(%error, "directories cannot be locked here; never delete a lock file"),
+        );
+        return None;
+    }
+    (libc::c_int::from(other.l_type) != libc::F_UNLCK).then_some((other.l_start % RANGE_BYTES) as u32)
 }
 
 #[cfg(test)]
@@ -75,5 +148,54 @@ mod tests {
         DirectoryLock::acquire(directory.path()).expect("it was given back");
         let missing = DirectoryLock::acquire(&directory.path().join("missing"));
         assert!(matches!(missing, Err(LockError::Io { .. })));
+    }
+
+    #[test]
+    fn a_lock_outlasts_its_file() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let dir = directory.path();
+        let lock = DirectoryLock::acquire(dir).expect("nobody has it");
+        // A refused attempt must not release the holder's lock.
+        for _ in 0..2 {
+            std::fs::remove_file(dir.join(FILE_NAME)).expect("removed");
+            match DirectoryLock::acquire(dir) {
+                Err(LockError::Held { holder, .. }) => assert_eq!(holder, Some(std::process::id())),
+                other => panic!("held, but: {other:?}"),
+            }
+        }
+        DirectoryLock::acquire_named(dir, "other").expect("it is independent");
+        drop(lock);
+        DirectoryLock::acquire(dir).expect("it was given back");
+    }
+
+    #[test]
+    fn waiters_exclude_each_other_while_the_file_is_deleted() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let (dir, inside) = (directory.path(), std::sync::Mutex::new(()));
+        std::thread::scope(|scope| {
+            for _ in 0..3 {
+                scope.spawn(|| {
+                    for _ in 0..20 {
+                        let _lock = DirectoryLock::wait_for_named(dir, "changing").expect("locked");
+                        let _alone = inside.try_lock().expect("nobody else has the lock");
+                        let _already_gone = std::fs::remove_file(dir.join("changing"));
+                        std::thread::yield_now();
+                    }
+                });
+            }
+        });
+    }
+
+    #[test]
+    fn it_works_beside_the_locks_of_release_0_5() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let dir = directory.path();
+        let old = open_lock_file(dir, FILE_NAME).expect("opened");
+        old.try_lock().expect("nobody has it");
+        assert!(matches!(DirectoryLock::acquire(dir), Err(LockError::Held { .. })));
+        old.unlock().expect("released");
+        let _lock = DirectoryLock::acquire(dir).expect("it was given back");
+        assert!(matches!(old.try_lock(), Err(TryLockError::WouldBlock)));
+        File::open(dir).expect("opened").try_lock().expect("a starting member can check the format");
     }
 }

@@ -1,12 +1,13 @@
 //! Compare-and-set on an object: by `If-Match` in a bucket, and under a lock in a directory.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
 use object_store::{Error, ObjectStoreExt, PutMode, UpdateVersion};
 use parking_lot::Mutex;
+use redoubt_io::{DirectoryLock, LockError};
 use redoubt_s3::status_of;
 
 use super::{Backend, Store};
@@ -99,12 +100,14 @@ fn replace_file(root: &Path, name: &str, expected: Option<&Version>, content: &[
     staged.write_all(content)?;
     super::give_to_owner_of(root, staged.path())?;
     staged.as_file().sync_all()?;
-    let lock = File::options().append(true).create(true).open(path.with_extension("lock"))?;
-    super::give_to_owner_of(root, &path.with_extension("lock"))?;
-    match lock.try_lock() {
-        Err(TryLockError::WouldBlock) => return Ok(false),
-        locked => locked?,
-    }
+    let lock_name = format!("{name}.lock");
+    let lock = match DirectoryLock::acquire_named(root, &lock_name) {
+        Ok(lock) => Some(lock),
+        Err(LockError::Held { .. }) => None,
+        Err(LockError::Io { source, .. }) => return Err(source),
+    };
+    super::give_to_owner_of(root, &root.join(lock_name))?;
+    let Some(lock) = lock else { return Ok(false) };
     if read_file(&path)?.as_ref() != expected.map(|version| &version.0) {
         return Ok(false);
     }
