@@ -25,6 +25,7 @@ mod switchover;
 use crate::admin::upgrade;
 use crate::datadir::directory::Mode;
 use crate::error::Result;
+use crate::signals::{self, BlockedHangups};
 use crate::{program, progress};
 use clap::{Args, Parser, Subcommand};
 use std::io::IsTerminal;
@@ -103,7 +104,7 @@ pub(crate) struct Place {
 }
 
 /// Does what the command line says. A failure is one line on standard error.
-pub(crate) fn run() -> ExitCode {
+pub(crate) fn run(hangups: BlockedHangups) -> ExitCode {
     let matches = parsing::matches();
     let arguments =
         <Arguments as clap::FromArgMatches>::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -118,6 +119,11 @@ pub(crate) fn run() -> ExitCode {
         .with_target(false)
         .init();
     program::heed_mapping_limits();
+    let is_member = matches!(
+        arguments.command,
+        Command::Start(_) | Command::Node(_) | Command::Writer(_) | Command::Reader(_)
+    );
+    signals::accept_hangups(hangups, is_member);
     progress::set_display(output::progress_bar);
     let (subject, is_status) =
         (parsing::Subject::of(&matches), matches!(arguments.command, Command::Status(_)));

@@ -16,11 +16,13 @@ use crate::datadir::options::Start;
 use crate::datadir::staging;
 use crate::datadir::topology::Topology;
 use crate::error::Result;
+use crate::signals;
 use redoubt_quic::MemberName;
 
 /// Runs all that a directory holds, or `only` one member of a cluster of processes, until it is told to stop.
 pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) -> Result<()> {
     init::leave_process_1()?;
+    signals::allow_stop_while_starting();
     staging::refuse_start(&start.directory)?;
     owner::run(start, |start| {
         waiting::for_metadata(joining, &start.directory, Part::Instance)?;
@@ -49,5 +51,6 @@ pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) 
 
 /// Runs an instance in the role that its router gives it.
 pub(crate) fn instance(options: &cluster::InstanceOptions) -> Result<()> {
+    signals::allow_stop_while_starting();
     cluster::run_instance(options, admin::SERVICES)
 }

@@ -15,8 +15,9 @@ mod signals;
 
 /// Runs the process's command line. `version` is what `--version` prints and members compare.
 pub fn run(version: &'static str) -> std::process::ExitCode {
+    let hangups = signals::BlockedHangups::new();
     program::set_version(version);
     program::raise_open_file_limit();
     redoubt_extensions::register(&[redoubt_postgis::EXTENSION]);
-    cli::run()
+    cli::run(hangups)
 }

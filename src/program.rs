@@ -31,6 +31,7 @@ pub(crate) fn start_again() -> Result<()> {
 pub(crate) fn start_again_reading(input: Stdio) -> Result<()> {
     let mut next_run = Command::new(binary()?);
     crate::signals::pass_on(&mut next_run)?;
+    let _blocked = crate::signals::pass_reload_on();
     let error = next_run.args(std::env::args_os().skip(1)).env(RESTARTED, "1").stdin(input).exec();
     Err(format!("could not start again: {error}").into())
 }

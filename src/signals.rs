@@ -1,13 +1,18 @@
-//! When to stop: at SIGINT, at SIGTERM, and, for a member that another process owns, when that process has gone.
+//! Signals. A member stops at SIGINT, at SIGTERM, and, if another process owns it, when that process has gone.
+//!
+//! SIGHUP asks for a reload, and never ends a member. Its handler is installed first, and sets a flag that stays until the
+//! member is ready to reload. A new program has no handler yet, so SIGHUP is blocked when one is started: the kernel keeps the
+//! signal pending until [`accept_hangups`].
 
-use signal_hook::consts::{SIGINT, SIGTERM};
+use nix::sys::signal::{self as nix_signal, SigSet};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag;
 use std::io::Read;
 use std::os::fd::{AsFd, OwnedFd};
 use std::process::{self, Command};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, oneshot};
 
 static STOP: Notify = Notify::const_new();
@@ -21,11 +26,98 @@ static IS_SIGNALLED: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     is_signalled
 });
 
+/// Whether a SIGHUP has come that no reload has answered yet.
+static IS_RELOAD_DUE: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
+    let is_due = Arc::default();
+    flag::register(SIGHUP, Arc::clone(&is_due)).expect("this signal can be caught");
+    is_due
+});
+/// While it is set, SIGINT and SIGTERM end the process at once, with exit code 0.
+static IS_STARTING: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
+    let is_starting = Arc::new(AtomicBool::new(true));
+    for number in [SIGINT, SIGTERM] {
+        flag::register_conditional_shutdown(number, 0, Arc::clone(&is_starting))
+            .expect("these signals can be caught");
+    }
+    is_starting
+});
+
+/// Blocks SIGHUP in this thread, and in the programs that it starts, until it is dropped.
+pub(crate) struct BlockedHangups(());
+
+impl BlockedHangups {
+    pub(crate) fn new() -> Self {
+        SigSet::from(nix_signal::SIGHUP).thread_block().expect("the mask is valid");
+        Self(())
+    }
+}
+
+impl Drop for BlockedHangups {
+    fn drop(&mut self) {
+        SigSet::from(nix_signal::SIGHUP).thread_unblock().expect("the mask is valid");
+    }
+}
+
+/// Unblocks SIGHUP. From now on it asks a member for a reload, and ends any other command.
+pub(crate) fn accept_hangups(blocked: BlockedHangups, is_member: bool) {
+    if is_member {
+        LazyLock::force(&IS_RELOAD_DUE);
+    }
+    drop(blocked);
+}
+
+/// For a process that is about to start itself again: leaves a reload that is due, or comes meanwhile, to the next run.
+pub(crate) fn pass_reload_on() -> BlockedHangups {
+    let blocked = BlockedHangups::new();
+    if take_reload() {
+        request_reload();
+    }
+    blocked
+}
+
+/// Asks this process for a reload, as SIGHUP does.
+pub(crate) fn request_reload() {
+    LazyLock::force(&IS_RELOAD_DUE);
+    nix_signal::raise(nix_signal::SIGHUP).expect("the signal is valid");
+}
+
+/// Whether a reload was asked for since the last call.
+pub(crate) fn take_reload() -> bool {
+    IS_RELOAD_DUE.swap(false, Ordering::SeqCst)
+}
+
+/// Calls `reload` whenever one is due, also for a request from before this call.
+pub(crate) async fn on_reload(mut reload: impl FnMut()) {
+    // Handlers run in the order in which they were installed, so the flag is set before the stream wakes this task.
+    LazyLock::force(&IS_RELOAD_DUE);
+    let mut hangups = match signal(SignalKind::hangup()) {
+        Ok(hangups) => hangups,
+        Err(error) => {
+            tracing::error!(%error, "SIGHUP cannot be received");
+            return;
+        }
+    };
+    loop {
+        if take_reload() {
+            reload();
+        }
+        if hangups.recv().await.is_none() {
+            return;
+        }
+    }
+}
+
+/// Makes SIGINT and SIGTERM a successful stop until [`told_to_stop`] listens. A start may wait without a limit, for etcd or
+/// for nodes, and can be interrupted anywhere. So the process exits at once.
+pub(crate) fn allow_stop_while_starting() {
+    LazyLock::force(&IS_STARTING);
+}
+
 /// Names a process that was told to stop before it started itself again. Its children inherit the variable, and are not meant.
 const STOPPING_PID: &str = "REDOUBT_STOPPING_PID";
 
 /// Passes a SIGINT or SIGTERM on to the next run of this process, which takes over what this one leaves and then stops cleanly.
-/// From here until that run listens, they kill the process, as at any start.
+/// From here until that run has its handlers, they kill the process.
 pub(crate) fn pass_on(next_run: &mut Command) -> std::io::Result<()> {
     for number in [SIGINT, SIGTERM] {
         flag::register_conditional_default(number, Arc::new(AtomicBool::new(true)))?;
@@ -64,6 +156,7 @@ pub(crate) async fn told_to_stop(owned: bool) {
     match (interrupt, terminate) {
         (Ok(mut interrupt), Ok(mut terminate)) => {
             LazyLock::force(&IS_SIGNALLED);
+            IS_STARTING.store(false, Ordering::SeqCst);
             if std::env::var(STOPPING_PID) == Ok(process::id().to_string()) {
                 return;
             }
@@ -76,17 +169,6 @@ pub(crate) async fn told_to_stop(owned: bool) {
         }
         (Err(error), _) | (_, Err(error)) => {
             tracing::error!(%error, "signals cannot be received; stopping");
-        }
-    }
-}
-
-/// SIGHUPs as they come: nothing if the process cannot have them.
-pub(crate) fn told_to_reload() -> Option<Signal> {
-    match signal(SignalKind::hangup()) {
-        Ok(told) => Some(told),
-        Err(error) => {
-            tracing::error!(%error, "SIGHUP cannot be received");
-            None
         }
     }
 }
@@ -121,20 +203,10 @@ pub(crate) fn wait(owned: bool) {
     }
 }
 
-/// A message for each SIGHUP. The channel is closed when the process is told to stop.
-pub(crate) fn reloads_until_stop() -> std::io::Result<std::sync::mpsc::Receiver<()>> {
-    let (tell, told) = std::sync::mpsc::channel();
+/// A thread that ends when the process is told to stop.
+pub(crate) fn watch_for_stop() -> std::io::Result<std::thread::JoinHandle<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.spawn({
-        let tell = tell.clone();
-        async move {
-            let Some(mut reloads) = told_to_reload() else { return };
-            while reloads.recv().await.is_some() && tell.send(()).is_ok() {}
-        }
-    });
-    std::thread::Builder::new().name("redoubt-signals".into()).spawn(move || {
-        runtime.block_on(told_to_stop(false));
-        drop(tell);
-    })?;
-    Ok(told)
+    std::thread::Builder::new()
+        .name("redoubt-signals".into())
+        .spawn(move || runtime.block_on(told_to_stop(false)))
 }

@@ -54,7 +54,7 @@ pub(crate) fn reload(dir: &Path) -> Result<()> {
     if servers.is_empty() {
         return Err("only storage nodes run here, and they read their settings when they start".into());
     }
-    // Until then the signal would kill it.
+    // The signal would kill a server of 0.5.0 or earlier that is still starting.
     while !servers.iter().all(|server| server.catches(Signal::HUP)) {
         if begun.elapsed() > START_LIMIT {
             return Err(Error::Unavailable(

@@ -109,6 +109,7 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
     }
     let mut again = std::process::Command::new(binary);
     again.args(std::env::args_os().skip(1)).args(options.id.is_none().then(|| format!("--id={}", own.id)));
+    let _blocked = signals::pass_reload_on();
     Err(format!("could not start again: {}", again.exec()).into())
 }
 

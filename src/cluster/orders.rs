@@ -100,13 +100,8 @@ fn listen(state: &Arc<State>, assign: &mpsc::Sender<Assignment>, admit: &mpsc::S
             Order::Cancel { pid, secret } => {
                 instance.into_iter().for_each(|instance| instance.cancel_here(pid, secret))
             }
-            Order::Reload => instance.cloned().into_iter().for_each(|instance| {
-                // It may wait for the metadata store, and renewals must not.
-                state.spawn("redoubt-reload", move || {
-                    instance.reload();
-                    Ok(())
-                });
-            }),
+            // The instance may still be starting. A reload may also wait for the metadata store, and renewals must not.
+            Order::Reload => crate::signals::request_reload(),
             Order::Refused(reason) => tracing::warn!(%reason, "the router has refused a promotion"),
             Order::Admitted(_) | Order::Promoted(_) | Order::Dialed { .. } | Order::Waking => {}
         }

@@ -245,11 +245,11 @@ fn adopt_version(start: &Start, engine: &Engine) -> Result<PostgresVersion> {
 
 /// SIGHUP means what `pg_reload_conf` means.
 async fn reload_when_told(instance: Arc<Instance>) {
-    let Some(mut told) = signals::told_to_reload() else { return };
-    while told.recv().await.is_some() {
+    signals::on_reload(move || {
         let instance = instance.clone();
         tokio::task::spawn_blocking(move || instance.reload());
-    }
+    })
+    .await;
 }
 
 pub(crate) fn listen_addresses(settings: &Settings) -> Result<Vec<IpAddr>> {

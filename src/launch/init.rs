@@ -3,6 +3,7 @@
 
 use crate::error::{Error, Result};
 use crate::program;
+use crate::signals::BlockedHangups;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -20,9 +21,11 @@ pub(super) fn leave_process_1() -> Result<()> {
 async fn supervise() -> Result<i32> {
     let (mut ended, mut hangup) = (signal(SignalKind::child())?, signal(SignalKind::hangup())?);
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let blocked = BlockedHangups::new();
     let server = Pid::from_child(
         &std::process::Command::new(program::binary()?).args(std::env::args_os().skip(1)).spawn()?,
     );
+    drop(blocked);
     loop {
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             if pid == server {

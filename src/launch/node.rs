@@ -31,6 +31,7 @@ pub(crate) struct Options {
 /// Runs a node until it is told to stop.
 pub(crate) fn run(options: &Options) -> Result<()> {
     super::init::leave_process_1()?;
+    signals::allow_stop_while_starting();
     // Asked now: later the file may have been replaced.
     program::binary()?;
     let machine = super::waiting::for_metadata(

@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
-use std::sync::mpsc;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use upgrade::Kept;
 
@@ -87,12 +87,12 @@ pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
         is_new: found != Found::Cluster,
         router: router.context("could not start the router")?,
     };
-    let reloads = signals::reloads_until_stop().map_err(Error::Threads)?;
+    let stop = signals::watch_for_stop().map_err(Error::Threads)?;
     let started = match kept {
         Some(kept) => members.adopt(kept, &mut files),
         None => members.spawn_all(),
     };
-    let outcome = started.and_then(|()| members.attend(&reloads, wanted.as_ref()));
+    let outcome = started.and_then(|()| members.attend(&stop, wanted.as_ref()));
     let is_paused = wanted.is_some_and(|wanted| wanted.lock().is_empty());
     members.stop();
     if is_paused && members.settings.text(Parameter::ArchiveMode) != "off" {
@@ -164,6 +164,7 @@ impl Members<'_> {
         let binary = &self.binary;
         let shown: Vec<String> = arguments.iter().map(|argument| quoted(argument)).collect();
         tracing::info!("{member}: {} {}", quoted(&binary.display().to_string()), shown.join(" "));
+        let _blocked = signals::BlockedHangups::new();
         let spawned = Command::new(binary)
             .args(arguments)
             .arg("--owned")
@@ -191,15 +192,13 @@ impl Members<'_> {
     }
 
     /// Keeps the members running until this process is told to stop.
-    fn attend(&mut self, reloads: &mpsc::Receiver<()>, wanted: Option<&Wanted>) -> Result<()> {
+    fn attend(&mut self, stop: &JoinHandle<()>, wanted: Option<&Wanted>) -> Result<()> {
         // When this is gone, the writer knows that no other follows it.
         let _owner = Owner::serve(self.start, wanted.cloned())?;
         loop {
             std::thread::park_timeout(LOOK);
-            match reloads.try_recv() {
-                Ok(()) if self.was_ready => self.reload(),
-                Ok(()) | Err(mpsc::TryRecvError::Empty) => {}
-                Err(mpsc::TryRecvError::Disconnected) => break,
+            if stop.is_finished() {
+                break;
             }
             self.was_ready =
                 self.was_ready || control::is_there(&self.cluster.member_dir(MemberName::Writer));
@@ -212,6 +211,10 @@ impl Members<'_> {
             wanted.into_iter().for_each(|wanted| self.follow(wanted));
             self.spawn_due();
             self.upgrade_when_due()?;
+            // Last, so that a router which has just handed over is not given the reload.
+            if self.was_ready && signals::take_reload() {
+                self.reload();
+            }
         }
         // A backtrack or an upgrade of PostgreSQL is about to fence the writer, so it does not wait.
         if let Some((router, limit)) = self.router.as_ref().zip(self.start.drain)

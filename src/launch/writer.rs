@@ -37,6 +37,7 @@ pub(crate) fn run_embedded(start: &Start) -> Result<()> {
 
 /// Runs a writer until it is told to stop or a newer one fences it.
 pub(crate) fn run(start: &Start, exclusive: bool, owned: bool) -> Result<()> {
+    signals::allow_stop_while_starting();
     let found = directory::examine(&start.directory, Mode::Processes)?;
     if found == Found::Empty {
         let dir = start.directory.display();

@@ -43,6 +43,7 @@ fn systemd_accepts_the_units() {
         assert!(
             text.contains("\nStartLimitIntervalSec=0\n") && text.contains("\nAfter=network-online.target")
         );
+        assert!(text.contains("\nRestartForceExitStatus=SIGHUP\n"));
         let installed =
             text.replace("ExecStart=redoubt", &format!("ExecStart={}", redoubt_binary().display()));
         fs::write(scratch.join(name), installed).expect("written");

@@ -28,6 +28,7 @@ mod processes_wiped;
 mod readme;
 mod reuse_build;
 mod round_trips;
+mod signals;
 mod small_log;
 mod soak;
 mod starting;

@@ -35,6 +35,8 @@ fn each_member_is_stopped_by_itself_and_missed_by_the_others() {
     // It has no lock or socket yet.
     site.start("i2");
     wait("it waits", || site.log("i2").contains("waiting for the metadata store"));
-    refused(site.run("reload -D i2"), "still starting");
+    // The command may also report that it cannot read the shared configuration.
+    let (Ok(said) | Err(said)) = site.run("reload -D i2");
+    assert!(!said.contains("still starting") && !said.contains("no server is running"), "{said}");
     ["i2", "i1", "n1"].iter().for_each(|name| stop(&mut site, name));
 }

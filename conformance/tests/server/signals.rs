@@ -1,0 +1,90 @@
+//! Signals that reach a process while it starts.
+
+use redoubt_conformance::{Server, members, scratch_dir, unused_ports};
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+/// A server whose first start waits when it has read its settings and filled its directory.
+struct Starting {
+    child: Child,
+    dir: PathBuf,
+    port: u16,
+    /// The start goes on when this file is removed.
+    waiting: PathBuf,
+}
+
+impl Starting {
+    fn new(arguments: &[&str]) -> Self {
+        let (steps, port) = (scratch_dir("signals"), unused_ports(6));
+        let (dir, waiting) = (steps.join("data"), steps.join("waiting"));
+        fs::write(steps.join("directory-filled"), "").expect("written");
+        let mut command = Server::command(&dir, port, arguments);
+        command.arg("--copies=1").env("REDOUBT_TEST_STEPS", &steps);
+        command.stderr(fs::File::create(dir.with_extension("log")).expect("a log file"));
+        let mut starting = Self { child: command.spawn().expect("the binary starts"), dir, port, waiting };
+        starting.wait_until("the start waits", |starting| starting.waiting.exists());
+        starting
+    }
+
+    fn signal(&self, signal: &str) {
+        let sent = Command::new("kill").args([signal, &self.child.id().to_string()]).status();
+        assert!(sent.expect("kill runs").success());
+    }
+
+    fn wait_until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) {
+        let begun = Instant::now();
+        while !is_so(self) {
+            let is_running = self.child.try_wait().expect("a child").is_none();
+            assert!(
+                is_running && begun.elapsed() < Duration::from_secs(120),
+                "never: {what}\n{}",
+                Server::log(&self.dir)
+            );
+            std::thread::park_timeout(Duration::from_millis(20));
+        }
+    }
+
+    fn work_mem(&self) -> String {
+        let address = format!("postgres://postgres@127.0.0.1:{}/postgres?connect_timeout=10", self.port);
+        let output = Command::new("psql").args(["-XAt", "-c", "SHOW work_mem", &address]).output();
+        String::from_utf8_lossy(&output.expect("psql runs").stdout).trim().into()
+    }
+}
+
+impl Drop for Starting {
+    fn drop(&mut self) {
+        let _absent = fs::remove_file(&self.waiting);
+        let _has_ended = self.child.kill().and_then(|()| self.child.wait());
+    }
+}
+
+#[test]
+fn a_reload_during_the_start_takes_effect_afterwards() {
+    for (arguments, others) in [
+        (&[][..], &[][..]),
+        (&["--processes"][..], &["node-1"][..]),
+        (&["--processes", "--readers=1", "-credoubt.writer_lease_ms=60s"][..], &["node-1", "instance-1"][..]),
+    ] {
+        let mut server = Starting::new(arguments);
+        fs::write(server.dir.join("postgresql.conf"), "work_mem = 7MB\n").expect("written");
+        server.signal("-HUP");
+        others.iter().for_each(|member| members::signal(&server.dir, member, "-HUP"));
+        fs::remove_file(&server.waiting).expect("removed");
+        server.wait_until("the reload", |server| {
+            Server::log(&server.dir).contains("has been read again") && server.work_mem() == "7MB"
+        });
+        let log = Server::log(&server.dir);
+        assert!(!log.contains("has ended"), "{log}");
+    }
+}
+
+#[test]
+fn a_stop_during_the_start_succeeds() {
+    for signal in ["-TERM", "-INT"] {
+        let mut server = Starting::new(&[]);
+        server.signal(signal);
+        assert_eq!(server.child.wait().expect("it ends").code(), Some(0), "{signal}");
+    }
+}
