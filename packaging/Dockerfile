@@ -12,6 +12,7 @@ USER redoubt
 ENV PGDATA=/var/lib/redoubt/data
 VOLUME /var/lib/redoubt
 EXPOSE 5432
-HEALTHCHECK --interval=5s CMD ["pg_isready", "-h", "127.0.0.1", "-U", "postgres"]
+# Initial scripts, recovery and migrations come before the port opens. The first success ends the start period.
+HEALTHCHECK --interval=5s --start-period=1h CMD ["pg_isready", "-h", "127.0.0.1", "-U", "postgres"]
 ENTRYPOINT ["container-start"]
 CMD ["--listen", "0.0.0.0"]
