@@ -1,7 +1,9 @@
 //! Holds of clones on demand that were killed or deleted.
 
 use crate::paused::Paused;
-use crate::{Home, ask_new, clone, count, folder, list, redoubt, start, wait_until};
+use crate::{
+    Home, ask_new, clone, count, folder, list, objects, redoubt, refusal, restore, start, wait_until,
+};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -70,4 +72,46 @@ fn a_clone_that_failed_or_is_repeated_leaves_no_other_hold() {
     redoubt(&words, &home.0).expect_err("it is there");
     assert_eq!(count(&home.0, "holds"), 1);
     assert_eq!(ask_new(&child, &[], "TABLE t"), "42");
+}
+
+#[test]
+fn an_incomplete_base_backup_is_not_read_on_demand() {
+    const ON_DEMAND: [&str; 2] = ["--on-demand", "--copies=1"];
+    const ROWS: &str = "SELECT count(*) FROM t";
+    let (home, restored) = (Home::new("parent"), Home::new("restored"));
+    let server = start(&home.0, &["--copies=1", "autovacuum=off", "redoubt.archive_head_lag=0"]);
+    server.psql(
+        "CREATE TABLE t WITH (fillfactor = 10) AS SELECT repeat('x', 900) FROM generate_series(1, 1500)",
+    );
+    // Each time the last object but one goes, which is in the middle of the table.
+    let back_up = || {
+        redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
+        let all = objects(&folder(&home.0), "images");
+        let split = |path: &PathBuf| {
+            let mut fields = path.to_str().expect("UTF-8").rsplitn(3, '-').skip(1);
+            let part: u64 = fields.next().and_then(|part| part.parse().ok()).expect("a part");
+            (fields.next().expect("a base backup").to_owned(), part)
+        };
+        let mut sorted = Vec::from_iter(all.into_iter().map(|path| (split(&path), path)));
+        sorted.sort();
+        sorted.swap_remove(sorted.len() - 2).1
+    };
+    let older = back_up();
+    server.psql("CREATE TABLE later ()");
+    let (newer, archive) = (back_up(), folder(&home.0));
+    let holds = || objects(&archive, "holds").len();
+    assert_eq!(server.stop(), Some(0));
+
+    fs::remove_file(&newer).expect("removed");
+    let said = restore(&home.0, &ON_DEMAND, &restored.0).expect("restored");
+    assert!(said.contains("it is missing"), "{said}");
+    assert_eq!(holds(), 1);
+    assert_eq!(ask_new(&restored, &[], ROWS), "1500");
+    assert_eq!(ask_new(&clone(&home.0, &ON_DEMAND), &[], ROWS), "1500");
+
+    // The base backup of the first start goes too.
+    let (bases, holds_before) = (objects(&archive, "bases"), holds());
+    bases[..bases.len() - 2].iter().chain([&older]).for_each(|path| fs::remove_file(path).expect("removed"));
+    assert!(refusal(&home.0, &ON_DEMAND).contains("it is missing"));
+    assert_eq!(holds(), holds_before);
 }

@@ -120,6 +120,7 @@ struct State {
 
 impl Origin {
     /// Makes one in a new directory. It needs the archive no longer, unless the plan is [`Plan::on_demand`].
+    /// Then it takes an older base backup if the best one lacks an object.
     /// Whoever then removes the directory, also after an error, first calls [`Origin::abandon`].
     ///
     /// # Errors
@@ -131,6 +132,10 @@ impl Origin {
         directory: &Path,
         progress: Progress<'_>,
     ) -> Result<Self> {
+        if plan.is_on_demand {
+            let check = |origin: &Self| origin.page(PageId::new(0)).map(drop);
+            return Self::create_checked(archive, plan.clone(), commit_time, directory, progress, check);
+        }
         Self::create_from(archive, plan, true, commit_time, directory, progress)
     }
 
@@ -147,7 +152,7 @@ impl Origin {
         // Writers of format 3 know no holds.
         if plan.is_on_demand && !must_encrypt && archive.store.get_json::<Contents>(&base)?.objects.is_some()
         {
-            return Self::create_on_demand(archive, plan, commit_time, directory, progress);
+            return Self::create_on_demand(archive, plan, uses_head, commit_time, directory, progress);
         }
         if plan.is_on_demand {
             let reason = if must_encrypt { "is not encrypted" } else { "is of an old format" };
@@ -188,6 +193,9 @@ impl Origin {
         // A backtrack reads all that it needs before it relies on it.
         let checkpoint = checkpoint.filter(|(index, _)| !plan.is_on_demand || source.is_whole(index));
         let start = checkpoint.map_or_else(|| Index::of_base(&archive.store, plan.base()), Ok)?;
+        if plan.is_on_demand {
+            source.check_images(&start.0, &plan.base())?;
+        }
         let origin = Self::at(store, Some(source), start, directory)?;
         origin.read_log(archive, plan, commit_time, Self::save, progress).map(|()| origin)
     }

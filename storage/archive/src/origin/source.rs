@@ -8,7 +8,7 @@ use redoubt_page::Lsn;
 use serde::{Deserialize, Serialize};
 
 use super::{Index, Origin, head};
-use crate::error::{ArchiveError, Result};
+use crate::error::{ArchiveError, Result, damaged};
 use crate::holds;
 use crate::location::Location;
 use crate::moment::Time;
@@ -90,6 +90,13 @@ impl Source {
         listed.is_ok_and(|listed| index.objects().all(|name| name.is_of_base() || listed.contains(&name)))
     }
 
+    /// Fails unless the archive lists all that an index needs of a base backup. A manifest names lost objects too.
+    pub(super) fn check_images(&self, index: &Index, base: &Name) -> Result<()> {
+        let listed = self.archive.list_from(Kind::Images, base.full().after)?;
+        let missing = index.objects().find(|name| name.is_of_base() && !listed.contains(name));
+        missing.map_or(Ok(()), |name| Err(damaged(&name, "it is missing")))
+    }
+
     pub(super) fn get(&self, name: &Name) -> Result<Vec<u8>> {
         match &self.own {
             Some((folder, objects)) if objects.contains(name) => folder.get(name),
@@ -159,6 +166,7 @@ impl Origin {
     pub(super) fn create_on_demand(
         archive: &Archive,
         plan: &Plan,
+        uses_head: bool,
         commit_time: CommitTime,
         directory: &Path,
         progress: Progress<'_>,
@@ -174,7 +182,7 @@ impl Origin {
         archive.store.put(&hold, &[])?;
         // This copy of the manifest tells which master key the objects need that stay in the archive.
         archive.store.share(&[plan.base()], &store)?;
-        let origin = Self::borrow(archive, plan, true, commit_time, directory, progress)?;
+        let origin = Self::borrow(archive, plan, uses_head, commit_time, directory, progress)?;
         origin.state.lock().index.held = Some(held);
         origin.save().map(|()| origin)
     }

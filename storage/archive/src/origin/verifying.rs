@@ -20,14 +20,34 @@ impl Origin {
         directory: &Path,
         progress: Progress<'_>,
     ) -> Result<Self> {
-        let (mut plan, mut uses_head) = (plan.clone().on_demand(false), true);
+        Self::create_checked(
+            archive,
+            plan.clone().on_demand(false),
+            commit_time,
+            directory,
+            progress,
+            Self::verify,
+        )
+    }
+
+    /// Makes an origin that passes `check`. After damage it does without the head, then takes older base backups.
+    pub(super) fn create_checked(
+        archive: &Archive,
+        mut plan: Plan,
+        commit_time: CommitTime,
+        directory: &Path,
+        progress: Progress<'_>,
+        check: impl Fn(&Self) -> Result<()>,
+    ) -> Result<Self> {
+        let mut uses_head = true;
         loop {
             let made = Self::create_from(archive, &plan, uses_head, commit_time, directory, progress);
-            match made.and_then(|origin| origin.verify().map(|()| origin)) {
+            match made.and_then(|origin| check(&origin).map(|()| origin)) {
                 Err(ref error @ ArchiveError::Damaged { ref name, .. })
                     if name.kind != Kind::Log && (uses_head || plan.bases.len() > 1) =>
                 {
                     tracing::warn!("{error}; reading from further back");
+                    Self::abandon(directory)?;
                     let _not_made_yet = std::fs::remove_dir_all(directory);
                     if !std::mem::take(&mut uses_head) {
                         plan.bases.pop();
