@@ -12,6 +12,7 @@ use object_store::{ClientOptions, Result, RetryConfig};
 use parking_lot::Mutex;
 use url::Url;
 
+use crate::answer::Connector;
 use crate::credentials::Credentials;
 use crate::retrying::Patience;
 use crate::upload::Learned;
@@ -111,7 +112,7 @@ impl Shared {
     fn build(&self, options: RequestOptions) -> Result<AmazonS3> {
         let limit = self.request_limit * (1 << options.doublings);
         let http = ClientOptions::new().with_allow_http(self.is_plain_http).with_timeout(limit);
-        let builder = self.builder.clone().with_client_options(http);
+        let builder = self.builder.clone().with_client_options(http).with_http_connector(Connector);
         if options.has_checksum { builder.with_checksum_algorithm(Checksum::SHA256) } else { builder }.build()
     }
 }

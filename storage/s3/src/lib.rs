@@ -4,6 +4,7 @@
 //! on, whether uploads carry a checksum, and how long they may take. Each user drives the futures on a runtime of its own, so
 //! that exports never delay the archive.
 
+mod answer;
 mod client;
 mod credentials;
 mod download;
@@ -11,11 +12,11 @@ mod multipart;
 mod retrying;
 mod upload;
 
+pub use answer::{is_refusal, status_of};
 pub use client::{Client, Config, parse_endpoint};
 pub use credentials::{Credentials, fits_header};
 pub use download::Download;
 pub use multipart::Multipart;
-pub use retrying::{is_refusal, status_of};
 
 /// A failure that is no answer of the store.
 fn failed(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> object_store::Error {

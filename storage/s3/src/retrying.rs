@@ -1,7 +1,6 @@
 //! Requests that outlast a bucket that throttles or is away.
 
 use std::error::Error as _;
-use std::fmt::Display;
 use std::iter;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -11,6 +10,7 @@ use object_store::client::{HttpError, HttpErrorKind};
 use object_store::{Error, Result};
 
 use crate::Client;
+use crate::answer::Answer;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
@@ -84,30 +84,15 @@ impl Backoff {
     }
 }
 
-/// The HTTP status in an error of `object_store`, which gives it only as text.
-pub fn status_of(error: &impl Display) -> Option<u16> {
-    error.to_string().split_once("status code: ")?.1.get(..3)?.parse().ok()
-}
-
-/// Whether the store has turned down the request or its keys, rather than being busy, full or away.
-pub fn is_refusal(error: &impl Display) -> bool {
-    matches!(status_of(error), Some(400..500)) && !is_busy(error)
-}
-
 /// Why there was no answer.
 pub(crate) fn transport_error(error: &Error) -> Option<HttpErrorKind> {
     iter::successors(error.source(), |cause| (*cause).source())
         .find_map(|cause| cause.downcast_ref().map(HttpError::kind))
 }
 
-fn is_busy(error: &impl Display) -> bool {
-    matches!(status_of(error), Some(408 | 429 | 500 | 502..=504))
-        || error.to_string().contains("RequestTimeout")
-}
-
 fn may_pass(error: &Error, has_answered: bool) -> bool {
-    match (status_of(error), transport_error(error)) {
-        (Some(_), _) => is_busy(error) || has_answered && error.to_string().contains("ExpiredToken"),
+    match (Answer::of(error), transport_error(error)) {
+        (Some(answer), _) => answer.is_busy() || has_answered && answer.code.starts_with("ExpiredToken"),
         (None, Some(cause)) => has_answered || cause != HttpErrorKind::Connect,
         (None, None) => has_answered && matches!(error, Error::Generic { .. }),
     }

@@ -6,8 +6,9 @@ use object_store::client::HttpErrorKind;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, PutMode, PutPayload, PutResult, Result};
 
+use crate::answer::{Answer, status_of};
 use crate::client::{Client, RequestOptions};
-use crate::retrying::{status_of, transport_error};
+use crate::retrying::transport_error;
 
 /// So much passes any link in the usual time. A small upload thus never waits long for a store that hangs.
 const SMALL_BYTES: usize = 16 << 10;
@@ -74,6 +75,7 @@ impl Client {
 }
 
 fn names_checksum(error: &Error) -> bool {
-    let text = error.to_string().to_lowercase();
+    let Some(Answer { code, message, .. }) = Answer::of(error) else { return false };
+    let text = format!("{code} {message}").to_lowercase();
     text.contains("checksum") || text.contains("md5")
 }
