@@ -144,6 +144,7 @@ pub(crate) fn load_tls(directory: &Path, settings: &Settings) -> Result<Option<T
             &place(Parameter::SslKeyFile),
             authorities.as_deref(),
             revoked.as_deref(),
+            settings.bool(Parameter::MovableTls),
         )?),
         false => None,
     };

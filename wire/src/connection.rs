@@ -148,6 +148,8 @@ pub struct Connection<S> {
     /// The last message was a step of the extended protocol that succeeded: its answer waits for Sync or Flush.
     is_mid_pipeline: bool,
     ticket: Ticket,
+    /// See [`Transport::check_movable`].
+    movable: Result<(), &'static str>,
 }
 
 /// Whether what the session has built on must be durable first. To end a transaction it need not be: one flush then
@@ -182,6 +184,7 @@ impl<S: Transport> Connection<S> {
         instance: Arc<Instance>,
         ticket: Ticket,
     ) -> Self {
+        let movable = stream.check_movable();
         let (reader, half) = tokio::io::split(stream);
         let woken = Arc::new(Wakeup::default());
         let notify = woken.clone();
@@ -201,6 +204,7 @@ impl<S: Transport> Connection<S> {
             skip_to_sync: false,
             is_mid_pipeline: false,
             ticket,
+            movable,
         }
     }
 
@@ -224,7 +228,7 @@ impl<S: Transport> Connection<S> {
             }
         }
         self.session.log_disconnection();
-        // The session ends before the client sees its socket closed.
+        // The session ends before the client sees its socket closed. A stream with TLS sends `close_notify` when it is dropped.
         drop(self.session);
     }
 

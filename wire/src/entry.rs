@@ -101,10 +101,7 @@ async fn enter(stream: Socket, visitor: Visitor, instance: &Arc<Instance>, rules
         return Some(Entered::Plain(Box::new(Guest { stream: stream.into_inner(), input, session })));
     };
     assert!(input.is_empty(), "nothing that was said in the clear counts as said under encryption");
-    let accepted = Box::pin(tls.shake_hands(&mut stream, is_direct)).await.and_then(|handshake| {
-        Ok((Visitor::encrypted(origin, &handshake.connection), handshake.into_socket(stream.into_inner())?))
-    });
-    let (visitor, mut stream) = match accepted {
+    let (visitor, mut stream) = match Box::pin(tls.accept_session(stream, origin, is_direct)).await {
         Ok(accepted) => accepted,
         Err(error) => {
             tracing::info!(?origin, %error, "could not accept SSL connection");

@@ -33,6 +33,11 @@ const LOOK_AROUND: Duration = Duration::from_millis(10);
 
 /// A client's stream.
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {
+    /// Why no other process can go on with it, if that is so.
+    fn check_movable(&self) -> Result<(), &'static str> {
+        Ok(())
+    }
+
     /// What another process needs to go on with it.
     fn detach(self) -> io::Result<(OwnedFd, Option<MovedTls>)>;
 }

@@ -1,13 +1,19 @@
 //! TLS towards clients: the certificate and key of `ssl_cert_file` and `ssl_key_file`, and what SCRAM binds a
 //! channel to.
 
+mod cipher;
 mod keys;
+mod movable;
 mod records;
-mod stream;
+mod socket;
 
 pub(crate) use records::MovedTls;
-pub(crate) use stream::{Handshake, TlsSocket};
+pub(crate) use socket::TlsSocket;
 
+use crate::hba::Origin;
+use crate::proof::Visitor;
+use crate::socket::Socket;
+use movable::Handshake;
 use redoubt_version::Behavior;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -18,7 +24,7 @@ use sha2::{Digest, Sha256, Sha384, Sha512};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use x509_cert::der::asn1::ContextSpecific;
@@ -40,11 +46,13 @@ pub struct Tls {
     /// The same with [`ALPN_PROTOCOL`].
     alpn_config: Arc<ServerConfig>,
     binding: Option<Vec<u8>>,
+    /// `redoubt.movable_tls`.
+    is_movable: bool,
 }
 
 impl Tls {
     /// Reads PEM files: the server's certificate with its chain, and its key; who signs clients' certificates, and
-    /// which of those are revoked.
+    /// which of those are revoked. Unless `is_movable`, rustls serves sessions after their handshakes too.
     ///
     /// # Errors
     /// A sentence that names the file, as PostgreSQL words it: unreadable, not PEM, a key that others may read,
@@ -54,6 +62,7 @@ impl Tls {
         key: &Path,
         authorities: Option<&Path>,
         revoked: Option<&Path>,
+        is_movable: bool,
     ) -> Result<Tls, String> {
         let chain: Vec<CertificateDer<'_>> = read_pem(certificate, "server certificate")?;
         let binding = end_point_hash(&chain[0]);
@@ -75,7 +84,7 @@ impl Tls {
         config.max_fragment_size = Some(MAX_RECORD_BYTES);
         let mut alpn_config = config.clone();
         alpn_config.alpn_protocols = vec![ALPN_PROTOCOL.into()];
-        Ok(Tls { config: config.into(), alpn_config: alpn_config.into(), binding })
+        Ok(Tls { config: config.into(), alpn_config: alpn_config.into(), binding, is_movable })
     }
 
     /// The certificate's hash by RFC 5929, section 4.1; nothing for a signature that the section does not cover.
@@ -83,7 +92,7 @@ impl Tls {
         self.binding.as_deref()
     }
 
-    /// The handshake of an HTTP client, whose connection never moves.
+    /// The handshake of a connection that never moves, such as that of an HTTP client.
     ///
     /// # Errors
     /// Those of the handshake and of the socket.
@@ -96,15 +105,26 @@ impl Tls {
 
     /// The handshake of a session. `is_direct`: without an SSLRequest, so that only ALPN tells that the client means to reach
     /// a database.
-    pub(crate) async fn shake_hands<S>(&self, stream: &mut S, is_direct: bool) -> std::io::Result<Handshake>
-    where
-        S: AsyncRead + AsyncWrite + Unpin,
-    {
-        let handshake = Handshake::run(ServerConfig::clone(self.config()), stream).await?;
-        if is_direct && handshake.connection.alpn_protocol().is_none() {
+    pub(crate) async fn accept_session(
+        &self,
+        mut stream: BufReader<Socket>,
+        origin: Origin,
+        is_direct: bool,
+    ) -> std::io::Result<(Visitor, TlsSocket)> {
+        let describe = move |connection: &ServerConnection| {
+            (Visitor::encrypted(origin, connection), connection.alpn_protocol().is_some())
+        };
+        let ((visitor, has_alpn), socket) = if self.is_movable {
+            let handshake = Handshake::run(ServerConfig::clone(self.config()), &mut stream).await?;
+            (describe(&handshake.connection), TlsSocket::movable(handshake.into_socket(stream.into_inner())?))
+        } else {
+            let stream = self.accept(stream).await?;
+            (describe(stream.get_ref().1), TlsSocket::of_rustls(stream))
+        };
+        if is_direct && !has_alpn {
             return Err(std::io::Error::other("a direct SSL connection needs ALPN"));
         }
-        Ok(handshake)
+        Ok((visitor, socket))
     }
 
     fn config(&self) -> &Arc<ServerConfig> {

@@ -31,7 +31,7 @@ impl<S: Transport> Connection<S> {
         if self.ticket.is_drained() {
             return self.end_drained().await;
         }
-        let mut session = match self.session.describe_for_move() {
+        let mut session = match self.movable.and_then(|()| self.session.describe_for_move()) {
             Ok(session) => session,
             Err(reason) => {
                 self.ticket.note_reason(&self.session, reason);
@@ -52,7 +52,7 @@ impl<S: Transport> Connection<S> {
         drop(self.session);
         // The stream is used up here, so this process cannot encrypt another record.
         let (outgoing, incoming) = self.output.into_parts();
-        let detached = incoming.half.unsplit(outgoing.half).detach().ok().filter(|_| is_ready);
+        let detached = if is_ready { incoming.half.unsplit(outgoing.half).detach().ok() } else { None };
         let (input, routers) = (incoming.bytes.into(), self.ticket.routers());
         self.ticket.leave(
             detached.map(|(socket, tls)| (socket, Luggage { session, tls, manifest: None, routers, input })),

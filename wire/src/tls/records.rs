@@ -2,26 +2,23 @@
 //! section 6.2). Unlike a connection of rustls, it can be written down at any byte and continued by another process.
 
 use super::MAX_RECORD_BYTES;
+use super::cipher::{Cipher, HEADER_BYTES, record_bytes};
 use super::keys::TrafficKeys;
 use bytes::{Buf, BytesMut};
-use rustls::crypto::cipher::{
-    InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundPlainMessage,
-};
 use rustls::crypto::ring::ALL_CIPHER_SUITES;
-use rustls::{AlertDescription, ContentType, ProtocolVersion, SupportedCipherSuite};
+use rustls::{AlertDescription, ContentType, SupportedCipherSuite, Tls13CipherSuite};
 use serde::{Deserialize, Serialize};
 use std::io;
 use tokio::io::ReadBuf;
 
-/// Type, version and length.
-pub(super) const HEADER_BYTES: usize = 5;
-/// The limit of TLS 1.2. The ciphers check the plaintext's.
-const MAX_CIPHERTEXT_BYTES: usize = (1 << 14) + 2048;
 const MIN_READ_BYTES: usize = 4096;
-/// Empty records, warnings and key updates in a row. They cost work, and need no login.
-const MAX_RECORDS_WITHOUT_DATA: u8 = 32;
-/// The handshake type of KeyUpdate.
+/// A client that has left so much unread gets no more warnings, which would pile up.
+const MAX_UNSENT_BYTES: usize = 128 * 1024;
+/// Types of handshake messages.
+const CLIENT_HELLO: u8 = 1;
 const KEY_UPDATE: u8 = 24;
+/// Their type and length.
+const HANDSHAKE_HEADER_BYTES: usize = 4;
 /// The levels of alerts.
 const WARNING: u8 = 1;
 const FATAL: u8 = 2;
@@ -37,7 +34,7 @@ struct State {
     owes_key_update: bool,
 }
 
-/// A connection's TLS on its way to another process. It must be continued at most once.
+/// A connection's TLS on its way to another process. It must be continued at most once. Release 0.5.0 writes the same fields.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MovedTls {
     suite: u16,
@@ -46,19 +43,28 @@ pub(crate) struct MovedTls {
     plaintext: Vec<u8>,
 }
 
+/// Messages of TLS 1.2 that span records. Release 0.5.0 could not continue them, so a connection does not move in their middle.
+#[derive(Default, PartialEq)]
+struct Fragments {
+    /// The first byte of an alert.
+    alert_level: Option<u8>,
+    /// How much of a ClientHello has come, and the length that its header gives.
+    hello_received_bytes: usize,
+    hello_body_bytes: usize,
+}
+
 pub(super) struct Records {
     suite: SupportedCipherSuite,
     state: State,
-    decrypter: Box<dyn MessageDecrypter>,
-    encrypter: Box<dyn MessageEncrypter>,
+    decrypter: Cipher,
+    encrypter: Cipher,
     /// Records that are not decrypted yet; the last may be incomplete.
     received: BytesMut,
     /// The rest of a record for which the reader had no room.
     plaintext: BytesMut,
     /// Records for the socket.
     pub(super) unsent: Vec<u8>,
-    /// How many have come since the last data of either end.
-    records_without_data: u8,
+    fragments: Fragments,
     is_read_closed: bool,
     /// The alert, of either end, after which nothing is encrypted or decrypted.
     ended_by: Option<AlertDescription>,
@@ -72,39 +78,38 @@ impl MovedTls {
     }
 }
 
-/// The length of a record, with its header.
-pub(super) fn record_bytes(header: &[u8; HEADER_BYTES]) -> usize {
-    HEADER_BYTES + usize::from(u16::from_be_bytes([header[3], header[4]]))
-}
-
 impl Records {
     pub(super) fn resume(MovedTls { suite, state, received, plaintext }: MovedTls) -> io::Result<Self> {
         let suite = ALL_CIPHER_SUITES.iter().copied().find(|known| known.suite() == suite.into());
-        let suite = suite
-            .filter(|suite| state.receiving.fits(*suite) && state.sending.fits(*suite))
-            .ok_or_else(|| io::Error::other("the cipher suite is not supported"))?;
+        let unsupported = || io::Error::other("the cipher suite is not supported");
+        let suite = suite.ok_or_else(unsupported)?;
         Ok(Self {
             suite,
-            decrypter: state.receiving.decrypter(suite),
-            encrypter: state.sending.encrypter(suite),
+            decrypter: state.receiving.cipher(suite).ok_or_else(unsupported)?,
+            encrypter: state.sending.cipher(suite).ok_or_else(unsupported)?,
             state,
             received: received[..].into(),
             plaintext: plaintext[..].into(),
             unsent: Vec::new(),
-            records_without_data: 0,
+            fragments: Fragments::default(),
             is_read_closed: false,
             ended_by: None,
         })
     }
 
-    /// Gives up the keys. All that was encrypted must have been sent.
-    pub(super) fn suspend(self) -> io::Result<MovedTls> {
-        self.check()?;
-        if self.is_read_closed || !self.unsent.is_empty() {
-            return Err(io::ErrorKind::BrokenPipe.into());
-        }
+    /// Whether the connection is open, and all that was encrypted has been sent.
+    pub(super) fn can_suspend(&self) -> bool {
+        self.ended_by.is_none()
+            && !self.is_read_closed
+            && self.unsent.is_empty()
+            && self.fragments == Fragments::default()
+    }
+
+    /// Gives up the keys.
+    pub(super) fn suspend(self) -> MovedTls {
+        assert!(self.can_suspend(), "the next process could not continue");
         let (received, plaintext) = (self.received.into(), self.plaintext.into());
-        Ok(MovedTls { suite: self.suite.suite().into(), state: self.state, received, plaintext })
+        MovedTls { suite: self.suite.suite().into(), state: self.state, received, plaintext }
     }
 
     /// Where the socket's bytes go, with room for the record under way.
@@ -136,7 +141,6 @@ impl Records {
                 self.update_sending_key()?;
             }
             self.seal(ContentType::ApplicationData, piece)?;
-            self.records_without_data = 0;
         }
         Ok(())
     }
@@ -149,21 +153,14 @@ impl Records {
     }
 
     fn check(&self) -> io::Result<()> {
-        self.ended_by
-            .map_or(Ok(()), |alert| Err(io::Error::other(format!("TLS has ended with alert {alert:?}"))))
+        let Some(alert) = self.ended_by else { return Ok(()) };
+        Err(io::Error::new(io::ErrorKind::InvalidData, format!("TLS has ended with alert {alert:?}")))
     }
 
     fn seal(&mut self, typ: ContentType, payload: &[u8]) -> io::Result<()> {
         self.check()?;
         let sequence = self.state.sending.next_sequence().ok_or(io::ErrorKind::InvalidData)?;
-        let message =
-            OutboundPlainMessage { typ, version: ProtocolVersion::TLSv1_2, payload: payload.into() };
-        let record = self.encrypter.encrypt(message, sequence).map_err(io::Error::other)?.encode();
-        if self.unsent.is_empty() {
-            self.unsent = record;
-        } else {
-            self.unsent.extend_from_slice(&record);
-        }
+        self.encrypter.seal(sequence, typ, payload, &mut self.unsent);
         Ok(())
     }
 
@@ -174,76 +171,103 @@ impl Records {
             return self.check();
         };
         self.seal(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0])?;
-        self.state.sending.update(suite);
-        (self.encrypter, self.state.owes_key_update) = (self.state.sending.encrypter(self.suite), false);
+        (self.encrypter, self.state.owes_key_update) = (self.state.sending.update(suite), false);
         Ok(())
     }
 
-    /// Returns whether there was a whole record.
+    /// Returns whether there was a whole record. Any number of them may carry no data: the RFCs set no limit, and Java asks
+    /// for a key update after every record until the answer arrives.
     fn open_record(&mut self, output: &mut ReadBuf<'_>) -> Result<bool, AlertDescription> {
-        let Some(header) = self.received.first_chunk() else { return Ok(false) };
-        let (typ, length) = (ContentType::from(header[0]), record_bytes(header));
-        let version = ProtocolVersion::from(u16::from_be_bytes([header[1], header[2]]));
-        // The cipher of TLS 1.3 assumes these two values, and does not authenticate the ones that came.
-        if version != ProtocolVersion::TLSv1_2
-            || self.suite.tls13().is_some() && typ != ContentType::ApplicationData
-        {
-            return Err(AlertDescription::UnexpectedMessage);
-        }
-        if length > HEADER_BYTES + MAX_CIPHERTEXT_BYTES {
-            return Err(AlertDescription::RecordOverflow);
-        }
+        let Some(&header) = self.received.first_chunk::<HEADER_BYTES>() else { return Ok(false) };
+        self.decrypter.check_header(&header)?;
+        let length = record_bytes(&header);
         if length > self.received.len() {
             return Ok(false);
         }
         let mut record = self.received.split_to(length);
         let sequence = self.state.receiving.next_sequence().ok_or(AlertDescription::UnexpectedMessage)?;
-        let sealed = InboundOpaqueMessage::new(typ, version, &mut record[HEADER_BYTES..]);
-        let message = self.decrypter.decrypt(sealed, sequence).map_err(|error| match error {
-            rustls::Error::DecryptError => AlertDescription::BadRecordMac,
-            rustls::Error::PeerSentOversizedRecord => AlertDescription::RecordOverflow,
-            _ => AlertDescription::UnexpectedMessage,
-        })?;
-        let has_data = message.typ == ContentType::ApplicationData && !message.payload.is_empty();
-        self.records_without_data = if has_data { 0 } else { self.records_without_data + 1 };
-        if self.records_without_data > MAX_RECORDS_WITHOUT_DATA {
-            return Err(AlertDescription::UnexpectedMessage);
-        }
-        match (message.typ, message.payload) {
-            (ContentType::Handshake, fragment @ [_, ..]) => self.on_handshake(fragment)?,
+        let (typ, content) = self.decrypter.open(sequence, header, &mut record[HEADER_BYTES..])?;
+        match (typ, content, self.suite.tls13()) {
+            (ContentType::Handshake, [_, ..], Some(suite)) => self.on_key_update(suite, content)?,
+            (ContentType::Handshake, [_, ..], None) => self.on_renegotiation(content)?,
             _ if !self.state.handshake.is_empty() => return Err(AlertDescription::UnexpectedMessage),
-            (ContentType::ApplicationData, data) => {
-                let (now, later) = data.split_at(data.len().min(output.remaining()));
+            (ContentType::ApplicationData, ..) => {
+                let (now, later) = content.split_at(content.len().min(output.remaining()));
                 output.put_slice(now);
                 self.plaintext.extend_from_slice(later);
             }
-            (ContentType::Alert, &[level, alert]) => self.on_alert(level, alert.into()),
+            (ContentType::Alert, [_, ..], None) => self.on_tls12_alerts(content),
+            // In TLS 1.3 the level means nothing, and a record has exactly one alert.
+            (ContentType::Alert, &[_, alert], Some(_)) => {
+                let alert = AlertDescription::from(alert);
+                self.on_alert(alert, alert != AlertDescription::UserCanceled);
+            }
+            (ContentType::Alert, [_, ..], Some(_)) => return Err(AlertDescription::DecodeError),
             _ => return Err(AlertDescription::UnexpectedMessage),
         }
         Ok(true)
     }
 
-    /// Only a KeyUpdate may come, and it must end with its record.
-    fn on_handshake(&mut self, fragment: &[u8]) -> Result<(), AlertDescription> {
-        let suite = self.suite.tls13().ok_or(AlertDescription::NoRenegotiation)?;
+    /// In TLS 1.3 only a KeyUpdate may come, and it must end with its record.
+    fn on_key_update(
+        &mut self,
+        suite: &'static Tls13CipherSuite,
+        fragment: &[u8],
+    ) -> Result<(), AlertDescription> {
         self.state.handshake.extend_from_slice(fragment);
         match self.state.handshake[..] {
             [KEY_UPDATE, 0, 0, 1, request @ (0 | 1)] => self.state.owes_key_update |= request == 1,
             [KEY_UPDATE, 0, 0, 1, _] => return Err(AlertDescription::IllegalParameter),
             ref begun if [KEY_UPDATE, 0, 0, 1].starts_with(begun) => return Ok(()),
+            [KEY_UPDATE, 0, 0, 1, ..] => return Err(AlertDescription::UnexpectedMessage),
+            [KEY_UPDATE, ..] => return Err(AlertDescription::DecodeError),
             _ => return Err(AlertDescription::UnexpectedMessage),
         }
         self.state.handshake.clear();
-        self.state.receiving.update(suite);
-        self.decrypter = self.state.receiving.decrypter(self.suite);
+        self.decrypter = self.state.receiving.update(suite);
         Ok(())
     }
 
-    fn on_alert(&mut self, level: u8, alert: AlertDescription) {
-        let may_be_warning = self.suite.tls13().is_none() || alert == AlertDescription::UserCanceled;
+    /// In TLS 1.2 only a ClientHello may come. It is skipped, and declined with a warning: the client decides whether to go on.
+    fn on_renegotiation(&mut self, fragment: &[u8]) -> Result<(), AlertDescription> {
+        for &byte in fragment {
+            let Fragments { hello_received_bytes: received, hello_body_bytes: body, .. } = &mut self.fragments;
+            match *received {
+                0 if byte != CLIENT_HELLO => return Err(AlertDescription::UnexpectedMessage),
+                1..HANDSHAKE_HEADER_BYTES => *body = (*body << 8) | usize::from(byte),
+                _ => {}
+            }
+            *received += 1;
+            if *received < HANDSHAKE_HEADER_BYTES + *body {
+                continue;
+            }
+            (*received, *body) = (0, 0);
+            if self.state.sending.is_used_up(self.suite) {
+                return Err(AlertDescription::CloseNotify);
+            }
+            if self.unsent.len() < MAX_UNSENT_BYTES {
+                self.seal(ContentType::Alert, &[WARNING, AlertDescription::NoRenegotiation.into()])
+                    .map_err(|_| AlertDescription::InternalError)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// In TLS 1.2 alerts may span records, or share one.
+    fn on_tls12_alerts(&mut self, fragment: &[u8]) {
+        for &byte in fragment {
+            match self.fragments.alert_level.take() {
+                _ if self.is_read_closed || self.ended_by.is_some() => return,
+                None => self.fragments.alert_level = Some(byte),
+                Some(level) => self.on_alert(byte.into(), level != WARNING),
+            }
+        }
+    }
+
+    fn on_alert(&mut self, alert: AlertDescription, is_fatal: bool) {
         if alert == AlertDescription::CloseNotify {
             self.is_read_closed = true;
-        } else if level != WARNING || !may_be_warning {
+        } else if is_fatal {
             self.ended_by = Some(alert);
         }
     }

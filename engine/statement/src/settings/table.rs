@@ -372,6 +372,7 @@ parameters! {
     MemoryLimit "redoubt.memory_limit" Kind::Int(0, MAX_INT, Unit::KB), "0", Postmaster, [], "Resource Usage / Memory", "Memory of an instance beyond which statements that grow fail; 0 is no limit.";
     MetricsAddress "redoubt.metrics_address" Kind::Text, "", Postmaster, [], "Reporting and Logging", "Address and port of the HTTP server for /metrics, /healthz and /readyz; none if empty.";
     MinCapacity "redoubt.min_capacity" Kind::Real(0.001, 1024.0, Unit::None), "0.5", Postmaster, [], "Redoubt", "Units of 2 GB that an instance starts with and shrinks to.";
+    MovableTls "redoubt.movable_tls" Kind::Bool, "on", Sighup, [], "Connections and Authentication / SSL", "Whether new sessions with TLS can move in a switchover; if off, rustls alone serves them.";
     PauseAfter "redoubt.pause_after_s" Kind::Int(0, 86_400, Unit::S), "0", Postmaster, [], "Redoubt", "Time without connections after which the instances end until the next one; 0 is never.";
     StoragePushdown "redoubt.storage_pushdown" Kind::Enum(&["auto", "on", "off"]), "auto", User, [Explain], "Query Tuning / Other Planner Options", "Whether storage nodes filter the pages of a sequential scan that are not cached.";
     Strict "redoubt.strict" Kind::Bool, "off", User, [], "Version and Platform Compatibility / Other Platforms and Clients", "Whether SQL is refused that Redoubt accepts and PostgreSQL does not.";

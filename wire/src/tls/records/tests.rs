@@ -1,5 +1,5 @@
 use super::*;
-use AlertDescription::{IllegalParameter, NoRenegotiation, RecordOverflow, UnexpectedMessage};
+use AlertDescription::{CloseNotify, DecodeError, IllegalParameter, NoRenegotiation, RecordOverflow, UnexpectedMessage};
 use ContentType::{Alert, ApplicationData, Handshake};
 use rustls::crypto::ring::cipher_suite::{
     TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 as TLS12, TLS13_AES_128_GCM_SHA256 as TLS13,
@@ -16,7 +16,7 @@ fn pair(suite: SupportedCipherSuite, sequence: u64) -> [Records; 2] {
 }
 
 fn moved(records: Records) -> Records {
-    let json = serde_json::to_vec(&records.suspend().expect("it can move")).expect("JSON");
+    let json = serde_json::to_vec(&records.suspend()).expect("JSON");
     Records::resume(serde_json::from_slice(&json).expect("the same")).expect("resumed")
 }
 
@@ -35,8 +35,7 @@ fn a_connection_moves_at_every_byte_of_data_and_of_a_key_update() {
     for fragment in [&[KEY_UPDATE, 0][..], &[0, 1, 1]] {
         client.seal(Handshake, fragment).expect("sealed");
     }
-    client.state.sending.update(TLS13.tls13().expect("TLS 1.3"));
-    client.encrypter = client.state.sending.encrypter(TLS13);
+    client.encrypter = client.state.sending.update(TLS13.tls13().expect("TLS 1.3"));
     client.write(b"it").expect("sealed");
     let mut data = Vec::new();
     for byte in &client.unsent {
@@ -65,7 +64,7 @@ fn a_changed_or_repeated_record_gives_no_data() {
         let [mut client, mut server] = pair(suite, 0);
         client.write(b"once").expect("sealed");
         assert_eq!(receive(&mut server, &client.unsent.repeat(2), 99), b"once");
-        assert!(server.write(b"more").is_err() && server.suspend().is_err());
+        assert!(server.write(b"more").is_err() && !server.can_suspend());
         for bit in 0..client.unsent.len() * 8 {
             let mut changed = client.unsent.clone();
             changed[bit / 8] ^= 1 << (bit % 8);
@@ -90,18 +89,54 @@ fn records_that_end_a_connection() {
     check(TLS13, Handshake, &[KEY_UPDATE, 0, 0, 1, 0, KEY_UPDATE], Some(UnexpectedMessage));
     check(TLS13, Alert, &[WARNING, 100], Some(NoRenegotiation));
     check(TLS12, Alert, &[WARNING, 100], None);
-    check(TLS12, Handshake, &[1, 0, 0, 0], Some(NoRenegotiation));
+    check(TLS13, Handshake, &[KEY_UPDATE, 0, 0, 2, 0, 0], Some(DecodeError));
+    check(TLS13, Handshake, &[CLIENT_HELLO, 0, 0, 0], Some(UnexpectedMessage));
+    check(TLS13, Alert, &[], Some(UnexpectedMessage));
+    check(TLS13, Alert, &[WARNING], Some(DecodeError));
+    check(TLS13, Alert, &[WARNING, 90, WARNING, 90], Some(DecodeError));
+    check(TLS13, Alert, &[FATAL, AlertDescription::UserCanceled.into()], None);
+    check(TLS13, ContentType::ChangeCipherSpec, &[1], Some(UnexpectedMessage));
+    check(TLS13, ContentType::Unknown(0), &[0; 9], Some(UnexpectedMessage));
+    check(TLS12, ApplicationData, &[1; 16385], Some(RecordOverflow));
+    check(TLS12, Alert, &[WARNING, 90, WARNING, 100], None);
+    check(TLS12, Alert, &[WARNING, 90, FATAL, 50], Some(DecodeError));
+    check(TLS12, Handshake, &[], Some(UnexpectedMessage));
+    check(TLS12, Handshake, &[KEY_UPDATE, 0, 0, 1, 0], Some(UnexpectedMessage));
 }
 
 #[test]
-fn only_a_few_records_in_a_row_may_carry_no_data() {
+fn a_header_alone_can_end_a_connection() {
+    for (suite, header, expect) in [
+        (TLS13, [23, 3, 3, 0x41, 0], None),
+        (TLS13, [23, 3, 3, 0x41, 1], Some(RecordOverflow)),
+        (TLS13, [23, 3, 1, 0, 99], None),
+        (TLS13, [21, 3, 3, 0, 2], Some(UnexpectedMessage)),
+        (TLS13, [23, 3, 3, 0, 0], Some(AlertDescription::BadRecordMac)),
+        (TLS12, [23, 3, 3, 0x48, 0], None),
+        (TLS12, [23, 3, 3, 0x48, 1], Some(RecordOverflow)),
+        (TLS12, [23, 3, 1, 0, 99], Some(AlertDescription::ProtocolVersion)),
+    ] {
+        let [_, mut server] = pair(suite, 0);
+        receive(&mut server, &header, 99);
+        assert_eq!(server.ended_by, expect, "{header:?}");
+    }
+}
+
+#[test]
+fn padding_is_removed() {
+    let [mut client, mut server] = pair(TLS13, 0);
+    // The type that is appended here is the last byte of the padding.
+    client.seal(ContentType::Unknown(0), b"da\0ta\x17\0\0").expect("sealed");
+    assert_eq!(receive(&mut server, &client.unsent, 99), b"da\0ta");
+}
+
+#[test]
+fn any_number_of_records_may_carry_no_data() {
     let check = |suite, send: fn(&mut Records) -> io::Result<()>| {
         let [mut client, mut server] = pair(suite, 0);
-        for (count, data) in [(32, b"a"), (32, b"b"), (33, b"c")] {
-            (0..count).try_for_each(|_| send(&mut client)).and_then(|()| client.write(data)).expect("sealed");
-        }
-        assert_eq!(receive(&mut server, &client.unsent, 99), b"ab");
-        assert_eq!(server.ended_by, Some(UnexpectedMessage));
+        (0..1000).try_for_each(|_| send(&mut client)).and_then(|()| client.write(b"data")).expect("sealed");
+        assert_eq!(receive(&mut server, &client.unsent, 99), b"data");
+        assert!(server.can_suspend());
     };
     check(TLS13, |client| client.seal(ApplicationData, &[]));
     check(TLS12, |client| client.seal(Alert, &[WARNING, 100]));
@@ -109,11 +144,36 @@ fn only_a_few_records_in_a_row_may_carry_no_data() {
 }
 
 #[test]
-fn a_client_that_only_receives_may_go_on_updating_its_key() {
-    let [mut client, mut server] = pair(TLS13, 0);
-    for _ in 0..100 {
-        client.update_sending_key().expect("sealed");
-        receive(&mut server, &std::mem::take(&mut client.unsent), 99);
-        server.write(b"row").expect("it has not ended");
+fn each_renegotiation_gets_one_warning_and_the_connection_goes_on() {
+    let [mut client, mut server] = pair(TLS12, 0);
+    let hello = [&[CLIENT_HELLO, 0, 1, 2][..], &[9; 258]].concat();
+    for piece in hello.repeat(2).chunks(3) {
+        client.seal(Handshake, piece).and_then(|()| client.write(b"x")).expect("sealed");
     }
+    assert_eq!(receive(&mut server, &std::mem::take(&mut client.unsent), 999), [b'x'; 175]);
+    let mut warnings = std::mem::take(&mut server.unsent);
+    assert_eq!(warnings.len(), 2 * 31);
+    for (sequence, record) in (0..).zip(warnings.chunks_mut(31)) {
+        let (header, body) = record.split_first_chunk_mut().expect("a header");
+        assert_eq!(client.decrypter.open(sequence, *header, body), Ok((Alert, &[WARNING, 100][..])));
+    }
+    assert!(server.can_suspend());
+
+    // A client that does not read cannot make the warnings pile up.
+    (0..3).try_for_each(|_| client.seal(Handshake, &[CLIENT_HELLO, 0, 0, 0].repeat(4000))).expect("sealed");
+    receive(&mut server, &client.unsent, 99);
+    assert!(server.ended_by.is_none() && server.unsent.len() < MAX_UNSENT_BYTES + 31);
+}
+
+#[test]
+fn close_notify_may_span_records_in_tls_1_2_and_is_answered() {
+    let [mut client, mut server] = pair(TLS12, 0);
+    client.seal(Alert, &[WARNING]).expect("sealed");
+    receive(&mut server, &std::mem::take(&mut client.unsent), 99);
+    assert!(!server.can_suspend());
+    client.seal(Alert, &[CloseNotify.into()]).and_then(|()| client.write(b"ignored")).expect("sealed");
+    assert_eq!(receive(&mut server, &client.unsent, 99), b"");
+    server.end(CloseNotify);
+    receive(&mut client, &server.unsent, 99);
+    assert!(server.is_read_closed && client.is_read_closed);
 }

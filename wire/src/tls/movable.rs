@@ -1,13 +1,12 @@
-//! A session's socket with TLS: rustls shakes hands, and [`Records`] goes on from there.
+//! A socket with TLS that can move to another process: rustls shakes hands, and [`Records`] goes on from there.
 
+use super::cipher::{HEADER_BYTES, record_bytes};
 use super::keys::{TrafficKeys, TrafficSecrets};
-use super::records::{HEADER_BYTES, MovedTls, Records, record_bytes};
-use crate::handover::Transport;
+use super::records::{MovedTls, Records};
 use crate::socket::Socket;
 use rustls::{AlertDescription, ServerConfig, ServerConnection};
 use std::io;
 use std::mem::take;
-use std::os::fd::OwnedFd;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -19,14 +18,14 @@ const WRITE_BYTES: usize = 64 * 1024;
 const READS_PER_POLL: usize = 8;
 
 /// A finished handshake, behind which no byte has been read.
-pub(crate) struct Handshake {
-    pub(crate) connection: ServerConnection,
+pub(super) struct Handshake {
+    pub(super) connection: ServerConnection,
     secrets: Arc<TrafficSecrets>,
 }
 
-pub(crate) struct TlsSocket {
-    socket: Socket,
-    records: Records,
+pub(super) struct MovableSocket {
+    pub(super) socket: Socket,
+    pub(super) records: Records,
 }
 
 impl Handshake {
@@ -67,19 +66,19 @@ impl Handshake {
         Ok(())
     }
 
-    pub(crate) fn into_socket(self, socket: Socket) -> io::Result<TlsSocket> {
+    pub(super) fn into_socket(self, socket: Socket) -> io::Result<MovableSocket> {
         let suite = self.connection.negotiated_cipher_suite();
         let keys = self.connection.dangerous_extract_secrets().map_err(io::Error::other)?;
         let receiving = TrafficKeys::new(keys.rx, take(&mut self.secrets.client.lock()));
         let sending = TrafficKeys::new(keys.tx, take(&mut self.secrets.server.lock()));
         let ((suite, receiving), sending) =
             suite.zip(receiving).zip(sending).ok_or(io::ErrorKind::Unsupported)?;
-        TlsSocket::resume(socket, MovedTls::new(suite, receiving, sending))
+        MovableSocket::resume(socket, MovedTls::new(suite, receiving, sending))
     }
 }
 
-impl TlsSocket {
-    pub(crate) fn resume(socket: Socket, moved: MovedTls) -> io::Result<Self> {
+impl MovableSocket {
+    pub(super) fn resume(socket: Socket, moved: MovedTls) -> io::Result<Self> {
         Ok(Self { socket, records: Records::resume(moved)? })
     }
 
@@ -93,13 +92,7 @@ impl TlsSocket {
     }
 }
 
-impl Transport for TlsSocket {
-    fn detach(self) -> io::Result<(OwnedFd, Option<MovedTls>)> {
-        Ok((self.socket.duplicate()?, Some(self.records.suspend()?)))
-    }
-}
-
-impl AsyncRead for TlsSocket {
+impl AsyncRead for MovableSocket {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -107,8 +100,7 @@ impl AsyncRead for TlsSocket {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         for _ in 0..READS_PER_POLL {
-            // An alert is sent if the socket takes it at once.
-            if this.records.read(output).inspect_err(|_| drop(this.poll_send(context)))? {
+            if this.records.read(output)? {
                 return Poll::Ready(Ok(()));
             }
             if ready!(pin!(this.socket.read_buf(this.records.room())).poll(context))? == 0 {
@@ -120,7 +112,7 @@ impl AsyncRead for TlsSocket {
     }
 }
 
-impl AsyncWrite for TlsSocket {
+impl AsyncWrite for MovableSocket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -129,7 +121,7 @@ impl AsyncWrite for TlsSocket {
         let mut taken = 0;
         while self.poll_send(context)?.is_ready() && taken < bytes.len() {
             let piece = &bytes[taken..bytes.len().min(taken + WRITE_BYTES)];
-            self.records.write(piece).inspect_err(|_| drop(self.poll_send(context)))?;
+            self.records.write(piece)?;
             taken += piece.len();
         }
         if taken == 0 && !bytes.is_empty() { Poll::Pending } else { Poll::Ready(Ok(taken)) }

@@ -1,0 +1,130 @@
+//! A session's socket with TLS, whichever record layer serves it.
+
+use super::MovedTls;
+use super::movable::MovableSocket;
+use crate::handover::Transport;
+use crate::socket::Socket;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
+use tokio_rustls::server::TlsStream;
+
+/// It sends `close_notify` when it is dropped, so that no way of ending a connection can leave that out.
+pub(crate) struct TlsSocket {
+    /// Taken when the connection moves to another process.
+    layer: Option<RecordLayer>,
+    has_logged_error: bool,
+}
+
+enum RecordLayer {
+    Movable(Box<MovableSocket>),
+    Rustls(Box<TlsStream<BufReader<Socket>>>),
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
+
+impl TlsSocket {
+    pub(super) fn movable(socket: MovableSocket) -> Self {
+        Self { layer: Some(RecordLayer::Movable(socket.into())), has_logged_error: false }
+    }
+
+    pub(super) fn of_rustls(stream: TlsStream<BufReader<Socket>>) -> Self {
+        Self { layer: Some(RecordLayer::Rustls(stream.into())), has_logged_error: false }
+    }
+
+    /// Continues a connection of another process, whatever `redoubt.movable_tls` is here.
+    pub(crate) fn resume(socket: Socket, moved: MovedTls) -> io::Result<Self> {
+        MovableSocket::resume(socket, moved).map(Self::movable)
+    }
+
+    fn stream(&mut self) -> Pin<&mut dyn Stream> {
+        let stream: &mut dyn Stream = match self.layer.as_mut().expect("the connection has not moved") {
+            RecordLayer::Movable(socket) => &mut **socket,
+            RecordLayer::Rustls(stream) => &mut **stream,
+        };
+        Pin::new(stream)
+    }
+
+    /// Both record layers report errors of TLS as `InvalidData`. Those of the socket are not worth a line.
+    fn log_error<T>(&mut self, result: &Poll<io::Result<T>>) {
+        if let Poll::Ready(Err(error)) = result
+            && error.kind() == io::ErrorKind::InvalidData
+            && !std::mem::replace(&mut self.has_logged_error, true)
+        {
+            tracing::warn!(%error, "SSL error on a client's connection");
+        }
+    }
+}
+
+impl Transport for TlsSocket {
+    fn check_movable(&self) -> Result<(), &'static str> {
+        match self.layer {
+            Some(RecordLayer::Movable(_)) => Ok(()),
+            _ => Err("TLS with redoubt.movable_tls off"),
+        }
+    }
+
+    fn detach(mut self) -> io::Result<(OwnedFd, Option<MovedTls>)> {
+        match self.layer.take() {
+            Some(RecordLayer::Movable(movable)) if movable.records.can_suspend() => {
+                match movable.socket.duplicate() {
+                    Ok(socket) => Ok((socket, Some(movable.records.suspend()))),
+                    Err(error) => {
+                        self.layer = Some(RecordLayer::Movable(movable));
+                        Err(error)
+                    }
+                }
+            }
+            layer => {
+                self.layer = layer;
+                Err(io::ErrorKind::BrokenPipe.into())
+            }
+        }
+    }
+}
+
+impl Drop for TlsSocket {
+    /// Does not wait for a client whose socket is full.
+    fn drop(&mut self) {
+        if self.layer.is_some() {
+            let _client_may_be_gone = self.stream().poll_shutdown(&mut Context::from_waker(Waker::noop()));
+        }
+    }
+}
+
+impl AsyncRead for TlsSocket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        output: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = self.stream().poll_read(context, output);
+        self.log_error(&read);
+        // Reading can make an alert, for which the client may be waiting.
+        let _next_write_fails_too = self.stream().poll_flush(context);
+        read
+    }
+}
+
+impl AsyncWrite for TlsSocket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = self.stream().poll_write(context, bytes);
+        self.log_error(&written);
+        written
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream().poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream().poll_shutdown(context)
+    }
+}
