@@ -167,6 +167,22 @@ fn half_records_and_key_updates_outlast_an_upgrade_with_every_cipher() {
 }
 
 #[test]
+fn sessions_of_rustls_are_closed_cleanly_in_a_switchover() {
+    let certificates = Certificates::new();
+    let cluster = Cluster::start_with(1, |_| [certificates.settings(), vec!["--copies=1".into()]].concat());
+    let mut earlier = OpensslClient::connect(cluster.server.port, "-tls1_3");
+    cluster.server.psql("ALTER SYSTEM SET redoubt.movable_tls = off");
+    cluster.server.psql("SELECT pg_reload_conf()");
+    let mut later = OpensslClient::connect(cluster.server.port, "-tls1_3");
+    later.update_keys();
+    let said = cluster.run_in_full("ctl failover");
+    assert!(said.contains(": 1 moved, 1 ended") && said.contains("redoubt.movable_tls off"), "{said}");
+    later.expect("57P01");
+    later.expect("warning close_notify");
+    earlier.update_keys();
+}
+
+#[test]
 fn nobody_takes_a_lock_on_its_way_and_ended_sessions_are_named() {
     let cluster =
         Cluster::start_with(1, |_| vec!["--copies=1".into(), "-credoubt.switchover_wait_ms=2s".into()]);

@@ -36,6 +36,7 @@ mod stored_rows;
 mod survival;
 mod sweep;
 mod tasks;
+mod tls;
 mod upgrade;
 mod upgrade_copies;
 mod upgrade_keys;

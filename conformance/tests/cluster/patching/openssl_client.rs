@@ -66,7 +66,7 @@ impl OpensslClient {
         self.child.stdin.as_mut().expect("piped").write_all(bytes).expect("written");
     }
 
-    fn expect(&mut self, text: &str) {
+    pub fn expect(&mut self, text: &str) {
         read_past(self.child.stdout.as_mut().expect("piped"), text);
     }
 }

@@ -1,0 +1,118 @@
+//! TLS after the handshake, against OpenSSL, Go and Java: with Redoubt's record layer, and with that of rustls.
+
+use crate::authentication::make_certificate;
+use redoubt_conformance::raw_client::{message, packet, startup};
+use redoubt_conformance::{Server, openssl, project_path, say_skipped, scratch_dir, unused_port};
+use std::io::{Read, Write};
+use std::process::{Command, Stdio};
+
+const LOGIN: &[u8] = b"user\0postgres\0\0";
+const CANCEL_REQUEST: u32 = 80_877_102;
+const CIPHERS: [&str; 6] = [
+    "-ciphersuites TLS_AES_128_GCM_SHA256",
+    "-ciphersuites TLS_AES_256_GCM_SHA384",
+    "-ciphersuites TLS_CHACHA20_POLY1305_SHA256",
+    "-tls1_2 -cipher ECDHE-ECDSA-AES128-GCM-SHA256",
+    "-tls1_2 -cipher ECDHE-ECDSA-AES256-GCM-SHA384",
+    "-tls1_2 -cipher ECDHE-ECDSA-CHACHA20-POLY1305",
+];
+
+fn start() -> Server {
+    let dir = scratch_dir("tls");
+    make_certificate(&dir);
+    let arguments = ["--copies=1", "-cssl=on", "-cssl_cert_file=../server.crt", "-cssl_key_file=../server.key"];
+    std::fs::create_dir(dir.join("data")).expect("made");
+    Server::start_with(&dir.join("data"), unused_port(), &arguments)
+}
+
+fn use_rustls(server: &Server) {
+    server.psql("ALTER SYSTEM SET redoubt.movable_tls = off");
+    server.psql("SELECT pg_reload_conf()");
+    assert_eq!(server.psql("SHOW redoubt.movable_tls"), "off");
+}
+
+/// What `openssl s_client` prints until the connection ends: the server's data, and a line for each message of TLS.
+/// Its input stays open, so that it does not close the connection itself.
+fn transcript(server: &Server, options: &str, input: &[u8]) -> String {
+    let words = format!("s_client -starttls postgres -connect 127.0.0.1:{} -msg -quiet {options}", server.port);
+    let mut command = Command::new(openssl());
+    command.args(words.split_whitespace()).env("OPENSSL_CONF", "/dev/null");
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let (mut child, mut printed) = (command.spawn().expect("it starts"), Vec::new());
+    child.stdin.as_mut().expect("piped").write_all(input).expect("written");
+    child.stdout.as_mut().expect("piped").read_to_end(&mut printed).expect("read");
+    child.wait().expect("it ends");
+    String::from_utf8_lossy(&printed).into()
+}
+
+#[track_caller]
+fn assert_last_alert(transcript: &str, expect: &str) {
+    let alert = transcript.lines().rfind(|line| line.contains("<<< ") && line.contains("Alert"));
+    assert!(alert.is_some_and(|line| line.ends_with(expect)), "{alert:?} is not {expect}: {transcript:.9000}");
+}
+
+fn check_with_openssl(server: &Server) {
+    let session = |rest: &[u8]| [&startup(LOGIN), rest].concat();
+    let query = [message(b'Q', b"SELECT repeat('ab', 20000) || upper('answered')\0"), message(b'X', b"")];
+    for cipher in CIPHERS {
+        let printed = transcript(server, cipher, &session(&query.concat()));
+        assert!(printed.contains("ANSWERED"), "{cipher}: {printed:.9000}");
+        assert_last_alert(&printed, "warning close_notify");
+    }
+    let endings = [
+        (session(&message(b'Q', b"SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(600)\0")), "57P01"),
+        (session(&message(b'Q', b"SET idle_session_timeout = 1\0")), "57P05"),
+        (session(&message(b'?', b"")), "08P01"),
+        (startup(b"user\0nobody\0database\0postgres\0\0"), "28000"),
+        (packet(CANCEL_REQUEST, &[0; 8]), "Finished"),
+    ];
+    for (input, expect) in endings {
+        for version in ["-tls1_2", "-tls1_3"] {
+            let printed = transcript(server, version, &input);
+            assert!(printed.contains(expect), "{printed}");
+            assert_last_alert(&printed, "warning close_notify");
+        }
+    }
+    // R asks for a renegotiation. OpenSSL gives up when that is declined.
+    assert_last_alert(&transcript(server, "-tls1_2 -no_ign_eof", b"R\n"), "warning no_renegotiation");
+}
+
+#[test]
+fn every_ending_sends_close_notify_and_renegotiation_gets_a_warning() {
+    let server = start();
+    check_with_openssl(&server);
+    use_rustls(&server);
+    check_with_openssl(&server);
+}
+
+#[track_caller]
+fn run_client(server: &Server, program: &str) {
+    let mut run = Command::new(project_path("conformance/clients/run"));
+    run.arg(program).env_remove("REDOUBT_BIN").env("PGPORT", server.port.to_string());
+    let output = run.output().expect("it starts");
+    assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+fn has_all(tools: &[&str]) -> bool {
+    tools.iter().all(|tool| Command::new(tool).arg("--version").output().is_ok())
+}
+
+#[test]
+fn go_reads_to_a_clean_end_with_every_cipher() {
+    if !has_all(&["apt-get"]) {
+        return say_skipped("Go's TLS", "it needs apt");
+    }
+    let server = start();
+    run_client(&server, "go/tls_records.go");
+    use_rustls(&server);
+    run_client(&server, "go/tls_records.go");
+}
+
+/// Only with our record layer: rustls allows 32 key updates in a row.
+#[test]
+fn java_may_ask_for_hundreds_of_key_updates_in_a_row() {
+    if !has_all(&["javac", "apt-get"]) {
+        return say_skipped("Java's TLS", "it needs a JDK and apt");
+    }
+    run_client(&start(), "java/tls_key_updates.java");
+}
