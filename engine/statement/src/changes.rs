@@ -25,6 +25,8 @@ pub(crate) struct DescribedTables {
     checked: Option<(Xid, SubId, CommandId)>,
     has_slot: bool,
     needs_details: bool,
+    /// Whether a slot's plugin shows materialized views. `pgoutput` does not, so a large refresh must not cost its slots.
+    needs_views: bool,
     catalogs: Option<CatalogState>,
     /// With the transaction that has logged the description. Nothing for a table that is not replicated.
     tables: FxHashMap<Oid, Option<(Arc<Described>, Xid)>>,
@@ -66,9 +68,15 @@ impl StatementScope<'_> {
         self.tx.log(&encoded(kind::ROW, &RowChange { table, old, new, action })?).map(drop)
     }
 
-    fn describe(&self, oid: Oid, needs_details: bool) -> PgResult<Option<Described>> {
+    /// Whether [`Self::log_row`] wants the rows of a table. The transaction must have written already.
+    pub fn logs_rows_of(&self, table: Oid) -> PgResult<bool> {
+        Ok(self.tx.log_description(table)?.is_some())
+    }
+
+    fn describe(&self, oid: Oid, needs_details: bool, needs_views: bool) -> PgResult<Option<Described>> {
         let (catalog, relation) = (self.catalog(), self.relation(oid)?);
-        if !relation.class.is_publishable() {
+        let is_logged = if relation.kind == 'm' { needs_views } else { relation.class.is_publishable() };
+        if !is_logged {
             return Ok(None);
         }
         let table = self.describe_table(&relation)?;
@@ -210,9 +218,11 @@ impl Transaction<'_> {
         if known.checked != now {
             if known.checked.is_none_or(|(xid, ..)| xid != top) {
                 known.has_slot = txn.manager().has_slot_in(self.facts.database);
-                let needs_details = known.has_slot
-                    && txn.manager().has_plugin_in(self.facts.database, format::DETAILED_PLUGIN);
-                if std::mem::replace(&mut known.needs_details, needs_details) != needs_details {
+                let has_plugin = |name| known.has_slot && txn.manager().has_plugin_in(self.facts.database, name);
+                let needs_details = has_plugin(format::DETAILED_PLUGIN);
+                let needs_views = needs_details || has_plugin(format::TEXT_PLUGIN);
+                if (known.needs_details, known.needs_views) != (needs_details, needs_views) {
+                    (known.needs_details, known.needs_views) = (needs_details, needs_views);
                     known.tables.clear();
                 }
             }
@@ -225,7 +235,7 @@ impl Transaction<'_> {
             (known.checked, known.catalogs) = (now, catalogs);
         }
         if known.has_slot && !known.tables.contains_key(&table) {
-            let described = StatementScope::latest(self)?.describe(table, known.needs_details)?;
+            let described = StatementScope::latest(self)?.describe(table, known.needs_details, known.needs_views)?;
             known.tables.insert(table, described.map(|described| (Arc::new(described), Xid::INVALID)));
         }
         let Some(Some((described, logged_by))) = known.tables.get_mut(&table) else { return Ok(None) };

@@ -161,3 +161,35 @@ fn the_time_of_a_commit_is_in_iso_style_under_any_datestyle() {
         FROM pg_replication_slots, pg_logical_slot_get_changes(slot_name, NULL, NULL, 'include-timestamp', 'on') GROUP BY plugin;";
     assert_eq!(output_of(redoubt(15).port, script).trim(), "t|t\nt|t");
 }
+
+#[test]
+fn materialized_views_are_decoded_as_in_postgresql() {
+    let script = r"CREATE TABLE t AS SELECT 1 AS id, 'a' AS v UNION ALL SELECT 2, 'b'; CREATE PUBLICATION p FOR ALL TABLES;
+        ALTER TABLE t REPLICA IDENTITY FULL; SET client_min_messages = error;
+        SELECT FROM unnest('{wal2json, test_decoding, pgoutput}'::name[]) plugin, pg_create_logical_replication_slot(plugin, plugin);
+        CREATE MATERIALIZED VIEW m AS TABLE t; CREATE UNIQUE INDEX ON m (id);
+        UPDATE t SET v = 'c' WHERE id = 2; REFRESH MATERIALIZED VIEW m;
+        UPDATE t SET v = repeat('d', 20000) WHERE id = 2; REFRESH MATERIALIZED VIEW CONCURRENTLY m;
+        ALTER TABLE m REPLICA IDENTITY FULL;
+        UPDATE t SET v = 'e' WHERE id = 2; REFRESH MATERIALIZED VIEW CONCURRENTLY m;
+        REFRESH MATERIALIZED VIEW m WITH NO DATA; REFRESH MATERIALIZED VIEW m;
+        SELECT c->>'action', jsonb_path_query_array(c, '$.*[*].value')::varchar(8)
+        FROM pg_logical_slot_get_changes('wal2json', NULL, NULL, 'format-version', '2'), CAST(data AS jsonb) c WHERE c->>'table' = 'm';
+        SELECT substr(data, 17, 33) FROM pg_logical_slot_get_changes('test_decoding', NULL, NULL) WHERE data LIKE 'table public.m%';
+        SELECT string_agg(chr(get_byte(data, 0)), '')
+        FROM pg_logical_slot_get_binary_changes('pgoutput', NULL, NULL, 'proto_version', '1', 'publication_names', 'p')
+        WHERE chr(get_byte(data, 0)) IN ('I', 'U', 'D');";
+    let expected = r#"I|[1, "a"]
+I|[2, "b"]
+I|[2, "ddd
+D|[2, "ddd
+I|[2, "e"]
+INSERT: id[integer]:1 v[text]:'a'
+INSERT: id[integer]:2 v[text]:'b'
+DELETE: (no-tuple-data)
+INSERT: id[integer]:2 v[text]:'dd
+DELETE: id[integer]:2 v[text]:'dd
+INSERT: id[integer]:2 v[text]:'e'
+UUU"#;
+    assert_same_lines(output_of(redoubt(15).port, script).trim(), expected);
+}

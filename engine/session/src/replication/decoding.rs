@@ -6,7 +6,7 @@ use redoubt_functions::{DateFormat, Datum, Oid, io, memory, types};
 use redoubt_page::Lsn;
 use redoubt_sql::replication::Options;
 use redoubt_statement::changes::format::{
-    Column, ColumnDetails, DETAILED_PLUGIN, Description, Logged, Message, RowChange, Truncation, damaged,
+    Column, ColumnDetails, DETAILED_PLUGIN, Description, Logged, Message, RowChange, TEXT_PLUGIN, Truncation, damaged,
     kind,
 };
 use redoubt_statement::scope::StatementScope;
@@ -71,7 +71,7 @@ type Start = fn(&Options, &StatementScope<'_>) -> PgResult<Box<dyn Plugin>>;
 pub(super) fn plugin_named(name: &str) -> PgResult<Start> {
     match name {
         "pgoutput" => Ok(super::pgoutput::start),
-        "test_decoding" => Ok(super::test_decoding::start),
+        TEXT_PLUGIN => Ok(super::test_decoding::start),
         DETAILED_PLUGIN => Ok(super::wal2json::start),
         _ => Err(PgError::unsupported(format!("output plugin \"{name}\""))
             .hint("The plugins are pgoutput, test_decoding and wal2json.")),

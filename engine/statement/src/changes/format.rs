@@ -50,6 +50,8 @@ macro_rules! logged_structs {
 
 /// The output plugin that needs [`ColumnDetails`].
 pub const DETAILED_PLUGIN: &str = "wal2json";
+/// The other output plugin that shows materialized views.
+pub const TEXT_PLUGIN: &str = "test_decoding";
 
 /// The first value of a change.
 pub mod kind {

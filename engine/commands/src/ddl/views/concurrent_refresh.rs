@@ -6,7 +6,7 @@
 //! and then temporary files.
 
 use crate::ddl::tables::create_table_as::fill_from;
-use redoubt_access::{Direction, Heap, HeapScan, Tid, deform, form_tuple};
+use redoubt_access::{Direction, FetchBuf, Heap, HeapScan, Tid, deform, form_tuple};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_refreshed_row};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
@@ -79,18 +79,31 @@ impl NewRows {
 impl Difference {
     /// Writes it. Deletions come first, since they free the keys of the rows that have changed.
     pub(super) fn apply(mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
-        let (txn, heap) = (tx.txn(), StatementScope::current(tx)?.open(view.oid)?.heap);
-        self.gone.finish()?;
-        while let Some(entry) = self.gone.next()? {
-            heap.delete(txn, tid_at(entry.place), LockWait::Block)?;
-            tx.count_changes(view.oid, Changes::deleted(1));
-        }
+        let txn = tx.txn();
+        self.delete_gone(tx, view)?;
         txn.advance_command()?;
         if !self.added.is_empty {
             self.added.finish()?;
             self.insert_added(tx, view)?;
         }
         txn.advance_command().map(drop)
+    }
+
+    fn delete_gone(&mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
+        let scope = StatementScope::current(tx)?;
+        let (heap, mut fetched, mut row) = (scope.open(view.oid)?.heap, FetchBuf::default(), Vec::new());
+        self.gone.finish()?;
+        while let Some(entry) = self.gone.next()? {
+            let tid = tid_at(entry.place);
+            heap.delete(tx.txn(), tid, LockWait::Block)?;
+            tx.count_changes(view.oid, Changes::deleted(1));
+            if scope.logs_rows_of(view.oid)? && heap.fetch_any(tid, &mut fetched)? {
+                row.clear();
+                deform(fetched.tuple(), &view.desc, view.desc.len(), &mut row)?;
+                scope.log_row(view.oid, Some(&row), None)?;
+            }
+        }
+        Ok(())
     }
 
     fn insert_added(&mut self, tx: Transaction<'_>, view: &Relation) -> PgResult<()> {

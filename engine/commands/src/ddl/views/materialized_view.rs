@@ -79,7 +79,7 @@ pub(crate) fn create_materialized_view(
         set_populated(tx, view, false)?;
         return Ok(TAG.into());
     }
-    Ok(format!("SELECT {}", refill(tx, view, explained)?))
+    Ok(format!("SELECT {}", refill(tx, view, true, explained)?))
 }
 
 /// REFRESH MATERIALIZED VIEW.
@@ -108,12 +108,13 @@ pub fn refresh_materialized_view(
     if !with_data {
         return empty(tx, view.oid);
     }
-    refill(tx, view.oid, None).map(|_| ())
+    refill(tx, view.oid, false, None).map(|_| ())
 }
 
 /// Runs the query as the view's owner and puts its rows in the place of those that are there, which the query may still read.
 /// The new rows are frozen: the old ones go with their storage, and older snapshots must not find the view empty.
-fn refill(tx: Transaction<'_>, view: Oid, explained: Option<&mut Explained>) -> PgResult<u64> {
+/// As in PostgreSQL, logical decoding sees the rows only if the view `is_new`.
+fn refill(tx: Transaction<'_>, view: Oid, is_new: bool, explained: Option<&mut Explained>) -> PgResult<u64> {
     tx.as_owner_of(view, || {
         let relation = current(tx, view)?;
         let planned = plan_of_view(tx, &relation)?;
@@ -122,7 +123,10 @@ fn refill(tx: Transaction<'_>, view: Oid, explained: Option<&mut Explained>) -> 
         let _reuse = redoubt_access::compression::Reuse::begin();
         let mut buffer = InsertBuffer::new(&heap, tx.txn(), old.insert_options().appending()).frozen();
         let rows =
-            fill_from(tx, view, &planned, &[], None, explained, &mut |row| buffer.push(&relation.desc, row))?;
+            fill_from(tx, view, &planned, &[], None, explained, &mut |row| {
+            buffer.push(&relation.desc, row)?;
+            if is_new { scope.log_row(view, None, Some(row)) } else { Ok(()) }
+        })?;
         buffer.flush()?;
         tx.count_changes(view, Changes::inserted(rows));
         tx.txn().note_write(relation.table_id(), Write::Table)?;
