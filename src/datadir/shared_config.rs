@@ -245,11 +245,13 @@ impl SharedConfig {
         let (record, mut found) = (stored.unwrap_or(record), Vec::new());
         let mut compare =
             |what: &str, here: Option<&String>, cluster: Option<&str>, shown: fn(&str) -> String| {
-                found.push(Difference {
-                    what: what.replace('/', ": "),
-                    here: here.map(|value| shown(value)),
-                    cluster: cluster.map(shown),
-                });
+                if here.map(|value| shown(value)) != cluster.map(shown) {
+                    found.push(Difference {
+                        what: what.replace('/', ": "),
+                        here: here.map(|value| shown(&files::without_passwords(value))),
+                        cluster: cluster.map(|value| shown(&files::without_passwords(value))),
+                    });
+                }
             };
         compare(ENCRYPTION, Some(&self.own_encryption()?), record.value(ENCRYPTION), str::to_owned);
         for file in SharedFile::read_all(&self.start.directory)?.iter().filter(|_| !machine.is_node) {
@@ -276,7 +278,6 @@ impl SharedConfig {
                 str::to_owned,
             );
         }
-        found.retain(|difference| difference.here != difference.cluster);
         Ok(found)
     }
 

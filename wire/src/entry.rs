@@ -174,12 +174,13 @@ impl Threshold<'_> {
         if matches!(method, Method::Token | Method::Password | Method::Ldap) {
             send(stream, CLEARTEXT_PASSWORD, b"").await?;
             let said = read_response(stream, input).await?;
-            let said = String::from_utf8_lossy(&said);
-            let password = said.trim_end_matches('\0');
             if let Some(directory) = &rule.directory {
+                let password = said.strip_suffix(b"\0").unwrap_or(&said[..]);
                 let name = Box::pin(directory.authenticate(self.instance, user, password)).await?;
                 system_user = self.visitor.system_user(method, &name);
             } else {
+                let said = String::from_utf8_lossy(&said);
+                let password = said.trim_end_matches('\0');
                 self.rules.check_proof(self.instance, rule, user, Proof::Password(password))?;
             }
         } else if method.needs_secret() {

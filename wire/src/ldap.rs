@@ -10,7 +10,10 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_session::Instance;
 use std::io;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
+
+/// Of `authentication_timeout`. The rest is left for telling the client.
+const DIRECTORY_SHARE: f64 = 0.95;
 
 /// What a rule's options say. Not `Debug` by derivation, because it has a password.
 #[derive(Clone)]
@@ -49,20 +52,26 @@ impl Directory {
         &self,
         instance: &Instance,
         user: &str,
-        password: &str,
+        password: &[u8],
     ) -> PgResult<String> {
-        // A bind without a password is anonymous, and succeeds under any name. Some servers stop reading at a zero byte.
-        if password.is_empty() || password.starts_with('\0') {
+        // A bind without a password is anonymous, and succeeds under any name.
+        if password.first().is_none_or(|byte| *byte == 0) {
             return Err(PgError::report(
                 Severity::Fatal,
                 code::INVALID_PASSWORD,
                 "empty password returned by client",
             ));
         }
-        // One share of the time is left for the rest of the login.
-        let share =
-            Duration::from_secs(instance.authentication_timeout_s()).div_f64(self.servers.len() as f64 + 1.0);
-        for (host, port) in &self.servers {
+        let failed = || crate::proof::invalid(format!("LDAP authentication failed for user \"{user}\""));
+        // Some servers stop reading at a zero byte, and would check another name or password than the one given.
+        if user.contains('\0') || password.contains(&0) {
+            return Err(failed());
+        }
+        let limit = Duration::from_secs(instance.authentication_timeout_s()).mul_f64(DIRECTORY_SHARE);
+        let deadline = Instant::now() + limit;
+        for (asked, (host, port)) in self.servers.iter().enumerate() {
+            // The last server gets all the time that is left. A directory may wait for the user's second factor.
+            let share = deadline.duration_since(Instant::now()).div_f64((self.servers.len() - asked) as f64);
             let answer = timeout(share, self.ask(host, *port, user, password)).await;
             let error = match answer.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Ok(name) => return Ok(name),
@@ -73,28 +82,30 @@ impl Directory {
                 break;
             }
         }
-        Err(crate::proof::invalid(format!("LDAP authentication failed for user \"{user}\"")))
+        Err(failed())
     }
 
     /// `PermissionDenied` is the server's verdict. After other errors, the next server is asked.
-    async fn ask(&self, host: &str, port: u16, user: &str, password: &str) -> io::Result<String> {
+    async fn ask(&self, host: &str, port: u16, user: &str, password: &[u8]) -> io::Result<String> {
         let mut client = Client::connect(host, port, self.encryption).await?;
+        let name = self.bind_user(&mut client, user, password).await;
+        client.close().await;
+        name
+    }
+
+    async fn bind_user(&self, client: &mut Client, user: &str, password: &[u8]) -> io::Result<String> {
         let name = match &self.mode {
-            // Active Directory's `DOMAIN\user` and `user@domain` are not distinguished names, and know no escapes.
-            Mode::SimpleBind { prefix, suffix }
-                if [prefix.as_str(), suffix, user].iter().all(|part| !part.contains('=')) =>
-            {
-                format!("{prefix}{user}{suffix}")
-            }
+            // The user's name is not an attribute's value here. It is a distinguished name itself, or a part of Active
+            // Directory's `DOMAIN\user` or `user@domain`, which know no escapes.
+            Mode::SimpleBind { prefix, suffix } if !prefix.contains('=') => format!("{prefix}{user}{suffix}"),
             Mode::SimpleBind { prefix, suffix } => format!("{prefix}{}{suffix}", escaped(user)),
             Mode::Search { base, scope, filter, bind_name, bind_password } => {
                 let filter = filter::parse(filter, user).ok_or(io::ErrorKind::InvalidInput)?;
-                client.bind(bind_name, bind_password).await?;
+                client.bind(bind_name, bind_password.as_bytes()).await?;
                 client.find_one(base, scope.clone(), filter).await?
             }
         };
         client.bind(&name, password).await?;
-        client.unbind().await;
         Ok(name)
     }
 }

@@ -244,7 +244,7 @@ impl Rules {
                 Some(directory) => {
                     let runtime = tokio::runtime::Handle::try_current()
                         .map_err(|error| PgError::internal(error.to_string()))?;
-                    runtime.block_on(directory.authenticate(instance, user, given))?;
+                    runtime.block_on(directory.authenticate(instance, user, given.as_bytes()))?;
                 }
                 None => check_password(&found, method, user, given)?,
             },

@@ -3,6 +3,7 @@
 use super::logins::{authority, issue, named};
 use super::*;
 use redoubt_conformance::Daemon;
+use redoubt_conformance::raw_client::{RawClient, startup};
 use serde_json::json;
 use std::fs;
 use std::io::{Read, Write};
@@ -43,7 +44,7 @@ impl Servers {
         let (redoubt, ours) = (Server::start_by(command, &dir, port), authority());
         redoubt.psql(
             r#"CREATE USER ann PASSWORD 'local' VALID UNTIL '2001-01-01'; CREATE USER "Doe, J (hr)"; CREATE USER twin;
-               CREATE USER "an*"; CREATE USER "twin,ou=guests""#,
+               CREATE USER "an*"; CREATE USER "twin,ou=guests"; CREATE USER "uid=ann,ou=staff,o=shop""#,
         );
         issue(&redoubt, "slapd", named("directory"), &ours);
         // Like Active Directory, it takes a name without a password for an anonymous bind.
@@ -58,7 +59,7 @@ impl Servers {
         let people = PEOPLE.map(|[name, uid]| {
             format!(
                 "dn: {name},o=shop\nobjectClass: person\nobjectClass: uidObject\nuid: {uid}\ncn: {uid}\nsn: of {uid}\n\
-                 seeAlso: cn=db users,o=shop\nuserPassword: sesame\n\n"
+                 seeAlso: cn=db users,o=shop\nuserPassword: sesame\nuserPassword:: c+lzYW1l\n\n"
             )
         });
         for (name, text) in [
@@ -117,6 +118,7 @@ fn a_directory_checks_passwords() {
         (SIMPLE, "Doe, J (hr)", "sesame", "ldap:uid=Doe"),
         (SIMPLE, "twin,ou=guests", "sesame", FAILED),
         ("ldapsuffix=@shop", "ann+db", "sesame", FAILED),
+        (r#"ldapprefix="""#, "uid=ann,ou=staff,o=shop", "sesame", ANN),
         (SIMPLE, "roleless", "sesame", "role \"roleless\" does not exist"),
         (SEARCH, "ann", "sesame", ANN),
         (SEARCH, "ann", "reads", FAILED),
@@ -128,6 +130,9 @@ fn a_directory_checks_passwords() {
         (&filter(r"(&(seeAlso=cn=db users,o=shop)(cn=*)(|(cn=x)(sn=\6ff*$username)))"), "ann", "sesame", ANN),
         (&filter("(&(uid=$username)(!(ou:dn:=guests)))"), "twin", "sesame", "ldap:uid=twin,ou=staff"),
         (&url("o=shop?cn?sub"), "ann", "sesame", ANN),
+        (&url("o=shop?cn?SUB??x-optional"), "ann", "sesame", ANN),
+        (&url("ou=staff,o=shop?cn?children"), "ann", "sesame", ANN),
+        (&filter(r"(&(uid=$username)(!(cn=\(\*\))))"), "ann", "sesame", ANN),
         (&url("o=shop?cn?one"), "ann", "sesame", FAILED),
         (&url("ou=staff,o=shop??one?(sn=of%20$username)"), "ann", "sesame", ANN),
     ] {
@@ -138,8 +143,17 @@ fn a_directory_checks_passwords() {
     assert!(log.contains("the user is not unique") && !log.contains("sesame"), "{log}");
     assert_has(&log, "ann+db@shop");
 
-    // psql would not send an empty password.
+    // The second password of everybody is in Latin-1.
     servers.set_options(SIMPLE);
+    for (password, answer) in [(&b"s\xe9same\0"[..], b'Z'), (b"s\xe8same\0", b'E'), (b"sesame\0\0", b'E')] {
+        let mut client = RawClient::connect(servers.redoubt.port);
+        client.send_bytes(&startup(b"user\0ann\0database\0postgres\0\0"));
+        client.receive();
+        client.send(b'p', password);
+        assert_eq!(client.until_ready().last().map(|message| message.kind), Some(answer), "{password:?}");
+    }
+
+    // psql would not send an empty password.
     let log_in = |password| {
         servers.ask_console(
             "none",
@@ -160,6 +174,7 @@ fn a_directory_checks_passwords() {
         ("ldapprefix=a ldapbasedn=b", "cannot mix"),
         ("ldapprefix=a ldapport=x", "invalid LDAP port"),
         ("ldapprefix=a ldaptls=yes", "invalid ldaptls"),
+        (&url("o=shop????!x-critical"), "could not parse LDAP URL"),
         ("ldapprefx=a", "unrecognized"),
         (&filter("(&(uid=$username)"), "invalid LDAP search filter"),
     ] {
@@ -198,4 +213,25 @@ fn certificates_are_verified_and_broken_servers_passed_over() {
     // Now it hangs.
     servers.redoubt.psql("ALTER SYSTEM SET authentication_timeout = 15");
     assert_eq!(with(&both), ANN);
+}
+
+#[test]
+fn a_slow_directory_gets_more_than_half_of_the_timeout() {
+    let (server, directory) = (start(&["authentication_timeout=20"]), TcpListener::bind("127.0.0.1:0").unwrap());
+    server.psql("CREATE USER ann");
+    let port = directory.local_addr().unwrap().port();
+    set_rules(&server, &format!("host all all all ldap ldapserver=127.0.0.1 ldapport={port} {SIMPLE}"));
+    let mut client = RawClient::connect(server.port);
+    client.send_bytes(&startup(b"user\0ann\0database\0postgres\0\0"));
+    client.receive();
+    client.send(b'p', b"sesame\0");
+    // The delay is what is tested: a user takes this long to confirm the login. The server must not hang up meanwhile.
+    let (mut socket, _) = directory.accept().unwrap();
+    socket.set_read_timeout(Some(std::time::Duration::from_secs(11))).unwrap();
+    assert!(socket.read_to_end(&mut Vec::new()).is_err());
+    socket.write_all(b"\x30\x0c\x02\x01\x01\x61\x07\x0a\x01\0\x04\0\x04\0").unwrap();
+    assert_eq!(client.until_ready().last().map(|message| message.kind), Some(b'Z'));
+    let mut rest = Vec::new();
+    socket.read_to_end(&mut rest).unwrap();
+    assert_eq!(rest, b"\x30\x05\x02\x01\x02\x42\0", "an UnbindRequest");
 }

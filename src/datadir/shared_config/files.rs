@@ -55,6 +55,13 @@ pub(super) fn rules_in(text: &str) -> String {
     rules.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect::<Vec<_>>().join("; ")
 }
 
+/// For the status and the log: cuts each rule off at the password for an LDAP server.
+pub(super) fn without_passwords(text: &str) -> String {
+    const OPTION: &str = "ldapbindpasswd=";
+    let cut = |line: &str| line.split_once(OPTION).map_or(line.into(), |(kept, _)| format!("{kept}{OPTION}..."));
+    text.replace("\\\n", "").split('\n').map(cut).collect::<Vec<_>>().join("\n")
+}
+
 /// One file, in memory.
 pub(super) struct SharedFile {
     name: &'static str,
@@ -145,5 +152,19 @@ impl SharedFile {
             None => fs::remove_file(&self.path),
         }
         .context(format!("could not write \"{}\"", self.path.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_password_for_a_directory_is_not_shown() {
+        let rules = "host all all all ldap ldapbindpasswd=\"two \\\nwords\"\nlocal all all trust\n";
+        assert_eq!(
+            rules_in(&without_passwords(rules)),
+            "host all all all ldap ldapbindpasswd=...; local all all trust"
+        );
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Encryption;
 use futures_util::StreamExt;
+use ldap3_lber::structure::{PL, StructureTag};
 use ldap3_proto::LdapCodec;
 use ldap3_proto::proto::{
     LdapBindCred, LdapBindRequest, LdapDerefAliases, LdapExtendedRequest, LdapFilter, LdapMsg, LdapOp,
@@ -12,7 +13,7 @@ use std::io::{Error, ErrorKind, Result};
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio_util::codec::{Encoder, FramedRead};
+use tokio_util::codec::FramedRead;
 
 const START_TLS: &str = "1.3.6.1.4.1.1466.20037";
 const NO_ATTRIBUTES: &str = "1.1";
@@ -55,10 +56,13 @@ impl Client {
         connector.connect(name, plain.stream.into_inner()).await.map(Client::over)
     }
 
-    pub(super) async fn bind(&mut self, name: &str, password: &str) -> Result<()> {
+    pub(super) async fn bind(&mut self, name: &str, password: &[u8]) -> Result<()> {
         let request =
-            LdapBindRequest { version: 3, dn: name.into(), cred: LdapBindCred::Simple(password.into()) };
-        self.send(LdapOp::BindRequest(request)).await?;
+            LdapBindRequest { version: 3, dn: name.into(), cred: LdapBindCred::Simple(String::new()) };
+        let mut message = self.next_message(LdapOp::BindRequest(request));
+        // A password is bytes in any encoding (RFC 4511, section 4.2), but `ldap3_proto` takes only UTF-8.
+        set_last_value(&mut message, password);
+        self.write(message).await?;
         let LdapOp::BindResponse(response) = self.receive().await? else { return Err(unexpected()) };
         succeeded(&response.res, &format!("could not bind as \"{name}\""))
     }
@@ -98,8 +102,11 @@ impl Client {
         }
     }
 
-    pub(super) async fn unbind(mut self) {
-        let _may_be_gone = self.send(LdapOp::UnbindRequest).await;
+    /// Ends the session, and then its TLS (RFC 4511, section 5.3).
+    pub(super) async fn close(mut self) {
+        if self.send(LdapOp::UnbindRequest).await.is_ok() {
+            let _may_be_gone = self.stream.get_mut().shutdown().await;
+        }
     }
 
     fn over(stream: impl Stream + 'static) -> Client {
@@ -107,11 +114,18 @@ impl Client {
     }
 
     async fn send(&mut self, op: LdapOp) -> Result<()> {
+        let message = self.next_message(op);
+        self.write(message).await
+    }
+
+    fn next_message(&mut self, op: LdapOp) -> StructureTag {
         self.last_id += 1;
+        LdapMsg { msgid: self.last_id, op, ctrl: Vec::new() }.into()
+    }
+
+    async fn write(&mut self, message: StructureTag) -> Result<()> {
         let mut bytes = bytes::BytesMut::new();
-        self.stream
-            .decoder_mut()
-            .encode(LdapMsg { msgid: self.last_id, op, ctrl: Vec::new() }, &mut bytes)?;
+        ldap3_lber::write::encode_into(&mut bytes, message)?;
         self.stream.get_mut().write_all(&bytes).await?;
         self.stream.get_mut().flush().await
     }
@@ -119,6 +133,13 @@ impl Client {
     async fn receive(&mut self) -> Result<LdapOp> {
         let message = self.stream.next().await.ok_or(ErrorKind::UnexpectedEof)??;
         if message.msgid == self.last_id { Ok(message.op) } else { Err(unexpected()) }
+    }
+}
+
+fn set_last_value(element: &mut StructureTag, value: &[u8]) {
+    match &mut element.payload {
+        PL::P(bytes) => *bytes = value.into(),
+        PL::C(elements) => set_last_value(elements.last_mut().expect("a request has fields"), value),
     }
 }
 

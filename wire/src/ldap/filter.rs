@@ -9,7 +9,10 @@ const MAX_DEPTH: usize = 32;
 
 /// Nothing if the text is no filter. The outer parentheses may be left out.
 pub(super) fn parse(text: &str, user: &str) -> Option<LdapFilter> {
-    let text = if text.trim_start().starts_with('(') { text.into() } else { format!("({text})") };
+    // OpenLDAP also takes the escapes of RFC 1960.
+    let older_escapes = [(r"\\", r"\5c"), (r"\*", r"\2a"), (r"\(", r"\28"), (r"\)", r"\29")];
+    let text = older_escapes.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new));
+    let text = if text.trim_start().starts_with('(') { text } else { format!("({text})") };
     let mut rest = text.trim();
     filter(&mut rest, user, MAX_DEPTH).filter(|_| rest.is_empty())
 }
@@ -78,7 +81,7 @@ fn unescaped(text: &str) -> Option<String> {
     let mut pieces = text.split('\\');
     let mut bytes = Vec::from(pieces.next()?);
     for piece in pieces {
-        let (digits, rest) = piece.split_at_checked(2)?;
+        let (digits, rest) = piece.split_at_checked(2).filter(|_| !piece.starts_with('+'))?;
         bytes.push(u8::from_str_radix(digits, 16).ok()?);
         bytes.extend(rest.bytes());
     }

@@ -82,9 +82,10 @@ fn mode(options: &Options<'_>) -> Result<Mode, String> {
         (attribute, None) => format!("({}={})", attribute.map_or("uid", String::as_str), filter::PLACEHOLDER),
     };
     filter::parse(&filter, "user").ok_or_else(|| format!("invalid LDAP search filter \"{filter}\""))?;
-    let scope = match options.get("ldapscope").map(String::as_str) {
-        None | Some("sub") => LdapSearchScope::Subtree,
-        Some("one") => LdapSearchScope::OneLevel,
+    let scope = match options.get("ldapscope").map(|scope| scope.to_ascii_lowercase()).as_deref() {
+        None | Some("sub" | "subtree") => LdapSearchScope::Subtree,
+        Some("one" | "onelevel") => LdapSearchScope::OneLevel,
+        Some("children" | "subord" | "subordinate") => LdapSearchScope::Children,
         Some("base") => LdapSearchScope::Base,
         Some(other) => return Err(format!("invalid scope \"{other}\" in LDAP URL")),
     };
@@ -97,14 +98,15 @@ fn mode(options: &Options<'_>) -> Result<Mode, String> {
     })
 }
 
-/// `scheme://host:port/base?attribute?scope?filter` (RFC 4516). The scope is `base` by default.
+/// `scheme://host:port/base?attribute?scope?filter?extensions` (RFC 4516). The scope is `base` by default.
 fn of_url(url: &str) -> Option<Options<'static>> {
     let (scheme, rest) = url.split_once("://")?;
+    let scheme = scheme.to_ascii_lowercase();
     let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
     let ((host, port), mut parts) = (split_port(address), path.split('?'));
     let mut next = || parts.next().unwrap_or_default();
     let fields = [
-        ("ldapscheme", scheme),
+        ("ldapscheme", scheme.as_str()),
         ("ldapserver", host),
         ("ldapport", port.unwrap_or_default()),
         ("ldapbasedn", next()),
@@ -112,7 +114,8 @@ fn of_url(url: &str) -> Option<Options<'static>> {
         ("ldapscope", Some(next()).filter(|scope| !scope.is_empty()).unwrap_or("base")),
         ("ldapsearchfilter", next()),
     ];
-    if !next().is_empty() {
+    // No extension is known. Only those that are marked as critical may not be ignored.
+    if next().split(',').any(|extension| extension.starts_with('!')) || !next().is_empty() {
         return None;
     }
     let decoded =
