@@ -217,7 +217,8 @@ fn certificates_are_verified_and_broken_servers_passed_over() {
 
 #[test]
 fn a_slow_directory_gets_more_than_half_of_the_timeout() {
-    let (server, directory) = (start(&["authentication_timeout=20"]), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (server, directory) =
+        (start(&["authentication_timeout=20"]), TcpListener::bind("127.0.0.1:0").unwrap());
     server.psql("CREATE USER ann");
     let port = directory.local_addr().unwrap().port();
     set_rules(&server, &format!("host all all all ldap ldapserver=127.0.0.1 ldapport={port} {SIMPLE}"));

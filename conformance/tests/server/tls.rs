@@ -20,7 +20,8 @@ const CIPHERS: [&str; 6] = [
 fn start() -> Server {
     let dir = scratch_dir("tls");
     make_certificate(&dir);
-    let arguments = ["--copies=1", "-cssl=on", "-cssl_cert_file=../server.crt", "-cssl_key_file=../server.key"];
+    let arguments =
+        ["--copies=1", "-cssl=on", "-cssl_cert_file=../server.crt", "-cssl_key_file=../server.key"];
     std::fs::create_dir(dir.join("data")).expect("made");
     Server::start_with(&dir.join("data"), unused_port(), &arguments)
 }
@@ -34,7 +35,8 @@ fn use_rustls(server: &Server) {
 /// What `openssl s_client` prints until the connection ends: the server's data, and a line for each message of TLS.
 /// Its input stays open, so that it does not close the connection itself.
 fn transcript(server: &Server, options: &str, input: &[u8]) -> String {
-    let words = format!("s_client -starttls postgres -connect 127.0.0.1:{} -msg -quiet {options}", server.port);
+    let words =
+        format!("s_client -starttls postgres -connect 127.0.0.1:{} -msg -quiet {options}", server.port);
     let mut command = Command::new(openssl());
     command.args(words.split_whitespace()).env("OPENSSL_CONF", "/dev/null");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
@@ -48,7 +50,10 @@ fn transcript(server: &Server, options: &str, input: &[u8]) -> String {
 #[track_caller]
 fn assert_last_alert(transcript: &str, expect: &str) {
     let alert = transcript.lines().rfind(|line| line.contains("<<< ") && line.contains("Alert"));
-    assert!(alert.is_some_and(|line| line.ends_with(expect)), "{alert:?} is not {expect}: {transcript:.9000}");
+    assert!(
+        alert.is_some_and(|line| line.ends_with(expect)),
+        "{alert:?} is not {expect}: {transcript:.9000}"
+    );
 }
 
 fn check_with_openssl(server: &Server) {

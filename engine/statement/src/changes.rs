@@ -218,7 +218,8 @@ impl Transaction<'_> {
         if known.checked != now {
             if known.checked.is_none_or(|(xid, ..)| xid != top) {
                 known.has_slot = txn.manager().has_slot_in(self.facts.database);
-                let has_plugin = |name| known.has_slot && txn.manager().has_plugin_in(self.facts.database, name);
+                let has_plugin =
+                    |name| known.has_slot && txn.manager().has_plugin_in(self.facts.database, name);
                 let needs_details = has_plugin(format::DETAILED_PLUGIN);
                 let needs_views = needs_details || has_plugin(format::TEXT_PLUGIN);
                 if (known.needs_details, known.needs_views) != (needs_details, needs_views) {
@@ -235,7 +236,8 @@ impl Transaction<'_> {
             (known.checked, known.catalogs) = (now, catalogs);
         }
         if known.has_slot && !known.tables.contains_key(&table) {
-            let described = StatementScope::latest(self)?.describe(table, known.needs_details, known.needs_views)?;
+            let described =
+                StatementScope::latest(self)?.describe(table, known.needs_details, known.needs_views)?;
             known.tables.insert(table, described.map(|described| (Arc::new(described), Xid::INVALID)));
         }
         let Some(Some((described, logged_by))) = known.tables.get_mut(&table) else { return Ok(None) };

@@ -58,7 +58,8 @@ pub(super) fn rules_in(text: &str) -> String {
 /// For the status and the log: cuts each rule off at the password for an LDAP server.
 pub(super) fn without_passwords(text: &str) -> String {
     const OPTION: &str = "ldapbindpasswd=";
-    let cut = |line: &str| line.split_once(OPTION).map_or(line.into(), |(kept, _)| format!("{kept}{OPTION}..."));
+    let cut =
+        |line: &str| line.split_once(OPTION).map_or(line.into(), |(kept, _)| format!("{kept}{OPTION}..."));
     text.replace("\\\n", "").split('\n').map(cut).collect::<Vec<_>>().join("\n")
 }
 

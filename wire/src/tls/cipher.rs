@@ -169,7 +169,9 @@ mod tests {
             if algorithm.key_len() == key.len() {
                 let (fixed, explicit) = iv.split_at(NONCE_LEN - explicit_bytes);
                 let mut theirs = match suite {
-                    SupportedCipherSuite::Tls12(suite) => suite.aead_alg.encrypter(key.into(), fixed, explicit),
+                    SupportedCipherSuite::Tls12(suite) => {
+                        suite.aead_alg.encrypter(key.into(), fixed, explicit)
+                    }
                     SupportedCipherSuite::Tls13(suite) => suite.aead_alg.encrypter(key.into(), iv.into()),
                 };
                 let (typ, version) = (ContentType::Alert, ProtocolVersion::TLSv1_2);

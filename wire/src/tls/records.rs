@@ -231,7 +231,8 @@ impl Records {
     /// In TLS 1.2 only a ClientHello may come. It is skipped, and declined with a warning: the client decides whether to go on.
     fn on_renegotiation(&mut self, fragment: &[u8]) -> Result<(), AlertDescription> {
         for &byte in fragment {
-            let Fragments { hello_received_bytes: received, hello_body_bytes: body, .. } = &mut self.fragments;
+            let Fragments { hello_received_bytes: received, hello_body_bytes: body, .. } =
+                &mut self.fragments;
             match *received {
                 0 if byte != CLIENT_HELLO => return Err(AlertDescription::UnexpectedMessage),
                 1..HANDSHAKE_HEADER_BYTES => *body = (*body << 8) | usize::from(byte),

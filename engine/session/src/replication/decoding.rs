@@ -6,8 +6,8 @@ use redoubt_functions::{DateFormat, Datum, Oid, io, memory, types};
 use redoubt_page::Lsn;
 use redoubt_sql::replication::Options;
 use redoubt_statement::changes::format::{
-    Column, ColumnDetails, DETAILED_PLUGIN, Description, Logged, Message, RowChange, TEXT_PLUGIN, Truncation, damaged,
-    kind,
+    Column, ColumnDetails, DETAILED_PLUGIN, Description, Logged, Message, RowChange, TEXT_PLUGIN, Truncation,
+    damaged, kind,
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::{ChangeReader, HeldSlot, LoggedCommit};

@@ -1,5 +1,7 @@
 use super::*;
-use AlertDescription::{CloseNotify, DecodeError, IllegalParameter, NoRenegotiation, RecordOverflow, UnexpectedMessage};
+use AlertDescription::{
+    CloseNotify, DecodeError, IllegalParameter, NoRenegotiation, RecordOverflow, UnexpectedMessage,
+};
 use ContentType::{Alert, ApplicationData, Handshake};
 use rustls::crypto::ring::cipher_suite::{
     TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 as TLS12, TLS13_AES_128_GCM_SHA256 as TLS13,

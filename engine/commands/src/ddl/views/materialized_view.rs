@@ -122,8 +122,7 @@ fn refill(tx: Transaction<'_>, view: Oid, is_new: bool, explained: Option<&mut E
         let (old, heap) = (scope.open(view)?, scope.new_heap_for(view)?);
         let _reuse = redoubt_access::compression::Reuse::begin();
         let mut buffer = InsertBuffer::new(&heap, tx.txn(), old.insert_options().appending()).frozen();
-        let rows =
-            fill_from(tx, view, &planned, &[], None, explained, &mut |row| {
+        let rows = fill_from(tx, view, &planned, &[], None, explained, &mut |row| {
             buffer.push(&relation.desc, row)?;
             if is_new { scope.log_row(view, None, Some(row)) } else { Ok(()) }
         })?;
