@@ -19,7 +19,7 @@ endif
 PROFILE :=
 BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,release)/redoubt
 
-.PHONY: help run try campaigns durability test test-all check build conformance ratchet sqlsmith differential fuzz sweep clients applications growth sim groups bench cost opening soak faults failover moments docs optimize package test-install test-console test-kubernetes advisories
+.PHONY: help run try campaigns durability test test-all check build conformance ratchet sqlsmith differential fuzz sweep clients applications growth sim groups bench cost tenants opening soak faults failover moments docs optimize package test-install test-console test-kubernetes advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -42,6 +42,7 @@ help:
 	@echo "make growth         time and memory of jobs at n and 10 n, catalog queries, small jobs beside many objects  (GROWTH=\"--only rows\")"
 	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, costs, readers, serverless, storage, volume or zones measures that feature)"
 	@echo "make cost           instructions of each load beside PostgreSQL's, against their ceilings  (ONLY=core; ONLY=upsert lists its functions; ACCEPT=1)"
+	@echo "make tenants        instructions of small jobs beside 100 tables, and beside 100,000 in 1,000 schemas"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make groups         a volume of 13,000 small protection groups grows, commits, fails over and repairs a node  (GROUPS=)"
@@ -202,6 +203,11 @@ cost: $(if $(REDOUBT_BIN),,build)
 	@tools/install-client
 	@tools/install-test-tools
 	@bench/cost/count.py $(or $(REDOUBT_BIN),$(BIN)) $(CARGO_TARGET_DIR)/cost $(if $(ONLY),--only $(ONLY)) $(if $(ACCEPT),--accept)
+
+tenants: $(if $(REDOUBT_BIN),,build)
+	@tools/install-client
+	@tools/install-test-tools
+	@bench/cost/tenants.py $(or $(REDOUBT_BIN),$(BIN)) $(CARGO_TARGET_DIR)/cost/tenants
 
 MINUTES ?= 30
 soak:
