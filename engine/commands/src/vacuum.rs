@@ -12,6 +12,7 @@ pub mod import;
 mod indexes;
 mod sample;
 mod tree;
+mod truncate;
 
 pub use cluster::{cluster_all, cluster_table};
 
@@ -37,6 +38,7 @@ use redoubt_version::{Behavior, Leniency, is_built_in};
 use sample::analyze_table;
 use std::sync::Arc;
 use std::time::Instant;
+use truncate::truncate_tail;
 
 /// What a VACUUM or ANALYZE is to do.
 #[derive(Clone, Copy, Debug)]
@@ -340,36 +342,6 @@ fn vacuum_toast(
         tx.count_vacuum(toast, Some((0.0, began.elapsed())), 0);
     }
     Ok(())
-}
-
-/// Gives up empty pages at the table's end, if nobody else is using the table and there are enough to be
-/// worth the lock. Returns how many.
-fn truncate_tail(
-    tx: Transaction<'_>,
-    relation: &Relation,
-    stats: &VacuumStats,
-    heap: &redoubt_access::Heap,
-) -> PgResult<u32> {
-    /// PostgreSQL's `REL_TRUNCATE_MINIMUM` and `REL_TRUNCATE_FRACTION`.
-    const ENOUGH_PAGES: u32 = 1000;
-    const ENOUGH_FRACTION: u32 = 16;
-    let empty = stats.empty_tail_pages;
-    if empty == 0 || (empty < ENOUGH_PAGES && empty < stats.pages / ENOUGH_FRACTION) {
-        return Ok(0);
-    }
-    let tag = LockTag::Relation { database: relation.database, relation: relation.oid };
-    let txn = tx.txn();
-    let outcome = txn.lock(tag, LockMode::AccessExclusive, LockWait::NoWait)?;
-    if outcome == LockOutcome::NotAvailable {
-        return Ok(0);
-    }
-    let cut = heap.truncate_empty_tail()?;
-    // Readers take the locks that are held at the commit. They need none for this: the blocks stay readable there, and
-    // hold no row that any of their snapshots sees.
-    if outcome == LockOutcome::Acquired {
-        txn.manager().locks().release_early(txn.backend(), tag, LockMode::AccessExclusive);
-    }
-    Ok(cut)
 }
 
 /// Tells `pg_class` how large the table and its indexes are.

@@ -237,6 +237,7 @@ fn change(
     make: impl FnOnce(SequenceRow) -> PgResult<SequenceRow>,
 ) -> PgResult<()> {
     session.instance.recover_sequences()?;
+    session.txns().space().pool().throttle()?;
     let (heap, logged_ahead) = (env.scope.heap_of(sequence)?, &session.instance.logged_ahead);
     let entry =
         Sequence { node: sequence.node, table: heap.table(), increment: definition(sequence)?.seqincrement };

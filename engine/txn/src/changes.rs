@@ -145,6 +145,7 @@ impl TxnManager {
     pub fn log_change_at_once(&self, database: u32, change: &[u8]) -> PgResult<Lsn> {
         let (log, mut pending) = (&self.inner.changes, Pending { database, ..Pending::default() });
         pending.push(Xid::INVALID, Lsn::ZERO, change)?;
+        log.space.pool().throttle()?;
         mark_time(&log.space)?;
         let mut end = Lsn::ZERO;
         log.commit(Xid::INVALID, &mut pending, now_us(), |item, commit| {

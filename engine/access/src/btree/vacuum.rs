@@ -90,6 +90,7 @@ impl BTree {
 
     /// Removes one entry, unless it has gone.
     pub(crate) fn remove(&self, key: &[u8], tid: Tid) -> PgResult<()> {
+        self.pool().throttle()?;
         let (mut full, mut has_moved) = (Vec::new(), true);
         super::full_key(key, tid, &mut full);
         while has_moved {

@@ -4,6 +4,8 @@
 //! keeps its split mark and right link, so whoever is on his way to it goes on from there, and the block is used again
 //! only when nobody can be on his way any more. Keys above are not narrowed, and a node's last child stays.
 
+use std::collections::HashSet;
+
 use redoubt_buffer::{BlockNo, blocking};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PAGE_BYTES, PatchTarget};
@@ -24,7 +26,7 @@ impl Gist {
     pub fn vacuum(&self, horizon: &Horizon, is_dead: &mut dyn FnMut(Tid) -> bool) -> PgResult<IndexVacuum> {
         let mut stats = IndexVacuum::default();
         let mut walk = Walk::new();
-        let mut empty: Vec<BlockNo> = Vec::new();
+        let mut empty = HashSet::new();
         while let Some(visit) = walk.next(self)? {
             let left = match self.look(&mut walk, &visit, is_dead)? {
                 Look::Nothing => continue,
@@ -33,7 +35,7 @@ impl Gist {
             };
             stats.entries_left += left;
             if left == 0 && visit.block != ROOT {
-                empty.push(visit.block);
+                empty.insert(visit.block);
             }
         }
         if !empty.is_empty() {
@@ -78,16 +80,17 @@ impl Gist {
         Ok(left as u64)
     }
 
-    /// Takes leaves out of the tree that are empty still; how many.
-    fn delete_leaves(&self, empty: &[BlockNo]) -> PgResult<u32> {
-        let _deferred = self.pool().defer_throttle()?;
-        let _structure = match self.structure.try_lock() {
-            Some(guard) => guard,
-            None => blocking(|| self.structure.lock()),
-        };
+    /// Takes leaves out of the tree that are empty still; how many. Insertions may split nodes between two parents. The
+    /// leaves that they move to a new parent stay until the next vacuum.
+    fn delete_leaves(&self, empty: &HashSet<BlockNo>) -> PgResult<u32> {
         let mut deleted = 0;
         let mut inner = vec![ROOT];
         while let Some(block) = inner.pop() {
+            let _deferred = self.pool().defer_throttle()?;
+            let _structure = match self.structure.try_lock() {
+                Some(guard) => guard,
+                None => blocking(|| self.structure.lock()),
+            };
             let (level, children) = {
                 let pin = self.pin(block)?;
                 let page = pin.read();

@@ -140,7 +140,10 @@ impl Heap {
 
     /// Writes down what is known, for the next writer. Insertion does not: what it learns is a hint, and cheap to
     /// learn again.
-    pub(super) fn save_free_space(&self) -> PgResult<()> {
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn save_free_space(&self) -> PgResult<()> {
         self.load_free_space()?;
         let steps = self.free.state.lock().blocks.clone();
         if steps.is_empty() {
@@ -152,6 +155,7 @@ impl Heap {
             None => self.space.create_relation(key, 0)?,
         };
         for (block, steps) in (0..).zip(steps.chunks(MAP_BYTES)) {
+            self.pool().throttle()?;
             while fork.nblocks() <= block {
                 self.space.extend(&fork, kinds::FREE_SPACE_MAP, &[0; MAP_BYTES])?;
             }

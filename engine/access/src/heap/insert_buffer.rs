@@ -62,12 +62,12 @@ impl<'a> InsertBuffer<'a> {
         self.count_row()
     }
 
-    /// Adds a row that [`form_tuple`] has made.
+    /// Adds a row that [`form_tuple`] has made, and leaves a used vector in its place.
     ///
     /// # Errors
     /// As [`Heap::multi_insert`].
-    pub fn push_tuple(&mut self, tuple: &[u8]) -> PgResult<()> {
-        tuple.clone_into(&mut self.tuples[self.rows]);
+    pub fn push_tuple(&mut self, tuple: &mut Vec<u8>) -> PgResult<()> {
+        std::mem::swap(tuple, &mut self.tuples[self.rows]);
         self.count_row()
     }
 

@@ -46,7 +46,7 @@ impl<'a> Rewrite<'a> {
     ///
     /// # Errors
     /// As [`Heap::insert`].
-    pub fn insert(&mut self, from: Tid, version: TupleRef<'_>, row: &mut [u8]) -> PgResult<()> {
+    pub fn insert(&mut self, from: Tid, version: TupleRef<'_>, row: &mut Vec<u8>) -> PgResult<()> {
         copy_stamps(version, row);
         detach(row);
         let heap = self.heap;

@@ -165,7 +165,7 @@ impl Heap {
             self.save_free_space()?;
         }
         self.vacuum_long_values(backend, options)?;
-        vacuum.stats.empty_tail_pages = self.nblocks() - self.end_of_rows()?;
+        vacuum.stats.empty_tail_pages = self.count_empty_tail(u32::MAX)?;
         Ok(vacuum.stats)
     }
 
@@ -179,29 +179,39 @@ impl Heap {
         overflow.map_or(Ok(()), |overflow| overflow.vacuum(backend, &[], options).map(drop))
     }
 
-    /// One past the last block that has anything on it.
-    fn end_of_rows(&self) -> PgResult<BlockNo> {
-        let mut end = self.nblocks();
-        while end > 0 && self.pin(end - 1)?.read().slot_count() == 0 {
-            end -= 1;
-        }
-        Ok(end)
-    }
-
-    /// Gives up trailing blocks that have nothing on them, and returns how many. The caller has the table locked
-    /// exclusively.
+    /// How many of the last `max_blocks` blocks have nothing on them or behind them.
     ///
     /// # Errors
     /// What the volume says.
-    pub fn truncate_empty_tail(&self) -> PgResult<u32> {
-        let (before, end) = (self.nblocks(), self.end_of_rows()?);
+    pub fn count_empty_tail(&self, max_blocks: u32) -> PgResult<u32> {
+        let (end, window) = (self.nblocks(), self.most_ahead().max(1));
+        let first = end.saturating_sub(max_blocks);
+        for (count, block) in (0..).zip((first..end).rev()) {
+            if count > 0 && (count as usize - 1).is_multiple_of(window) {
+                self.read_ahead((first..=block).rev().take(window), Access::Normal);
+            }
+            if self.pin(block)?.read().slot_count() > 0 {
+                return Ok(count);
+            }
+        }
+        Ok(end - first)
+    }
+
+    /// Gives up at most `max_blocks` trailing blocks that have nothing on them, and returns how many. The caller has the table
+    /// locked exclusively. It calls [`Heap::save_free_space`] after the last truncation.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn truncate_empty_tail(&self, max_blocks: u32) -> PgResult<u32> {
+        let before = self.nblocks();
+        let end = before - self.count_empty_tail(max_blocks)?;
         if end < before {
+            self.load_free_space()?;
             // First, so that a block that is added later does not find a bit set.
             self.forget_all_visible(end, before)?;
             let truncated = self.space.truncate(&self.main, end);
             self.free.truncate(self.nblocks());
             truncated?;
-            self.save_free_space()?;
         }
         Ok(before - end)
     }

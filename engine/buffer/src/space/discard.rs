@@ -54,7 +54,7 @@ impl Space {
             let end = self.cut(relation, first..relation.nblocks(), AT_NBLOCKS, &length)?.commit();
             relation.set_length(first);
             mtrs += 1;
-            if mtrs.is_multiple_of(BATCH) {
+            if mtrs.is_multiple_of(BATCH) || first == nblocks {
                 self.pool.wait_durable(end)?;
             }
         }

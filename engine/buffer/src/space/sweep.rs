@@ -4,6 +4,7 @@
 //! puts them on the free list, and the last one removes the directory entry together with the root. A crash
 //! in between leaves a shorter relation that the next sweep goes on with.
 
+use parking_lot::MutexGuard;
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PageId};
 
@@ -71,10 +72,16 @@ fn free_with_forks(space: &Space, key: RelKey) -> PgResult<usize> {
 /// Frees a relation fork, if there is such a one.
 fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     let _deferred = crate::DeferredThrottle::begin();
-    // Under the lock from the beginning: of two who free it, the second would shorten what has a new owner.
+    // Each step looks the relation up under the lock: of two who free it, the second would shorten what has a new owner.
     let mut allocator = space.allocator.lock();
-    let Some(relation) = space.relation(key)? else { return Ok(false) };
-    while shorten(space, &mut allocator, relation.root())? {}
+    let relation = loop {
+        let Some(relation) = space.relation(key)? else { return Ok(false) };
+        if !shorten(space, &mut allocator, relation.root())? {
+            break relation;
+        }
+        // Those who wait for an extent go first.
+        MutexGuard::bump(&mut allocator);
+    };
     let (page, slot) = {
         let directory = space.directory.read();
         let entry = directory.find(key).expect("entries go under the allocator's lock, which is ours");

@@ -30,6 +30,8 @@ const PAGES_PER_TURN: usize = 8;
 
 /// Coalescing a chunk may also make the scattered pages of so many later ones.
 const CHUNKS_AHEAD: usize = 16;
+/// From this fill of the log on, in thousandths, it does not: commits may be waiting for the chunk.
+const MAX_FILL_TO_LOOK_AHEAD: u16 = 950;
 
 /// How making images ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +88,7 @@ impl<S: Storage> Shard<S> {
         // Only the first batch looks ahead: it has room for that only if it is the last too, so no page is made twice.
         let is_for_room = !applied.is_empty()
             && most_images == usize::MAX
+            && self.log_fill_permille() < MAX_FILL_TO_LOOK_AHEAD
             && !self.reclaim.is_disk_low.get()
             && !self.is_store_full.get();
         let mut ahead = Vec::from_iter(self.log.full_chunks().into_iter().skip(1).take(if is_for_room {

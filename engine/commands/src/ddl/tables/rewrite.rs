@@ -137,7 +137,7 @@ fn move_rows(
             let mut buffer = InsertBuffer::new(&heap, tx.txn(), options);
             while let Some((_, found)) = scan.next(Direction::Forward)? {
                 convert(found, true, &mut tuple)?;
-                buffer.push_tuple(&tuple)?;
+                buffer.push_tuple(&mut tuple)?;
             }
             buffer.flush()?;
         }
