@@ -15,6 +15,8 @@ const SCHEMA: &str = "
         VALUES ('10', '[1]'::json, true, 1.26, 2000000000), ('9', '[2]', NULL, 1.34, 1);
     CREATE FOREIGN TABLE retyped (digits int, doc jsonb, flag text, n numeric(5,1), big int8)
         SERVER far OPTIONS (table_name 'typed', fetch_size '1');
+    CREATE VIEW narrow (r, f, flag) AS VALUES (1.1::real, 0.1::float8 + 0.2, 1::int2), (0.5, 0, 0);
+    CREATE FOREIGN TABLE widened (r float8, f numeric, flag bool) SERVER far OPTIONS (table_name 'narrow');
     ALTER TABLE guarded ENABLE ROW LEVEL SECURITY;
     CREATE POLICY p ON guarded USING (id::text <> '2')";
 
@@ -32,10 +34,12 @@ fn remote_work_changes_no_answer() {
         ("SELECT digits FROM retyped WHERE doc @> '1'", "10"),
         ("SELECT n, sum(digits), sum(big * 2), min(flag) FROM retyped GROUP BY n", "1.3|19|4000000002|t"),
         ("SELECT flag FROM retyped GROUP BY 1 ORDER BY 1 LIMIT 1", "t"),
+        ("SELECT max(r), max(f), bool_or(flag) FROM widened", "1.1|0.30000000000000004|t"),
+        ("SELECT flag FROM widened ORDER BY flag LIMIT 1", "f"),
         ("SELECT count(DISTINCT name ORDER BY name) FROM t", "3"),
         // A rollback closes the remote cursor that the subquery left unfinished.
         (
-            "BEGIN; DECLARE c CURSOR FOR SELECT EXISTS (SELECT FROM retyped WHERE big > id) FROM stored;
+            "BEGIN; DECLARE c CURSOR FOR SELECT EXISTS (SELECT FROM retyped WHERE big > id AND random() < 2) FROM stored;
              MOVE c; SAVEPOINT s; MOVE c; ROLLBACK TO s; FETCH c; COMMIT",
             "t",
         ),

@@ -102,6 +102,9 @@ impl Builder<'_> {
         };
         let path = best.cloned().ok_or_else(|| PgError::internal("failed to find a path for a subquery"))?;
         let root = self.create(&planned.level, &path)?;
+        if link.kind == SubLinkKind::Exists {
+            self.limit_remote_scan_to_one_row(root);
+        }
         let columns = self.output_slots(root, &planned)?;
         let kind = self.sublink_kind(link, root, &columns, hashed)?;
         let is_read_again = matches!(kind, SubPlanKind::Quantified { .. } | SubPlanKind::RowCompare { .. });

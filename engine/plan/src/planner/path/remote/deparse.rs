@@ -172,6 +172,9 @@ impl Deparser<'_> {
     fn ordered(self, expr: &Expr, collation: Oid) -> Sent {
         // The strings inside `jsonb` compare by the database's collation.
         require(expr.ty().type_oid != types::JSONB)?;
+        if matches!(expr, Expr::Var(var) if var.type_oid == types::BOOL && self.tables.contains(var.rt)) {
+            return Deparser { returns_text: true, ..self }.expr(expr);
+        }
         if expr.ty().collation == 0 {
             return self.expr(expr);
         }
@@ -189,6 +192,10 @@ impl Deparser<'_> {
         require(self.tables.contains(var.rt) && self.builder.is_deterministic(var.collation))?;
         // The remote column may have another type than the declared one. If it has the same, the cast costs nothing.
         let (name, cast) = (self.builder.remote_column(var.rt, index), cast_to(var.type_oid)?);
+        // A scan parses the text of such a value. A direct cast from another type would round differently, or not exist.
+        let is_parsed =
+            self.returns_text && matches!(var.type_oid, types::FLOAT8 | types::NUMERIC | types::BOOL);
+        let name = if is_parsed { name + "::text" } else { name };
         Ok(Sql::new(match var.type_oid {
             types::TEXT | types::VARCHAR if self.returns_text => {
                 format!("(CASE WHEN {name}::text IS NOT NULL THEN concat({name}) END){cast}")

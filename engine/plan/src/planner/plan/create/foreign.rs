@@ -51,6 +51,19 @@ impl Builder<'_> {
         Ok(id)
     }
 
+    /// Adds LIMIT 1 if the node passes on each row of a remote query. Within a savepoint, all rows would be fetched otherwise.
+    pub(crate) fn limit_remote_scan_to_one_row(&mut self, id: NodeId) {
+        let node = self.node_mut(id);
+        if node.filter.is_none()
+            && let NodeKind::ForeignScan(scan) = &mut node.kind
+            && let Some(query) = scan.remote.as_mut().filter(|query| !query.is_limited)
+            && let Some(text) = query.texts.last_mut()
+        {
+            text.push_str(" LIMIT 1");
+            query.is_limited = true;
+        }
+    }
+
     /// Compiles the values of a remote statement.
     pub(crate) fn remote_query(&mut self, sql: Sql) -> PgResult<RemoteQuery> {
         let Sql { texts, values: mut value_exprs } = sql;
