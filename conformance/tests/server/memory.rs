@@ -122,10 +122,19 @@ fn hashed_subqueries_and_recursive_unions_spill() {
         (exists, "29999"),
         ("SELECT count(*) FROM t WHERE a::text NOT IN (SELECT b::text FROM t)", "10001"),
         ("SELECT ((NULL::int, 39999) IN (SELECT b, a FROM t)) IS NULL", "t"),
+        ("SELECT 7 NOT IN (SELECT nullif(i % 5, 0) FROM generate_series(1, 1000000) i) IS NULL", "t"),
         (&format!("{cycle} SELECT count(*) FROM r"), "30000"),
     ] {
         assert_eq!(answer(query), expected, "{query}");
     }
+}
+
+#[test]
+fn any_of_a_large_array_subquery_is_joined() {
+    let server = Server::start(&scratch_dir("memory").join("data"));
+    server.psql("CREATE TABLE t AS SELECT i AS a, 2 * i AS b FROM generate_series(1, 600000) i; ANALYZE t");
+    let query = "SET redoubt.statement_memory = '10MB'; SELECT count(*) FROM t WHERE b = ANY (ARRAY(SELECT a FROM t))";
+    assert_eq!(server.psql(query), "300000");
 }
 
 /// The most memory that a process has had, in KiB.

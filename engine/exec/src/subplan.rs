@@ -264,29 +264,35 @@ impl<'a> Exec<'a> {
         };
         while state.root.next(self)? {
             if slots.iter().any(|slot| self.get(*slot).is_null()) {
+                if slots.len() == 1 && hashed.with_nulls.len() > 0 {
+                    continue;
+                }
                 hashed.with_nulls.push(self, &slots);
                 hashed.held.add(row_bytes(hashed.with_nulls.row(hashed.with_nulls.len() - 1)))?;
                 continue;
             }
             let hash =
                 hash_collated(self, keys.iter().map(|key| (key.equality.order(), self.get(key.right))))?;
-            let values = slots.iter().map(|slot| self.get(*slot).clone());
-            if hashed.rows.has_spilled() {
-                // Duplicates would fill a long run of the file's buckets.
-                let row = encoded(slots.iter().map(|slot| self.get(*slot)));
-                if hashed.rows.contains(hash, |known| Ok(row.is_some() && encoded(known) == row))? {
-                    continue;
-                }
+            let values = || slots.iter().map(|slot| self.get(*slot));
+            // Each duplicate would have to be passed over to insert the next.
+            if !hashed.rows.contains(hash, |known| Ok(known.iter().zip(values()).all(is_identical)))? {
+                hashed.rows.insert(&self.ctx.storage.work, hash, values().cloned())?;
             }
-            hashed.rows.insert(&self.ctx.storage.work, hash, values)?;
         }
         Ok(hashed)
     }
 }
 
-/// The stored form of a row, if it has one. Rows with the same form are equal by any operator.
-fn encoded<'d>(row: impl IntoIterator<Item = &'d Datum>) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    row.into_iter().try_for_each(|value| redoubt_access::value::encode(value, &mut bytes)).ok()?;
-    Some(bytes)
+/// Whether two values have the same stored form. They are then equal by any operator.
+fn is_identical((a, b): (&Datum, &Datum)) -> bool {
+    let encoded = |value| {
+        let mut bytes = Vec::new();
+        redoubt_access::value::encode(value, &mut bytes).ok().map(|_| bytes)
+    };
+    match (a, b) {
+        (Datum::Int4(a), Datum::Int4(b)) => a == b,
+        (Datum::Int8(a), Datum::Int8(b)) => a == b,
+        (Datum::Text(a), Datum::Text(b)) => a == b,
+        _ => encoded(a).is_some_and(|a| Some(a) == encoded(b)),
+    }
 }

@@ -28,10 +28,6 @@ impl RowSet {
         self.rows.len() + self.spilled.as_ref().map_or(0, |spilled| spilled.1.len())
     }
 
-    pub(crate) fn has_spilled(&self) -> bool {
-        self.spilled.is_some()
-    }
-
     pub(crate) fn row(&mut self, number: usize) -> PgResult<&[Datum]> {
         match &mut self.spilled {
             Some(spilled) if number >= self.rows.len() => spilled.1.row(number - self.rows.len()),

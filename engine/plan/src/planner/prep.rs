@@ -9,6 +9,7 @@ pub(crate) mod fold;
 pub(crate) mod grouped_subquery;
 pub(crate) mod grouping_keys;
 pub(crate) mod join_pushdown;
+pub(crate) mod large_arrays;
 pub(crate) mod modify_targets;
 pub(crate) mod outer_joins;
 pub(crate) mod placeholder;

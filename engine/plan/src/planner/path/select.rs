@@ -213,7 +213,10 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
 
     /// Simplifies FROM and WHERE: pull-ups, outer joins that need not be.
     pub(crate) fn prepare_tree(&mut self) -> PgResult<JoinTree> {
-        let jointree = std::mem::take(&mut self.query.jointree);
+        let mut jointree = std::mem::take(&mut self.query.jointree);
+        if let Some(condition) = &mut jointree.quals {
+            self.builder.join_large_arrays(condition)?;
+        }
         let tree = prepare::join_tree(jointree);
         let mut tree = self.pull_up(tree)?;
         if self.builder.ctx.settings.groups_subqueries {

@@ -66,7 +66,7 @@ impl Builder<'_> {
     }
 
     /// The paths of a query that may not become part of the plan.
-    fn trial(&mut self, query: Query, fraction: f64) -> PgResult<Vec<Rc<Path>>> {
+    pub(crate) fn trial(&mut self, query: Query, fraction: f64) -> PgResult<Vec<Rc<Path>>> {
         let (places, rows) = (self.places_of(&query), self.expression_rows);
         let planned = self.plan_level(query, fraction)?;
         self.restore_places(&places);

@@ -1,0 +1,65 @@
+//! `x = ANY (ARRAY(SELECT ...))` in WHERE keeps all rows of the subquery in memory. If they are very many, it is planned as
+//! `x IN (SELECT ...)`, which becomes a join that can use temporary files.
+
+use crate::builder::Builder;
+use crate::facts::Rewrite;
+use crate::planner::path;
+use crate::planner::plan::sublink::outer_ranges;
+use redoubt_analyze::properties;
+use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+
+/// People write the array to get an index scan, so a smaller one stays.
+const MIN_ROWS: f64 = 500_000.0;
+
+impl Builder<'_> {
+    /// Rewrites the conjuncts of a condition.
+    pub(crate) fn join_large_arrays(&mut self, condition: &mut Expr) -> PgResult<()> {
+        match condition {
+            Expr::And(parts) => return parts.iter_mut().try_for_each(|part| self.join_large_arrays(part)),
+            Expr::ScalarArrayOp { call, any: true } if self.allows(Rewrite::SublinkJoins) => {
+                let Some(link) = as_subquery(call) else { return Ok(()) };
+                if self.hashable_tests(&link.tests)?
+                    && path::cheapest_total(&self.trial(link.query.clone(), 0.0)?)
+                        .is_some_and(|path| path.rows >= MIN_ROWS)
+                {
+                    *condition = Expr::SubLink(Box::new(link));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// The comparison as ANY of a subquery, if the array comes from a query that reads only tables.
+fn as_subquery(call: &Call) -> Option<SubLink> {
+    let [left, Expr::SubLink(array)] = &call.args[..] else { return None };
+    let query = &array.query;
+    let column = query.target_list.iter().find(|entry| !entry.junk)?.expr.ty();
+    let is_table =
+        |entry: &RangeTblEntry| matches!(entry.kind, RteKind::Relation { relkind: 'r' | 'm' | 'p', .. });
+    // The array of a column of arrays has their elements.
+    let is_simple = array.kind == SubLinkKind::Array
+        && column.type_oid != array.ty.type_oid
+        && query.ctes.is_empty()
+        && query.row_marks.is_empty()
+        && query.rtable.iter().all(|entry| is_table(entry) || matches!(entry.kind, RteKind::Join))
+        && outer_ranges(query).is_empty()
+        && !properties::is_volatile_query(query)
+        && !visit::any_in_query(query, &mut |node, _| matches!(node, Expr::SubLink(_)));
+    is_simple.then(|| {
+        let args = vec![left.clone(), Expr::CaseTest(column)];
+        let call =
+            Call { arg_types: args.iter().map(|arg| arg.ty().type_oid).collect(), args, ..call.clone() };
+        SubLink {
+            identity: array.identity,
+            kind: SubLinkKind::Any,
+            query: query.clone(),
+            tests: vec![SubLinkTest { left: left.clone(), call }],
+            ty: BOOL_TYPE,
+            assignment: None,
+        }
+    })
+}
