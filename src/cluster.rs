@@ -67,12 +67,18 @@ impl Overview {
         Command::Overview.run(dir)
     }
 
-    fn here(dir: &Path) -> Self {
+    /// As the routers of a cluster on several machines tell it, for when this directory's router hangs.
+    pub(crate) fn from_any_router(machine: &Machine) -> Result<Self> {
+        Ok(serde_json::from_value(Command::Overview.forward(machine)?)?)
+    }
+
+    fn here(dir: &Path) -> Result<Self> {
+        let instances = members(dir)?;
         let writer = dial(dir, None, "writer/control").and_then(|stream| {
             stream.set_read_timeout(Some(PATIENCE))?;
             Ok(serde_json::from_reader(BufReader::new(stream))?)
         });
-        Self { writer: writer.ok(), instances: members(dir) }
+        Ok(Self { writer: writer.ok(), instances })
     }
 }
 
@@ -104,22 +110,30 @@ impl Recipient {
             Self::Checker => (None, crate::instance::checks::SOCKET, "server of this release"),
             Self::Owner(instance) => (instance, owner::SOCKET, "server"),
         };
-        let absent = |source| Error::NotRunning { name, directory: dir.into(), source };
-        dial(dir, instance, socket).map(Call::from).map_err(absent)
+        let call = dial_other_machine(dir, instance, socket).and_then(|stream| {
+            let Some(stream) = stream else { return Call::to(dir, socket) };
+            let dir = dir.to_owned();
+            // The router refuses once the other machine has fallen silent.
+            let reconnect =
+                move || dial(&dir, instance, socket).map_err(|_| io::Error::from(io::ErrorKind::TimedOut));
+            Ok(Call::with_reconnect(stream, reconnect))
+        });
+        call.map_err(|error| Error::not_connected(name, dir, error))
     }
 }
 
-/// The instances that a directory's own router knows.
-pub(crate) fn members(directory: &Path) -> Option<Vec<Member>> {
+/// The instances that a directory's own router knows. Nothing if there is no router, and an error if it hangs.
+pub(crate) fn members(directory: &Path) -> Result<Option<Vec<Member>>> {
     match Link::ask(directory, &Request::Status) {
-        Ok((_, Order::Members(members))) => Some(members),
-        _ => None,
+        Ok((_, Order::Members(members))) => Ok(Some(members)),
+        Err(error @ Error::NoAnswer(_)) => Err(error),
+        _ => Ok(None),
     }
 }
 
 /// Whether the writer runs in this directory, and has a reader.
 pub(crate) fn can_hand_over(directory: &Path) -> Result<bool> {
-    let (machine, members) = (Machine::read(directory)?, members(directory).unwrap_or_default());
+    let (machine, members) = (Machine::read(directory)?, members(directory)?.unwrap_or_default());
     let is_here = |member: &Member| machine.as_ref().is_none_or(|machine| machine.id == member.id);
     Ok(members.iter().any(|member| member.role == Role::Writer && is_here(member))
         && members.iter().any(|member| member.role == Role::Reader))
@@ -131,6 +145,8 @@ pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member> {
 }
 
 fn failover_here(directory: &Path, to: Option<u16>) -> Result<Member> {
+    // A router that hangs would carry the request out whenever it goes on.
+    members(directory)?;
     let warmed = warming::ask(directory, to).ok();
     match Link::ask(directory, &Request::Failover { to: to.or(warmed) })?.1 {
         Order::Promoted(writer) if to.is_none_or(|to| to == writer.id) => Ok(writer),
@@ -142,17 +158,25 @@ fn failover_here(directory: &Path, to: Option<u16>) -> Result<Member> {
 /// Connects to a socket in the directory of an instance's machine, or of the writer's. If another machine has no such socket,
 /// the stream ends at once.
 pub(crate) fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io::Result<UnixStream> {
-    if let Ok(link) = Link::connect(directory) {
-        let (ours, theirs) = UnixStream::pair()?;
-        link.send(&Request::Dial { instance, socket: socket.into() }, &[theirs.into()])?;
-        // A router of release 0.2.0 does not know that request. It closes the link, or answers only this one.
-        match link.send(&Request::Status, &[]).and_then(|()| link.receive()) {
-            Ok((Order::Dialed { is_local: false }, _)) => return Ok(ours),
-            Ok((Order::Refused(reason), _)) => return Err(io::Error::other(reason)),
-            _ => {}
-        }
+    dial_other_machine(directory, instance, socket)?.map_or_else(|| requests::connect(directory, socket), Ok)
+}
+
+/// Nothing if the socket is on this machine.
+fn dial_other_machine(directory: &Path, instance: Option<u16>, socket: &str) -> io::Result<Option<UnixStream>> {
+    let link = match Link::connect(directory) {
+        Ok(link) => link,
+        Err(error) if requests::is_timeout(&error) => return Err(error),
+        Err(_) => return Ok(None),
+    };
+    let (ours, theirs) = UnixStream::pair()?;
+    link.send(&Request::Dial { instance, socket: socket.into() }, &[theirs.into()])?;
+    // A router of release 0.2.0 does not know that request. It closes the link, or answers only this one.
+    match link.send(&Request::Status, &[]).and_then(|()| link.receive()) {
+        Ok((Order::Dialed { is_local: false }, _)) => Ok(Some(ours)),
+        Ok((Order::Refused(reason), _)) => Err(io::Error::other(reason)),
+        Err(error) if requests::is_timeout(&error) => Err(error),
+        _ => Ok(None),
     }
-    requests::connect(directory, socket)
 }
 
 /// Has an instance begin to start again. Its sessions wait for it.

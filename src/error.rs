@@ -19,6 +19,9 @@ pub(crate) enum Error {
     /// The process that would answer does not run, or cannot be reached. A later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
+    /// The process runs, but a request has timed out.
+    #[error("{0} does not answer; its process hangs or is suspended")]
+    NoAnswer(&'static str),
     #[error("{}", not_running(name, directory, source))]
     NotRunning { name: &'static str, directory: PathBuf, source: io::Error },
     #[error("directory \"{}\" holds no cluster", .0.display())]
@@ -128,6 +131,22 @@ impl Error {
         Self::Unavailable(format!("no server is running in \"{}\"", directory.display()))
     }
 
+    /// For a request to `process` that failed after connecting, or timed out.
+    pub(crate) fn unanswered(process: &'static str, error: &io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Self::NoAnswer(process),
+            _ => Self::Unavailable(format!("{process} did not answer: {error}")),
+        }
+    }
+
+    /// For a failure to connect to the socket of `name`.
+    pub(crate) fn not_connected(name: &'static str, directory: &Path, source: io::Error) -> Self {
+        match source.kind() {
+            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Self::NoAnswer("the server"),
+            _ => Self::NotRunning { name, directory: directory.into(), source },
+        }
+    }
+
     /// The error without its contexts.
     pub(crate) fn cause(&self) -> &Self {
         match self {
@@ -141,6 +160,7 @@ impl Error {
             Self::Answered(Failure::Classified { class, .. }) => *class,
             Self::Unavailable(_)
             | Self::FailoverUnderWay
+            | Self::NoAnswer(_)
             | Self::NotRunning { .. }
             | Self::NoReader
             | Self::Unresolved(_)

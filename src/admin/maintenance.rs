@@ -52,7 +52,10 @@ impl Maintenance {
         if matches!(&topology, Topology::Machine(machine) if machine.is_node) {
             return Err("a storage node may not write the volume; name the directory of an instance".into());
         }
-        let running = owner::ask::<Description>(dir, &Request::Describe).ok();
+        let running = match owner::ask::<Description>(dir, &Request::Describe) {
+            Err(error @ Error::NoAnswer(_)) => return Err(error),
+            answer => answer.ok(),
+        };
         let given = running.as_ref().map_or(&[][..], |running| &running.settings);
         let settings = settings::load_for_node(dir, &[given, overrides].concat())?;
         Ok(Self { topology, running, settings })
@@ -102,6 +105,7 @@ fn waiting_server(dir: &Path) -> Option<u32> {
 /// Fails if the server of an instance, or the only one, could not start again.
 fn rehearse(dir: &Path, instance: Option<u16>) -> Result<()> {
     match Recipient::Owner(instance).ask(dir, &Request::Rehearse, instance.map(|_| REHEARSAL_LIMIT)) {
+        Err(error @ Error::NoAnswer(_)) if instance.is_none() => Err(error),
         // One of an earlier release does not answer.
         Err(error) if error.class() == Class::Unavailable => {
             tracing::warn!(%error, "it is unverified that the server can start again");

@@ -34,6 +34,9 @@ pub(crate) struct Status {
     pub(crate) members: Option<Vec<Registered>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) standby: Option<StandbyStatus>,
+    /// This directory's router runs, but does not answer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) router_hangs: bool,
 }
 
 /// The name of a [`Topology`].
@@ -99,6 +102,7 @@ impl Status {
 
     fn as_reported(dir: &Path) -> Result<Self> {
         let home = |member: MemberName| dir.join(member.to_string());
+        let mut router_hangs = false;
         let (mode, Overview { instances, writer }, nodes) = match Topology::of(dir)? {
             Topology::Standby(_) => {
                 return Ok(Self {
@@ -116,6 +120,10 @@ impl Status {
             Topology::Machine(machine) => (
                 Kind::Machine,
                 Overview::of(dir)
+                    .or_else(|error| {
+                        router_hangs = matches!(error, Error::NoAnswer(_));
+                        if router_hangs { Overview::from_any_router(&machine) } else { Err(error) }
+                    })
                     .inspect_err(|error| tracing::warn!(%error, "other machines were not asked"))
                     .unwrap_or_default(),
                 Vec::from_iter(control::ask(&home(MemberName::Node(NodeId::new(machine.id))))),
@@ -125,9 +133,25 @@ impl Status {
                     control::ask(&home(MemberName::Node(entry.node())))
                         .unwrap_or(NodeStatus::silent(entry.id, entry.zone))
                 };
-                (Kind::Processes, Overview::of(dir)?, Cluster::read(dir)?.nodes.iter().map(ask).collect())
+                let overview = Overview::of(dir);
+                router_hangs = matches!(overview, Err(Error::NoAnswer(_)));
+                let overview = if router_hangs { Overview::default() } else { overview? };
+                (Kind::Processes, overview, ask_all(&Cluster::read(dir)?.nodes, ask))
             }
         };
-        Ok(Self { mode, writer, instances: Some(instances.unwrap_or_default()), nodes, ..Self::default() })
+        let instances = Some(instances.unwrap_or_default());
+        Ok(Self { mode, writer, instances, nodes, router_hangs, ..Self::default() })
     }
+}
+
+/// Asks side by side, so that the timeouts of nodes that hang do not add up.
+fn ask_all(nodes: &[NodeEntry], ask: impl Fn(&NodeEntry) -> NodeStatus + Sync) -> Vec<NodeStatus> {
+    let ask = &ask;
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter(
+            nodes.iter().map(|node| std::thread::Builder::new().spawn_scoped(scope, move || ask(node))),
+        );
+        let answers = threads.into_iter().map(|thread| thread.ok()?.join().ok());
+        answers.zip(nodes).map(|(answer, node)| answer.unwrap_or_else(|| ask(node))).collect()
+    })
 }

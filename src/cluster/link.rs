@@ -1,11 +1,13 @@
 //! What instances and the router say to each other: JSON in the packets of a Unix-domain socket, with open files attached.
 
 use crate::datadir::options::Start;
+use crate::datadir::requests::{self, PING_INTERVAL};
 use crate::error::{Error, Failure, Result};
 use redoubt_session::CancelSecret;
 use redoubt_session::cluster::Member;
 use redoubt_session::settings::{Parameter, Settings};
 use rustix::io::retry_on_intr;
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{
     self, AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketFlags, SocketType,
@@ -19,10 +21,13 @@ use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::time::Duration;
 
 const SOCKET_NAME: &str = "router";
 const MAX_PACKET_BYTES: usize = 32 << 10;
 const MAX_FILES: usize = 2;
+/// How long a command waits for the router. That never blocks, but it pauses while an upgrade replaces its program.
+const ROUTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// To the router.
 #[derive(Debug, Serialize, Deserialize)]
@@ -176,14 +181,9 @@ impl Admission {
 pub(super) struct Link(pub(super) OwnedFd);
 
 /// A socket's path has at most 107 bytes; by way of its open directory it is short.
-fn with_socket(
-    directory: &Path,
-    act: fn(&OwnedFd, &SocketAddrUnix) -> rustix::io::Result<()>,
-) -> io::Result<OwnedFd> {
+fn at_short_path<T>(directory: &Path, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     let directory = File::open(directory)?;
-    let socket = net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
-    act(&socket, &SocketAddrUnix::new(format!("/proc/self/fd/{}/{SOCKET_NAME}", directory.as_raw_fd()))?)?;
-    Ok(socket)
+    act(Path::new(&format!("/proc/self/fd/{}/{SOCKET_NAME}", directory.as_raw_fd())))
 }
 
 impl Link {
@@ -191,27 +191,45 @@ impl Link {
     pub(super) fn listen(directory: &Path) -> io::Result<OwnedFd> {
         let path = directory.join(SOCKET_NAME);
         let _absent = fs::remove_file(&path);
-        let socket = with_socket(directory, |socket, address| net::bind(socket, address))?;
+        let socket = net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
+        at_short_path(directory, |path| Ok(net::bind(&socket, &SocketAddrUnix::new(path)?)?))?;
         fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
         net::listen(&socket, 64)?;
         Ok(socket)
     }
 
+    /// For a command: connecting, sending and receiving time out.
     pub(super) fn connect(directory: &Path) -> io::Result<Self> {
-        with_socket(directory, |socket, address| net::connect(socket, address)).map(Self)
+        Self::connect_within(directory, Some(ROUTER_TIMEOUT))
+    }
+
+    fn connect_within(directory: &Path, limit: Option<Duration>) -> io::Result<Self> {
+        let socket =
+            at_short_path(directory, |path| requests::connect_within(path, SocketType::SEQPACKET, limit))?;
+        set_socket_timeout(&socket, Timeout::Recv, limit)?;
+        Ok(Self(socket))
     }
 
     /// Connects to the router and waits for its answer to a request.
     pub(super) fn ask(directory: &Path, request: &Request) -> Result<(Self, Order)> {
-        let link = Self::connect(directory).map_err(|source| Error::NotRunning {
-            name: "cluster started with --readers",
-            directory: directory.into(),
-            source,
+        // An instance keeps its link for life, and outlasts a router that pauses.
+        let limit = (!matches!(request, Request::Join { .. })).then_some(ROUTER_TIMEOUT);
+        let link = Self::connect_within(directory, limit).map_err(|error| match requests::is_timeout(&error) {
+            true => Error::NoAnswer("the router"),
+            false => Error::not_connected("cluster started with --readers", directory, error),
         })?;
-        match link.send(request, &[]).and_then(|()| link.receive()) {
+        let receive = || -> io::Result<(Order, Vec<OwnedFd>)> {
+            if !matches!(request, Request::Failover { .. } | Request::Restart { .. }) {
+                return link.receive();
+            }
+            // The router answers when the change is made, or after `redoubt.failover_wait_s`.
+            set_socket_timeout(&link.0, Timeout::Recv, Some(PING_INTERVAL))?;
+            requests::wait_while_alive(|| link.receive(), || Self::ask(directory, &Request::Status).is_ok())
+        };
+        match link.send(request, &[]).and_then(|()| receive()) {
             Ok((Order::Refused(reason), _)) => Err(reason.into()),
             Ok((order, _)) => Ok((link, order)),
-            Err(error) => Err(Error::Unavailable(format!("the router did not answer: {error}"))),
+            Err(error) => Err(Error::unanswered("the router", &error)),
         }
     }
 

@@ -29,8 +29,10 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 const SOCKET: &str = "standby";
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The name of the folder that the standby began with.
 const VOLUME_FILE: &str = "primary_volume";
 
@@ -121,7 +123,8 @@ pub(crate) fn current_run(dir: &Path) -> Result<u64> {
 fn ask<A: serde::de::DeserializeOwned>(dir: &Path, request: &Request) -> Result<A> {
     let call = Call::to(dir, SOCKET)
         .map_err(|_| Error::Unavailable(format!("no standby is running in \"{}\"", dir.display())))?;
-    call.ask(request, None)
+    let needs_no_work = matches!(request, Request::Status | Request::Run);
+    call.ask(request, needs_no_work.then_some(STATUS_TIMEOUT))
 }
 
 /// Follows and serves until it is told to stop, or is promoted.

@@ -1,6 +1,7 @@
 //! A socket in a member's directory on which it says how it is: one JSON document per connection. Whoever may
 //! enter the directory may ask.
 
+use crate::datadir::requests;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs;
@@ -67,7 +68,7 @@ fn say(mut stream: UnixStream, document: &impl Serialize) -> io::Result<()> {
 
 /// Asks the member whose directory this is; nothing when it does not run.
 pub(crate) fn ask<T: DeserializeOwned>(directory: &Path) -> Option<T> {
-    let mut stream = UnixStream::connect(directory.join(NAME)).ok()?;
+    let mut stream = requests::connect_to(&directory.join(NAME)).ok()?;
     stream.set_read_timeout(Some(PATIENCE)).ok()?;
     let mut text = String::new();
     stream.read_to_string(&mut text).ok()?;
@@ -76,5 +77,5 @@ pub(crate) fn ask<T: DeserializeOwned>(directory: &Path) -> Option<T> {
 
 /// Whether a member has a control socket, as it does once it is ready.
 pub(crate) fn is_there(directory: &Path) -> bool {
-    UnixStream::connect(directory.join(NAME)).is_ok()
+    requests::has_listener(requests::connect_to(&directory.join(NAME)))
 }

@@ -1,6 +1,6 @@
 //! The socket at which `redoubt start` takes requests of other commands.
 
-use crate::datadir::requests::Call;
+use crate::datadir::requests::{self, Call};
 use crate::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -42,12 +42,11 @@ pub(crate) struct Description {
 
 /// Whether a `redoubt start` runs in a directory, and is not stopping.
 pub(crate) fn is_there(directory: &Path) -> bool {
-    Call::to(directory, SOCKET).is_ok()
+    requests::has_listener(requests::connect(directory, SOCKET))
 }
 
 /// Asks the `redoubt start` that runs in a directory.
 pub(crate) fn ask<A: serde::de::DeserializeOwned>(directory: &Path, request: &Request) -> Result<A> {
-    let call = Call::to(directory, SOCKET);
-    call.map_err(|source| Error::NotRunning { name: "server", directory: directory.into(), source })?
-        .ask(request, None)
+    let call = Call::to(directory, SOCKET).map_err(|error| Error::not_connected("server", directory, error))?;
+    call.ask(request, matches!(request, Request::Describe).then_some(requests::SILENCE_LIMIT))
 }

@@ -1,22 +1,37 @@
 //! Sockets in a cluster's directory on which `redoubt` commands have a running process do something: a line of JSON, and one in
 //! return. Only the directory's user may ask.
+//!
+//! Every request has a deadline. One whose work may take any time is given up when its process stops answering pings.
 
 use crate::error::{Error, Failure, Result};
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+/// For connecting, for reading a request, and for a ping.
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a process that works on a long request is pinged.
+pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a process may leave pings, or a request that needs no work, unanswered.
+pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(30);
 const MAX_REQUEST_BYTES: u64 = 1 << 20;
 
 /// One end of a connection.
-pub(crate) struct Call(UnixStream);
+pub(crate) struct Call {
+    stream: UnixStream,
+    /// Opens another connection to the same process, for a ping.
+    reconnect: Option<Reconnect>,
+}
+
+type Reconnect = Box<dyn Fn() -> io::Result<UnixStream> + Send + Sync>;
 
 /// Gives each request to `handle`, on a thread of its own, for as long as the process lives.
 pub(crate) fn serve<R: DeserializeOwned>(
@@ -29,10 +44,10 @@ pub(crate) fn serve<R: DeserializeOwned>(
     fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o600))?;
 
     let accept = move || {
-        for call in listener.incoming().flatten().map(Call) {
+        for call in listener.incoming().flatten().map(Call::from) {
             let handle = handle.clone();
             crate::program::spawn_or_run("redoubt-request", move || {
-                if let Ok(request) = call.read(Some(PATIENCE), MAX_REQUEST_BYTES) {
+                if let Ok(request) = call.read(Some(SOCKET_TIMEOUT), MAX_REQUEST_BYTES) {
                     handle(request, call);
                 }
             });
@@ -43,30 +58,87 @@ pub(crate) fn serve<R: DeserializeOwned>(
 
 /// Connects to a socket in a directory.
 pub(crate) fn connect(directory: &Path, name: &str) -> io::Result<UnixStream> {
-    at_short_path(directory, name, UnixStream::connect)
+    at_short_path(directory, name, |path| connect_to(Path::new(&path)))
+}
+
+pub(crate) fn connect_to(path: &Path) -> io::Result<UnixStream> {
+    let stream = UnixStream::from(connect_within(path, SocketType::STREAM, Some(SOCKET_TIMEOUT))?);
+    stream.set_write_timeout(None)?;
+    Ok(stream)
+}
+
+/// Connecting blocks once a process that hangs has a full backlog. The limit stays on the socket as its send timeout.
+pub(crate) fn connect_within(path: &Path, kind: SocketType, limit: Option<Duration>) -> io::Result<OwnedFd> {
+    let socket = rustix::net::socket_with(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
+    set_socket_timeout(&socket, Timeout::Send, limit)?;
+    let address = SocketAddrUnix::new(path)?;
+    rustix::io::retry_on_intr(|| rustix::net::connect(&socket, &address))?;
+    Ok(socket)
+}
+
+/// Whether the outcome of connecting shows a process, even if it hangs.
+pub(crate) fn has_listener<T>(connected: io::Result<T>) -> bool {
+    connected.err().is_none_or(|error| is_timeout(&error))
+}
+
+pub(crate) fn is_timeout(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
+}
+
+/// Repeats `receive`, which times out after [`PING_INTERVAL`], until it has an answer or pings have failed for [`SILENCE_LIMIT`].
+pub(crate) fn wait_while_alive<T>(
+    mut receive: impl FnMut() -> io::Result<T>,
+    answers_ping: impl Fn() -> bool,
+) -> io::Result<T> {
+    let mut last_heard = Instant::now();
+    loop {
+        match receive() {
+            Err(error) if is_timeout(&error) => {
+                if answers_ping() {
+                    last_heard = Instant::now();
+                } else if last_heard.elapsed() >= SILENCE_LIMIT {
+                    return Err(error);
+                }
+            }
+            received => return received,
+        }
+    }
 }
 
 impl From<UnixStream> for Call {
     fn from(stream: UnixStream) -> Self {
-        Self(stream)
+        Self { stream, reconnect: None }
     }
 }
 
 impl Call {
     pub(crate) fn to(directory: &Path, name: &str) -> io::Result<Self> {
-        connect(directory, name).map(Self)
+        // Through the open file, pings reach the same process after it has removed its socket, or another has replaced it.
+        let flags = rustix::fs::OFlags::PATH | rustix::fs::OFlags::CLOEXEC;
+        let file = rustix::fs::open(directory.join(name), flags, rustix::fs::Mode::empty())?;
+        let reconnect = move || connect_to(Path::new(&format!("/proc/self/fd/{}", file.as_raw_fd())));
+        Ok(Self::with_reconnect(connect(directory, name)?, reconnect))
     }
 
+    pub(crate) fn with_reconnect(
+        stream: UnixStream,
+        reconnect: impl Fn() -> io::Result<UnixStream> + Send + Sync + 'static,
+    ) -> Self {
+        Self { stream, reconnect: Some(Box::new(reconnect)) }
+    }
+
+    /// Without a `limit`, it waits for as long as the process answers pings.
     pub(crate) fn ask<A: DeserializeOwned>(
         self,
         request: &impl Serialize,
         limit: Option<Duration>,
     ) -> Result<A> {
-        let answer: io::Result<Result<A, Failure>> =
-            self.write(request).and_then(|()| self.read(limit, u64::MAX));
-        answer
-            .map_err(|error| Error::Unavailable(format!("the server did not answer: {error}")))?
-            .map_err(Error::from)
+        let exchange = || -> io::Result<Result<A, Failure>> {
+            self.stream.set_write_timeout(Some(SILENCE_LIMIT))?;
+            self.write(request)?;
+            self.read(limit, u64::MAX)
+        };
+        exchange().map_err(|error| Error::unanswered("the server", &error))?.map_err(Error::from)
     }
 
     pub(crate) fn answer(self, answer: Result<impl Serialize>) {
@@ -83,14 +155,30 @@ impl Call {
     }
 
     fn write(&self, message: &impl Serialize) -> io::Result<()> {
-        (&self.0).write_all((serde_json::to_string(message)? + "\n").as_bytes())
+        (&self.stream).write_all((serde_json::to_string(message)? + "\n").as_bytes())
     }
 
     fn read<T: DeserializeOwned>(&self, limit: Option<Duration>, max_bytes: u64) -> io::Result<T> {
-        self.0.set_read_timeout(limit)?;
-        let mut line = String::new();
-        BufReader::new((&self.0).take(max_bytes)).read_line(&mut line)?;
-        Ok(serde_json::from_str(&line)?)
+        self.stream.set_read_timeout(Some(limit.unwrap_or(PING_INTERVAL)))?;
+        let (mut reader, mut line) = (BufReader::new((&self.stream).take(max_bytes)), Vec::new());
+        let mut receive = || reader.read_until(b'\n', &mut line);
+        if limit.is_some() {
+            receive()?;
+        } else {
+            wait_while_alive(receive, || self.answers_ping())?;
+        }
+        Ok(serde_json::from_slice(&line)?)
+    }
+
+    /// The ping is an empty request, which servers of every release answer by closing the connection.
+    fn answers_ping(&self) -> bool {
+        let Some(reconnect) = &self.reconnect else { return false };
+        let ping = |mut stream: UnixStream| {
+            stream.set_read_timeout(Some(SOCKET_TIMEOUT))?;
+            stream.write_all(b"\n")?;
+            stream.read(&mut [0])
+        };
+        reconnect().and_then(ping).err().is_none_or(|error| !is_timeout(&error))
     }
 }
 

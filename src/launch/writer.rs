@@ -45,7 +45,7 @@ pub(crate) fn run(start: &Start, exclusive: bool, owned: bool) -> Result<()> {
             format!("directory \"{dir}\" holds no cluster; make one with redoubt start --processes").into()
         );
     }
-    if crate::cluster::members(&start.directory).is_some()
+    if crate::cluster::members(&start.directory)?.is_some()
         || matches!(Topology::to_start(&start.directory, Mode::Processes)?, Topology::Machine(_))
     {
         return Err(

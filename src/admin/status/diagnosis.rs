@@ -26,8 +26,12 @@ use std::time::Duration;
 /// As in the packaged alert rules.
 const MAX_READER_LAG_S: u64 = 5;
 const MAX_ARCHIVE_LAG_S: u64 = 300;
-/// How long `redoubt start` may take to describe itself, and the metadata store to take a write.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long the metadata store may take for a write.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long `redoubt start` may take to describe itself.
+const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
+const HANG_REMEDY: &str =
+    "if it is suspended, continue it with SIGCONT; otherwise stop it with --mode immediate, and start it again";
 /// With less than this beyond its reserve, a disk is nearly full.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
@@ -119,7 +123,7 @@ fn probe_metadata(machine: Machine) -> Result<()> {
     crate::program::spawn_or_run("redoubt-probe", move || {
         let _is_late = tell.send(machine.connect().and_then(|store| Ok(store.probe()?)));
     });
-    told.recv_timeout(PATIENCE).map_err(|_| format!("no answer within {} s", PATIENCE.as_secs()))?
+    told.recv_timeout(PROBE_TIMEOUT).map_err(|_| format!("no answer within {} s", PROBE_TIMEOUT.as_secs()))?
 }
 
 struct Findings {
@@ -148,9 +152,15 @@ impl Findings {
         }
         if self.verdict != Verdict::Stopped {
             let expected = self.expected_instances(status);
+            if status.router_hangs {
+                let verdict = if writer.is_some() { Verdict::Degraded } else { Verdict::Unavailable };
+                let problem = "the router in redoubt start does not answer, so its ports serve no client";
+                self.add(verdict, problem, HANG_REMEDY);
+            }
             match (writer, &status.standby) {
                 (Some(writer), _) => self.check_volume(writer),
                 (_, Some(standby)) => self.check_standby(standby),
+                _ if status.router_hangs => {}
                 _ if status.mode == Kind::Processes && expected.as_ref().is_some_and(BTreeSet::is_empty) => {
                     self.verdict = Verdict::Paused
                 }
@@ -196,8 +206,9 @@ impl Findings {
         if mode == Kind::Processes && !are_instances_known {
             // A writer that is started by hand would fence the router's.
             remedy += &match crate::cluster::members(&self.dir) {
-                Some(_) => ". A server of an earlier release may only be paused: connect to it".into(),
-                None => format!(". If it was stopped: {}", command("writer", &self.dir)),
+                Ok(Some(_)) => ". A server of an earlier release may only be paused: connect to it".into(),
+                Ok(None) => format!(". If it was stopped: {}", command("writer", &self.dir)),
+                Err(_) => String::new(),
             };
         }
         self.add(Verdict::Unavailable, problem, remedy);
@@ -283,7 +294,7 @@ impl Findings {
     }
 
     /// Nothing if there is no router, or nobody tells.
-    fn expected_instances(&self, status: &Status) -> Option<BTreeSet<u16>> {
+    fn expected_instances(&mut self, status: &Status) -> Option<BTreeSet<u16>> {
         if status.mode == Kind::Machine {
             let instance = |member: &Registered| match member {
                 Registered::Instance { id, .. } => Some(*id),
@@ -291,8 +302,16 @@ impl Findings {
             };
             return Some(status.members.as_ref()?.iter().filter_map(instance).collect());
         }
-        let call = Call::to(&self.dir, owner::SOCKET).ok()?;
-        call.ask::<Description>(&owner::Request::Describe, Some(PATIENCE)).ok()?.instances
+        if status.mode != Kind::Processes || status.router_hangs {
+            return None;
+        }
+        let answer = Call::to(&self.dir, owner::SOCKET)
+            .map_err(|error| Error::not_connected("server", &self.dir, error))
+            .and_then(|call| call.ask::<Description>(&owner::Request::Describe, Some(OWNER_TIMEOUT)));
+        if matches!(answer, Err(Error::NoAnswer(_))) {
+            self.degrade("redoubt start does not answer, so no member that crashes is started again", HANG_REMEDY);
+        }
+        answer.ok()?.instances
     }
 
     fn check_instances(&mut self, status: &Status, mut missing: BTreeSet<u16>) {

@@ -8,6 +8,7 @@ use crate::cluster::{self, Overview, Recipient, stream};
 use crate::datadir::endpoints::PROBE_LIMIT;
 use crate::datadir::joining::Machine;
 use crate::datadir::registry::Registry;
+use crate::datadir::requests::{self, PING_INTERVAL};
 use crate::error::{Error, Failure, Result};
 use redoubt_quic::{Admitted, Identity, MemberName};
 use serde::de::DeserializeOwned;
@@ -44,14 +45,14 @@ impl Command {
 
     pub(super) fn run_here(self, dir: &Path) -> Result<Value> {
         Ok(match self {
-            Self::Overview => to_value(Overview::here(dir))?,
+            Self::Overview => to_value(Overview::here(dir)?)?,
             Self::Failover { to } => to_value(cluster::failover_here(dir, to)?)?,
             Self::Restart { id } => Link::ask(dir, &cluster::Request::Restart { id }).map(|_| Value::Null)?,
             Self::Request { to, request, limit } => to.connect(dir)?.ask(&request, limit)?,
         })
     }
 
-    fn forward(self, machine: &Machine) -> Result<Value> {
+    pub(in crate::cluster) fn forward(self, machine: &Machine) -> Result<Value> {
         let (store, admitted) = (machine.connect()?, Admitted::default());
         admitted.set(Registry::read(&store)?.fingerprints(), thread::current());
         let identity = Arc::new(machine.identity()?.admitting(admitted));
@@ -61,7 +62,15 @@ impl Command {
             Self::Request { limit, .. } => limit.map(|limit| limit + PATIENCE),
             Self::Failover { .. } | Self::Restart { .. } => None,
         };
-        self.send(router, &identity, limit)
+        if limit.is_some() {
+            return self.send(router, &identity, limit);
+        }
+        let ((tell, told), own) = (mpsc::channel(), identity.clone());
+        let ask = move || drop(tell.send(self.send(router, &own, None)));
+        thread::Builder::new().spawn(ask).map_err(Error::Threads)?;
+        let receive = || told.recv_timeout(PING_INTERVAL).map_err(|_| io::Error::from(io::ErrorKind::TimedOut));
+        let answers_ping = || Self::Overview.send(router, &identity, Some(2 * PATIENCE)).is_ok();
+        requests::wait_while_alive(receive, answers_ping).map_err(|_| Error::NoAnswer("the router"))?
     }
 
     fn send(self, router: SocketAddr, identity: &Identity, limit: Option<Duration>) -> Result<Value> {
