@@ -6,6 +6,7 @@ pub(crate) mod config;
 pub(crate) mod control;
 pub(crate) mod copies;
 pub(crate) mod credentials;
+pub(crate) mod damage;
 pub(crate) mod directory;
 pub(crate) mod encryption;
 pub(crate) mod endpoints;

@@ -4,6 +4,7 @@ pub(crate) mod caches;
 pub(crate) mod capacity;
 pub(crate) mod catalog_copy;
 pub(crate) mod checks;
+pub(crate) mod damage;
 pub(crate) mod group_commit;
 pub(crate) mod health;
 mod history;

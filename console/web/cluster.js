@@ -13,6 +13,7 @@ const instancesOf = ({ instances, writer }) => instances?.length ? instances : w
 const isUp = (status, segment) => segment.ready && !status.nodes.some(node => node.node === segment.node && node.running === false);
 
 function storageTile(status) {
+  if (status.damage.length) return tile('#cluster', 'Storage', 'bad', 'Damaged', status.damage[0].problem);
   if (!status.writer) return tile('#cluster', 'Storage', 'warn', 'Unknown', 'The writer does not answer');
   const spare = status.writer.tolerates.writes;
   const { copies, copies_missing: missing } = status.writer;
@@ -65,7 +66,12 @@ export function clusterPage({ about, status }) {
     return chip(toneOf(spare), spare < 0 ? 'no quorum' : counted(spare, 'more failure'));
   };
   const part = (group, which) => group.segments.find(one => one.segment === group.change[which]);
+  const damage = section('Damaged data', [
+    table(status.damage, '', { Database: row => row.database, Problem: row => row.problem }),
+    empty(['Run ', code('redoubt ctl check'), ' to find the tables, and again after the repair.']),
+  ]);
   return [
+    ...status.damage.length ? [damage] : [],
     section('Protection groups', table(groups, 'The writer does not answer.', {
       'Group': group => group.pg,
       ...Object.fromEntries(zones.map(zone => [`Zone ${zone ?? 'unknown'}`, inZone(zone)])),

@@ -182,6 +182,17 @@ tests:
               summary: A storage node had a damaged copy of a page. Check its disk.
   - interval: 1m
     input_series:
+      - { series: 'redoubt_unresolved_damage{job="redoubt"}', values: 0+0x20 1+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtDataDamaged, eval_time: 20m }
+      - alertname: RedoubtDataDamaged
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: Data are lost or damaged. See redoubt status.
+  - interval: 1m
+    input_series:
       - { series: 'redoubt_configuration_differences{job="redoubt"}', values: 0+0x20 1+0x20 }
     alert_rule_test:
       - { alertname: RedoubtConfigurationDiffers, eval_time: 20m }

@@ -95,6 +95,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A storage node had a damaged copy of a page. Check its disk.
+      - alert: RedoubtDataDamaged
+        expr: redoubt_unresolved_damage > 0
+        labels: { severity: critical }
+        annotations:
+          summary: Data are lost or damaged. See redoubt status.
       - alert: RedoubtConfigurationDiffers
         expr: redoubt_configuration_differences > 0
         for: 10m

@@ -7,6 +7,7 @@ use crate::backup::restore::RecoveryTarget;
 use crate::cluster;
 use crate::datadir::directory::Mode;
 use crate::error::{Context, Error, Failure, Result};
+use crate::instance::damage;
 use redoubt_archive::Target;
 use redoubt_console::Operation;
 use serde::{Deserialize, Serialize};
@@ -28,7 +29,7 @@ type Answer = Result<Value, Failure>;
 
 pub(super) fn operate(dir: &Path, operation: &Operation) -> Result<Value> {
     let request = match operation {
-        Operation::Status => return Ok(to_value(Status::of(dir)?)?),
+        Operation::Status => return Ok(to_value(Status { damage: damage::known(), ..Status::of(dir)? })?),
         Operation::Backups => Request::Backups,
         Operation::Failover { to } => Request::Failover { to: *to },
         Operation::Snapshot { name } => Request::Snapshot { name: name.clone() },

@@ -6,6 +6,7 @@ use crate::admin::nodes::Registered;
 use crate::cluster::Overview;
 use crate::cluster::standby::{self, StandbyStatus};
 use crate::datadir::control;
+use crate::datadir::damage::Damage;
 use crate::datadir::joining::Machine;
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::topology::Topology;
@@ -34,6 +35,9 @@ pub(crate) struct Status {
     pub(crate) members: Option<Vec<Registered>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) standby: Option<StandbyStatus>,
+    /// What was found and is not resolved. [`Status::of`] leaves it empty.
+    #[serde(default)]
+    pub(crate) damage: Vec<Damage>,
     /// This directory's router runs, but does not answer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) router_hangs: bool,

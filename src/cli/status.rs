@@ -47,7 +47,7 @@ pub(super) fn run_ctl(Arguments { place, json }: &Arguments) -> Result<()> {
     }
 }
 
-fn text(Diagnosis { verdict, troubles, status, .. }: &Diagnosis) -> String {
+fn text(Diagnosis { verdict, troubles, warnings, status, .. }: &Diagnosis) -> String {
     let headline = match verdict {
         Verdict::Healthy if status.standby.is_some() => "healthy: the standby follows its archive",
         Verdict::Healthy => "healthy: no trouble was found",
@@ -57,15 +57,18 @@ fn text(Diagnosis { verdict, troubles, status, .. }: &Diagnosis) -> String {
         Verdict::Stopped => "stopped",
     };
     let mut paragraphs = vec![format!("{headline}\n")];
-    paragraphs.extend(
-        troubles.iter().map(|Trouble { problem, remedy }| row("trouble", problem) + &row("remedy", remedy)),
-    );
+    paragraphs.extend(findings(troubles, warnings));
     if *verdict != Verdict::Stopped {
         paragraphs.extend(status.standby.as_ref().map(standby_table));
         paragraphs.extend(status.any_writer().map(|writer| summary(status, writer)));
         paragraphs.extend(tables(status));
     }
     paragraphs.join("\n")
+}
+
+fn findings(troubles: &[Trouble], warnings: &[Trouble]) -> Vec<String> {
+    let labelled = troubles.iter().map(|one| ("trouble", one)).chain(warnings.iter().map(|one| ("warning", one)));
+    labelled.map(|(label, Trouble { problem, remedy })| row(label, problem) + &row("remedy", remedy)).collect()
 }
 
 fn summary(status: &Status, writer: &WriterStatus) -> String {

@@ -6,7 +6,7 @@ use crate::datadir::options::Start;
 use crate::error::{Context, Error, Result};
 use crate::instance::reclaimer::Reclaimer;
 use crate::instance::reload;
-use crate::instance::reports::WriterStatus;
+use crate::instance::reports::{EmbeddedNodes, WriterStatus};
 use crate::instance::storage::Storage;
 use redoubt_access::Engine;
 use redoubt_session::Instance;
@@ -60,12 +60,13 @@ impl Writing {
         cloning::attend(&volume, engine.pool(), &start.directory)?;
         crate::instance::catalog_copy::serve(home, engine);
         crate::instance::checks::serve(&start.directory, instance);
-        let port = instance.settings().int(Parameter::Port);
+        let (port, nodes) = (instance.settings().int(Parameter::Port), storage.nodes.clone());
         Ok(Self {
             storage,
             reclaimer: Reclaimer::start(engine.clone()).map_err(Error::Threads)?,
             control: Control::serve(home, move || WriterStatus {
                 io_method: io_method.clone(),
+                embedded_nodes: nodes.as_deref().map(EmbeddedNodes::of),
                 origin_error: cloning::failure(),
                 ..WriterStatus::of(&volume, &zones, port as u16, archiving::describe())
             }),

@@ -11,6 +11,7 @@
 //! DIR/prewarm           which pages were cached: a hint for the next start
 //! DIR/archive/          the archive, unless it is kept elsewhere
 //! DIR/archive_location  where it was last kept: a hint for ctl backup and restore
+//! DIR/damage.json       damage that was found and is not resolved (`damage`)
 //! DIR/volume/           embedded: the cluster's metadata and the nodes' files (storage)
 //! ```
 //!

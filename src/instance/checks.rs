@@ -3,6 +3,7 @@
 
 use crate::datadir::requests::{self, Call};
 use crate::error::{Error, Result};
+use crate::instance::damage;
 use parking_lot::Mutex;
 use redoubt_session::Instance;
 use redoubt_session::check::{self, Handle, Report};
@@ -65,7 +66,14 @@ impl Check {
             instance.upgrade().ok_or_else(|| Error::Unavailable("the server is stopping".into()))?;
         let ((ended, report), handle) = (mpsc::channel(), Arc::<Handle>::default());
         let started = Self { id: getrandom::u64()?, handle: handle.clone(), report };
-        let work = move || drop(ended.send(check::run(&instance, &request, &handle).map_err(Error::from)));
+        let work = move || {
+            let before = damage::before_check();
+            let outcome = check::run(&instance, &request, &handle);
+            if let Ok(report) = &outcome {
+                damage::after_check(&before, &request, &handle.visited_tables(), report);
+            }
+            drop(ended.send(outcome.map_err(Error::from)));
+        };
         let thread = std::thread::Builder::new().name("redoubt-check".into());
         thread.stack_size(redoubt_wire::STACK_BYTES).spawn(work).map_err(Error::Threads)?;
         Ok(started)

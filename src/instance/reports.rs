@@ -35,6 +35,9 @@ pub(crate) struct WriterStatus {
     pub(crate) io_method: Option<String>,
     pub(crate) hedged_reads: u64,
     pub(crate) damaged_reads: u64,
+    /// What the nodes that run in the writer's process have found.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) embedded_nodes: Option<EmbeddedNodes>,
     pub(crate) origin_lsn: Option<u64>,
     /// What is wrong with a clone's origin, or keeps it from being detached.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,6 +50,24 @@ pub(crate) struct WriterStatus {
     /// The least among the groups.
     pub(crate) tolerates: Option<Tolerance>,
     pub(crate) groups: Vec<GroupStatus>,
+}
+
+/// The counterpart of [`NodeProcess`] for the nodes of an embedded server, as far as it concerns damage.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct EmbeddedNodes {
+    pub(crate) damage_found: u64,
+    pub(crate) damage_repaired: u64,
+    pub(crate) unrepaired_segments: usize,
+}
+
+impl EmbeddedNodes {
+    pub(crate) fn of(shards: &[ShardHandle]) -> Self {
+        let Counters { damage_found, damage_repaired, .. } = shards.iter().map(ShardHandle::counters).sum::<Counters>();
+        let segments = shards.iter().flat_map(ShardHandle::statuses);
+        let unrepaired_segments = segments.filter(|status| status.joined && !status.clean).count();
+        Self { damage_found, damage_repaired, unrepaired_segments }
+    }
 }
 
 /// How the writer's archiver is doing.
@@ -233,6 +254,7 @@ impl WriterStatus {
             io_method: None,
             hedged_reads: status.hedged_reads,
             damaged_reads: status.damaged_reads,
+            embedded_nodes: None,
             origin_lsn: volume.origin_lsn().map(|lsn| lsn.get()),
             origin_error: None,
             archiver,

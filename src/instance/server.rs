@@ -115,6 +115,7 @@ impl Front {
             address => Some(runtime.block_on(MetricsServer::bind(address, metrics_offset, services))?),
         };
         metadata_watch::start(&start.directory)?;
+        super::damage::start(&start.directory)?;
         let door = Door::new(rules, settings.int(Parameter::MaxConnections) as usize);
         Ok(Self { settings, started, door, listeners, metrics, web, services, runtime })
     }
@@ -288,7 +289,7 @@ pub(crate) fn open_engine(volume: &Volume, settings: &Settings) -> Result<Arc<En
     getrandom::fill(&mut bytes).context("no random numbers")?;
     let pages = settings.int(Parameter::SharedBuffers) as usize;
     let volume: Arc<dyn PageVolume> = Arc::new(volume.clone());
-    let engine = Engine::open(volume, pages, u64::from_le_bytes(bytes))?;
+    let engine = Engine::open(super::damage::watch_reads(volume), pages, u64::from_le_bytes(bytes))?;
     engine.pool().check_redo(checks_redo(settings));
     Ok(engine)
 }

@@ -121,6 +121,7 @@ impl Instance {
             if instance.settings().bool(Parameter::Autovacuum)
                 && let Err(error) = round(instance)
             {
+                crate::damage::note(&error, None);
                 tracing::warn!(error = error.message(), "autovacuum gave up a round");
             }
         })
@@ -245,6 +246,7 @@ fn work(instance: &Arc<Instance>) {
     while let Some(table) = instance.autovacuum.next_table() {
         // A panic is in the log already, and must not cost a worker for good.
         if let Ok(Err(error)) = catch_unwind(AssertUnwindSafe(|| look_after(instance, table))) {
+            crate::damage::note(&error, None);
             tracing::warn!(error = error.message(), "autovacuum passed over a table");
         }
         instance.autovacuum.queue.lock().due.remove(&table);
@@ -270,6 +272,7 @@ fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
     });
     if let Err(error) = done {
         session.abort();
+        crate::damage::note(&error, Some(&*session.facts.database_name));
         tracing::warn!(table = &*relation.name, error = error.message(), "automatic vacuum failed");
         return Ok(());
     }

@@ -86,12 +86,18 @@ pub struct Handle {
     total_pages: AtomicU64,
     is_cancelled: AtomicBool,
     session: Mutex<Option<Lifeline>>,
+    visited: Mutex<Vec<(String, String)>>,
 }
 
 impl Handle {
     /// How much of how much is done.
     pub fn progress(&self) -> (u64, u64) {
         (self.done_pages.load(Ordering::Relaxed), self.total_pages.load(Ordering::Relaxed))
+    }
+
+    /// The database and name of each table that the check has begun, as in a [`Finding`].
+    pub fn visited_tables(&self) -> Vec<(String, String)> {
+        self.visited.lock().clone()
     }
 
     /// Ends the check.
@@ -210,6 +216,7 @@ impl Run<'_> {
             kind: "table".into(),
             ..Finding::default()
         };
+        self.handle.visited.lock().push((about.database.clone(), table.name.clone()));
         let subjects = match transaction(&mut session, &table.name, |tx| work::subjects(tx, table.oid, all)) {
             Ok(subjects) => subjects,
             Err(error) => return self.note_error(about, error),

@@ -17,6 +17,7 @@ mod commit;
 mod configuration_files;
 mod cron;
 mod cursor;
+pub mod damage;
 mod event_triggers;
 mod eviction;
 mod execute;

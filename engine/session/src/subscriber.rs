@@ -194,6 +194,7 @@ impl Instance {
 
     fn run_worker(self: Arc<Self>, row: &PgSubscription) {
         let has_failed = worker::run(&self, row).unwrap_or_else(|error| {
+            crate::damage::note(&error, None);
             tracing::warn!(subscription = &*row.subname, error = error.message(), "its worker has failed");
             true
         });

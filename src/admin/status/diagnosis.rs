@@ -5,6 +5,7 @@ use crate::admin::nodes::Registered;
 use crate::admin::signalling;
 use crate::backup::archiving;
 use crate::cluster::standby::StandbyStatus;
+use crate::datadir::damage::{Damage, DamageRecord};
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::Machine;
 use crate::datadir::owner::{self, Description};
@@ -59,6 +60,8 @@ pub(crate) struct Trouble {
 pub(crate) struct Diagnosis {
     pub(crate) verdict: Verdict,
     pub(crate) troubles: Vec<Trouble>,
+    /// What does not change the verdict.
+    pub(crate) warnings: Vec<Trouble>,
     /// Whether any member runs in this directory.
     pub(crate) running: bool,
     #[serde(flatten)]
@@ -73,16 +76,17 @@ impl Diagnosis {
             Err(Error::NoCluster(_)) if running => return Ok(Self::of_first_start(dir)),
             topology => topology?,
         };
-        let status = match Status::seen_from(dir) {
+        let mut status = match Status::seen_from(dir) {
             Err(error) if error.class() == Class::Unavailable => {
                 Status { mode: Kind::of(&topology), ..Status::default() }
             }
             status => status?.with_members(dir)?,
         };
-        let mut findings =
-            Findings { dir: dir.into(), topology, verdict: Verdict::Healthy, troubles: Vec::new() };
+        let mut findings = Findings::new(dir, topology);
         findings.check_all(&status, running);
-        Ok(Self { verdict: findings.verdict, troubles: findings.troubles, running, status })
+        findings.check_damage(&mut status);
+        let Findings { verdict, troubles, warnings, .. } = findings;
+        Ok(Self { verdict, troubles, warnings, running, status })
     }
 
     fn of_first_start(dir: &Path) -> Self {
@@ -95,6 +99,7 @@ impl Diagnosis {
         Self {
             verdict: Verdict::Unavailable,
             troubles: vec![trouble],
+            warnings: Vec::new(),
             running: true,
             status: Status { mode, ..Status::default() },
         }
@@ -131,9 +136,18 @@ struct Findings {
     topology: Topology,
     verdict: Verdict,
     troubles: Vec<Trouble>,
+    warnings: Vec<Trouble>,
 }
 
 impl Findings {
+    fn new(dir: &Path, topology: Topology) -> Self {
+        Self { dir: dir.into(), topology, verdict: Verdict::Healthy, troubles: Vec::new(), warnings: Vec::new() }
+    }
+
+    fn warn(&mut self, problem: impl ToString, remedy: impl ToString) {
+        self.warnings.push(Trouble { problem: problem.to_string(), remedy: remedy.to_string() });
+    }
+
     fn add(&mut self, verdict: Verdict, problem: impl ToString, remedy: impl ToString) {
         self.verdict = self.verdict.max(verdict);
         self.troubles.push(Trouble { problem: problem.to_string(), remedy: remedy.to_string() });
@@ -184,6 +198,50 @@ impl Findings {
             self.check_room();
         }
         self.check_metadata(status);
+    }
+
+    /// Also fills in the status's list.
+    fn check_damage(&mut self, status: &mut Status) {
+        // A metadata store that cannot be read is a trouble already.
+        if status.mode != Kind::Machine || status.members.is_some() {
+            match DamageRecord::of(&self.dir, &self.topology).and_then(|record| record.read()) {
+                Ok(damage) => status.damage = damage,
+                Err(error) => self.degrade(
+                    format!("the record of damage cannot be read: {error}"),
+                    "until it can, only the log tells of damaged data",
+                ),
+            }
+        }
+        let check = command("ctl check", &self.dir);
+        if let Some(Damage { problem, database, .. }) = status.damage.first() {
+            let place = database.as_ref().map(|name| format!(" in database {name}")).unwrap_or_default();
+            let more = match status.damage.len() - 1 {
+                0 => String::new(),
+                count => format!(" ({count} more with --json)"),
+            };
+            self.degrade(
+                format!("data are damaged{place}: {problem}{more}"),
+                format!("bring missing nodes back. Repair, drop or restore what this finds, and run it again: {check}"),
+            );
+        }
+        let embedded = status.any_writer().and_then(|writer| writer.embedded_nodes.as_ref());
+        if let Some(nodes) = embedded.filter(|nodes| nodes.unrepaired_segments > 0) {
+            self.degrade(
+                format!("segments that are not repaired yet: {}", nodes.unrepaired_segments),
+                "wait; if that lasts, check the disk",
+            );
+        }
+        // The nodes only count. A copy that was overwritten since is no longer damaged, so this is no proof of a loss.
+        let processes = status.nodes.iter().flat_map(|node| &node.process);
+        let mut counts = processes
+            .map(|node| (node.damage_found, node.damage_repaired))
+            .chain(embedded.map(|nodes| (nodes.damage_found, nodes.damage_repaired)));
+        if counts.any(|(found, repaired)| found > repaired) {
+            self.warn(
+                "since their start, storage nodes have found more damaged copies than they have repaired",
+                format!("check the disks that the log names, and whether all data can be read: {check}"),
+            );
+        }
     }
 
     /// The writer reports a full disk only when writes have waited for a while, and not if a quorum has room.
@@ -418,12 +476,7 @@ mod tests {
     #[track_caller]
     fn check(writer: Value, verdict: Verdict, problems: &[&str]) {
         let writer: WriterStatus = serde_json::from_value(writer).expect("a writer's report");
-        let mut findings = Findings {
-            dir: "data".into(),
-            topology: Topology::Embedded,
-            verdict: Verdict::Healthy,
-            troubles: Vec::new(),
-        };
+        let mut findings = Findings::new(Path::new("data"), Topology::Embedded);
         findings.check_volume(&writer);
         findings.check_archive(&writer.archiver.clone().unwrap_or_default(), 60);
         findings.check_nodes(&Status { writer: Some(writer), ..Status::default() });

@@ -43,7 +43,8 @@ pub(super) fn assemble(
 ) -> Result<(Server, Replaying)> {
     let (pages, catalog) = (front.settings.int(Parameter::SharedBuffers) as usize, Catalog::new());
     let by_status_pages = Outcomes { settled: u64::MAX, ..Outcomes::default() };
-    let engine = Engine::open_reader(following.clone(), pages, &by_status_pages)?;
+    let volume = crate::instance::damage::watch_reads(following.clone());
+    let engine = Engine::open_reader(volume, pages, &by_status_pages)?;
     engine.txns().begin_standby();
     let server = front.assemble(
         start,

@@ -59,6 +59,7 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
         return Ok(false);
     };
     session.log(&error, "");
+    crate::damage::note(&error, Some(&*session.facts.database_name));
     session.abort();
     if error.fields().severity >= Severity::Fatal {
         return Ok(true);

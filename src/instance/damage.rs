@@ -1,0 +1,256 @@
+//! Puts the damage that this instance meets on record, and takes off what is resolved.
+//!
+//! A page that could not be read is tried again in the background. Everything else is resolved by a `ctl check` that covers it.
+
+use crate::datadir::damage::{Damage, DamageRecord};
+use crate::datadir::directory::Mode;
+use crate::datadir::topology::Topology;
+use crate::error::{Error, Result};
+use parking_lot::Mutex;
+use redoubt_buffer::{Appended, Budget, Filtering, PageChange, PageVolume, PendingPages};
+use redoubt_client::{ThrottleStatus, ThrottleWait};
+use redoubt_error::{PgResult, code};
+use redoubt_page::{Lsn, Page, PageId};
+use redoubt_session::check::{Finding, Report, Request};
+use std::path::Path;
+use std::sync::{Arc, OnceLock, Weak};
+use std::thread::{self, Thread};
+use std::time::Duration;
+
+/// How often the record is read, and lost pages are tried.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// The record as it was last read, and what this instance has met since.
+static KNOWN: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
+/// Sessions only add to this. They never wait for the record.
+static UNSAVED: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
+/// Locked during an update.
+static RECORD: Mutex<Option<DamageRecord>> = Mutex::new(None);
+static VOLUME: Mutex<Option<Weak<dyn PageVolume>>> = Mutex::new(None);
+static WATCHER: OnceLock<Thread> = OnceLock::new();
+
+/// Keeps the record up to date for the life of the process.
+pub(super) fn start(dir: &Path) -> Result<()> {
+    *RECORD.lock() = Some(DamageRecord::of(dir, &Topology::to_start(dir, Mode::default())?)?);
+    redoubt_session::damage::observe(|error, database| {
+        note(|| Damage {
+            problem: error.message().into(),
+            database: database.map(String::from),
+            ..Damage::default()
+        });
+    });
+    let watcher = thread::Builder::new().name("redoubt-damage".into()).spawn(watch).map_err(Error::Threads)?;
+    WATCHER.get_or_init(|| watcher.thread().clone());
+    Ok(())
+}
+
+/// The volume for an engine: the same, but a page that is lost goes on record, whoever reads it.
+pub(crate) fn watch_reads(volume: Arc<dyn PageVolume>) -> Arc<dyn PageVolume> {
+    *VOLUME.lock() = Some(Arc::downgrade(&volume));
+    Arc::new(WatchedVolume(volume))
+}
+
+/// The cluster's unresolved damage. What other instances have found may take a few seconds to show.
+pub(crate) fn known() -> Vec<Damage> {
+    KNOWN.lock().clone()
+}
+
+/// For a check that begins: only what was found before can be resolved by it.
+pub(super) fn before_check() -> Vec<Damage> {
+    let _reported_by_the_watcher = update(|_| ());
+    known()
+}
+
+/// Takes off what a check has covered, and records what it has found.
+pub(super) fn after_check(before: &[Damage], request: &Request, visited: &[(String, String)], report: &Report) {
+    let change = |list: &mut Vec<Damage>| {
+        list.retain(|damage| !(before.contains(damage) && is_covered(damage, request, visited, report)));
+        for Finding { database, table, kind, name, .. } in &report.damaged {
+            let object = name.as_ref().map_or_else(|| kind.clone(), |name| format!("{kind} {name}"));
+            let problem = format!("ctl check has found damage in {}: {object}", table.as_deref().unwrap_or("it"));
+            Damage { problem, page: None, database: Some(database.clone()), table: table.clone() }.add_to(list);
+        }
+    };
+    if let Err(error) = update(change) {
+        tracing::warn!(%error, "the result of the check is not recorded for the status");
+    }
+}
+
+/// Whether a check would have reported this damage if it were still there.
+fn is_covered(damage: &Damage, request: &Request, visited: &[(String, String)], report: &Report) -> bool {
+    let in_database = |finding: &&Finding| damage.database.as_ref().is_none_or(|name| *name == finding.database);
+    let is_whole = request.tables.is_empty() && (request.database.is_none() || request.database == damage.database);
+    let Some(table) = &damage.table else {
+        // A violated constraint explains no failed read.
+        let is_stored = |finding: &Finding| ["database", "table", "index"].contains(&finding.kind.as_str());
+        return is_whole && !report.damaged.iter().chain(&report.unchecked).filter(in_database).any(is_stored);
+    };
+    let was_visited = visited.iter().any(|(database, name)| damage.database.as_ref() == Some(database) && name == table);
+    let concerns_it = |finding: &Finding| finding.table.as_ref().is_none_or(|name| name == table);
+    (is_whole || was_visited) && !report.unchecked.iter().filter(in_database).any(concerns_it)
+}
+
+fn note(damage: impl FnOnce() -> Damage) {
+    redoubt_functions::memory::uncharged(|| {
+        let damage = damage();
+        damage.clone().add_to(&mut UNSAVED.lock());
+        let is_new = damage.clone().add_to(&mut KNOWN.lock());
+        if is_new {
+            tracing::error!(problem = %damage.problem, "data are damaged; see redoubt status");
+            WATCHER.get().into_iter().for_each(Thread::unpark);
+        }
+    });
+}
+
+/// Saves what this instance has met, then applies `change`.
+fn update(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
+    let record = RECORD.lock();
+    let Some(record) = record.as_ref() else { return Ok(()) };
+    let add = |list: &mut Vec<Damage>, entries: &[Damage]| {
+        for damage in entries {
+            damage.clone().add_to(list);
+        }
+    };
+    let saved = UNSAVED.lock().clone();
+    let mut list = record.change(|list| {
+        add(list, &saved);
+        change(list);
+    })?;
+    let mut unsaved = UNSAVED.lock();
+    unsaved.retain(|damage| !saved.contains(damage));
+    add(&mut list, &unsaved);
+    *KNOWN.lock() = list;
+    Ok(())
+}
+
+fn watch() {
+    let (mut readable, mut was_failing) = (Vec::new(), false);
+    for round in 0.. {
+        let updated = update(|list| list.retain(|damage| damage.page.is_none_or(|page| !readable.contains(&page))));
+        let is_failing = updated.is_err() && !UNSAVED.lock().is_empty();
+        if let Err(error) = &updated
+            && is_failing
+            && !was_failing
+        {
+            tracing::warn!(%error, "damage is not recorded for the status yet");
+        }
+        was_failing = is_failing;
+        thread::park_timeout(INTERVAL);
+        // A read may take long, and must not hold up the recording.
+        let has_unsaved = !UNSAVED.lock().is_empty();
+        readable = if has_unsaved { Vec::new() } else { readable_pages(round) };
+    }
+}
+
+/// Tries the lost pages until one fails. Each round begins with another.
+fn readable_pages(round: usize) -> Vec<u64> {
+    let mut pages = Vec::from_iter(known().iter().filter_map(|damage| PageId::try_new(damage.page?)));
+    let volume = VOLUME.lock().as_ref().and_then(Weak::upgrade);
+    let Some((volume, first)) = volume.zip(round.checked_rem(pages.len())) else { return Vec::new() };
+    pages.rotate_left(first);
+    let is_readable = |page: &PageId| volume.read_page(*page, volume.vdl()).is_ok();
+    pages.into_iter().take_while(is_readable).map(|page| page.get()).collect()
+}
+
+fn note_if_lost(id: PageId, read: &PgResult<Page>) {
+    if let Err(error) = read
+        && error.code() == code::DATA_CORRUPTED
+    {
+        note(|| Damage { problem: error.message().into(), page: Some(id.get()), ..Damage::default() });
+    }
+}
+
+struct WatchedVolume(Arc<dyn PageVolume>);
+
+#[deny(clippy::missing_trait_methods)]
+impl PageVolume for WatchedVolume {
+    fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
+        let read = self.0.read_page(id, at);
+        note_if_lost(id, &read);
+        read
+    }
+
+    fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> PendingPages {
+        let (pending, ids) = (self.0.clone().start_read(ids, at), ids.to_vec());
+        Box::new(move || {
+            let reads = pending();
+            ids.into_iter().zip(&reads).for_each(|(id, read)| note_if_lost(id, read));
+            reads
+        })
+    }
+
+    /// Pages that fail here are read again without the filter.
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &Filtering) -> Vec<Page> {
+        self.0.read_filtered(ids, at, filtering)
+    }
+
+    fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {
+        self.0.reserve(records, bytes)
+    }
+
+    fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<Budget>> {
+        self.0.try_reserve(records, bytes)
+    }
+
+    fn request_admission(&self) -> Option<ThrottleWait<'_>> {
+        self.0.request_admission()
+    }
+
+    fn throttle_status(&self) -> Option<ThrottleStatus> {
+        self.0.throttle_status()
+    }
+
+    fn append(&self, budget: Budget, changes: &mut [PageChange], stamp: &mut dyn FnMut(usize, Lsn)) -> Appended {
+        self.0.append(budget, changes, stamp)
+    }
+
+    fn vdl(&self) -> Lsn {
+        self.0.vdl()
+    }
+
+    fn wait_durable_blocking(&self, lsn: Lsn) -> PgResult<()> {
+        self.0.wait_durable_blocking(lsn)
+    }
+
+    fn set_read_floor(&self, lsn: Lsn) {
+        self.0.set_read_floor(lsn);
+    }
+
+    fn reserve_pages(&self, up_to: PageId) -> PgResult<()> {
+        self.0.reserve_pages(up_to)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_resolves_only_what_it_has_covered() {
+        let text = |text: &str| Some(String::from(text)).filter(|text| !text.is_empty());
+        let entries = [("", ""), ("shop", ""), ("shop", "public.t")]
+            .map(|(database, table)| Damage { database: text(database), table: text(table), ..Damage::default() });
+        let check = |database: &str, table: &str, unchecked: Option<(&str, &str)>, expect: [bool; 3]| {
+            let request =
+                Request { database: text(database), tables: Vec::from_iter(text(table)), lock_timeout_s: 0 };
+            let finding = |(kind, table): (&str, &str)| Finding {
+                database: "shop".into(),
+                table: text(table),
+                kind: kind.into(),
+                ..Finding::default()
+            };
+            let report = Report { unchecked: Vec::from_iter(unchecked.map(finding)), ..Report::default() };
+            let visited = [(database.to_owned(), table.to_owned())];
+            let covered = entries.each_ref().map(|damage| is_covered(damage, &request, &visited, &report));
+            assert_eq!(covered, expect, "{database} {table} {unchecked:?}");
+        };
+        check("", "", None, [true, true, true]);
+        check("shop", "", None, [false, true, true]);
+        check("other", "", None, [false, false, false]);
+        check("shop", "public.t", None, [false, false, true]);
+        check("shop", "public.u", None, [false, false, false]);
+        check("", "", Some(("index", "public.u")), [false, false, true]);
+        check("", "", Some(("check constraint", "public.t")), [true, true, false]);
+        check("", "", Some(("database", "")), [false, false, false]);
+    }
+}
