@@ -6,6 +6,7 @@ mod cluster;
 mod config;
 mod credentials;
 mod ctl;
+mod escaping;
 mod hints;
 mod import;
 mod inspect;
@@ -57,7 +58,7 @@ enum Command {
     /// As pg_ctl does, it exits with 3 if nothing runs in the directory, and with 4 if that holds no cluster.
     Status(status::Arguments),
     /// Has a running cluster read its configuration again. Fails if the files do not load.
-    Reload(signalling::Arguments),
+    Reload(signalling::ReloadArguments),
     /// Makes a base backup in a running cluster's archive, as `ctl backup create` does.
     Backup(backups::CreateArguments),
     /// Runs one storage node of a cluster of processes.
@@ -113,6 +114,7 @@ pub(crate) fn run(hangups: BlockedHangups) -> ExitCode {
     let is_quiet = matches!(arguments.command, Command::Ctl(ctl::Command::Node(_)));
     let level = if is_quiet { tracing::Level::WARN } else { tracing::Level::INFO };
     tracing_subscriber::fmt()
+        .fmt_fields(escaping::LogFields)
         .with_max_level(level)
         .with_writer(std::io::stderr)
         .with_ansi(is_terminal)
@@ -129,10 +131,8 @@ pub(crate) fn run(hangups: BlockedHangups) -> ExitCode {
         (parsing::Subject::of(&matches), matches!(arguments.command, Command::Status(_)));
     let prepared = subject.as_ref().map_or(Ok(()), parsing::Subject::prepare);
     prepared.and_then(|()| dispatch(arguments.command)).unwrap_or_else(|error| {
-        eprintln!(
-            "redoubt: {}",
-            subject.map_or_else(|| error.to_string(), |subject| subject.explain(&error))
-        );
+        let text = subject.map_or_else(|| error.to_string(), |subject| subject.explain(&error));
+        eprintln!("redoubt: {}", escaping::lines(&text));
         match (arguments.detailed_exit_codes, is_status) {
             (true, _) => ExitCode::from(error.class() as u8),
             (_, true) => ExitCode::from(status::EXIT_UNKNOWN),

@@ -14,8 +14,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a reload waits for a server that is starting.
-const START_LIMIT: Duration = Duration::from_secs(5);
 
 /// Stops all that runs in a directory, also what was started by hand.
 /// Even without `waits`, it waits for a process that needs one of those that are signalled later.
@@ -48,7 +46,8 @@ pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration)
 }
 
 /// Has the instances read their configuration again. Fails if the directory's files do not load.
-pub(crate) fn reload(dir: &Path) -> Result<()> {
+/// `limit` is how long it waits for a server that is starting.
+pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
     let (mut servers, begun) = (find(dir)?, Instant::now());
     servers.retain(|process| process.kind <= ProcessKind::Server);
     if servers.is_empty() {
@@ -56,7 +55,7 @@ pub(crate) fn reload(dir: &Path) -> Result<()> {
     }
     // The signal would kill a server of 0.5.0 or earlier that is still starting.
     while !servers.iter().all(|server| server.catches(Signal::HUP)) {
-        if begun.elapsed() > START_LIMIT {
+        if begun.elapsed() > limit {
             return Err(Error::Unavailable(
                 "the server is still starting; try again when it is ready".into(),
             ));

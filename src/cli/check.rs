@@ -1,7 +1,7 @@
 //! `redoubt ctl check`.
 
 use crate::admin::check;
-use crate::cli::output;
+use crate::cli::{escaping, output};
 use crate::error::{Error, Result};
 use clap::Args;
 use redoubt_session::check::{Counts, Finding, Report, Request};
@@ -29,7 +29,10 @@ pub(crate) struct Arguments {
 }
 
 pub(super) fn run(Arguments { directory, database, tables, lock_timeout, json }: Arguments) -> Result<()> {
-    let report = check::run(&directory, Request { database, tables, lock_timeout_s: lock_timeout })?;
+    let mut report = check::run(&directory, Request { database, tables, lock_timeout_s: lock_timeout })?;
+    for finding in &mut report.damaged {
+        finding.repair = finding.repair.as_deref().map(escaping::sql);
+    }
     output::either(json, &report, &text(&report))?;
     if !report.damaged.is_empty() {
         return Err(Error::DataDamaged);
@@ -43,9 +46,8 @@ fn text(Report { checked, damaged, unchecked, skipped, unused }: &Report) -> Str
         [("skipped", skipped), ("unused", unused), ("NOT CHECKED", unchecked), ("DAMAGED", damaged)]
     {
         for finding in findings {
-            text += &printable(&format!("{verdict}: {}: {}", subject(finding), finding.problem));
+            text += &escaping::one_line(&format!("{verdict}: {}: {}", subject(finding), finding.problem));
             text += &match &finding.repair {
-                // Not indented, because a line may end within a name.
                 Some(repair) => format!("\n{repair}\n\n"),
                 None if verdict == "DAMAGED" => "\nNo statement mends this. Restore a backup.\n\n".into(),
                 None => "\n".into(),
@@ -67,9 +69,4 @@ fn subject(Finding { database, table, kind, name, .. }: &Finding) -> String {
         (Some(table), None) => format!("{kind} of {table} in database {database}"),
         (Some(table), Some(name)) => format!("{kind} {name} of {table} in database {database}"),
     }
-}
-
-/// Users' values and messages stay on their line, so that none passes for a statement to run.
-fn printable(line: &str) -> String {
-    line.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.into() }).collect()
 }

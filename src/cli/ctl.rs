@@ -16,7 +16,7 @@ pub(crate) enum Command {
     /// The same as `redoubt stop`.
     Stop(signalling::StopArguments),
     /// The same as `redoubt reload`.
-    Reload(signalling::Arguments),
+    Reload(signalling::ReloadArguments),
     /// Checks the indexes and constraints of a running cluster against its rows, and says how to mend what is damaged.
     Check(check::Arguments),
     /// Makes a reader the writer. Sessions that are between transactions move with the role.

@@ -1,6 +1,6 @@
 //! `redoubt import`.
 
-use super::output;
+use super::{escaping, output};
 use crate::error::{Context, Error, Result};
 use crate::import::{self, Finding, GivenUp, Options, connection};
 use clap::Args;
@@ -122,7 +122,7 @@ fn parse_without_password(argument: &str, variable: &str) -> Result<ConnectionIn
 }
 
 fn print_findings(findings: &[Finding]) -> Result<()> {
-    findings.iter().try_for_each(output::line)?;
+    findings.iter().try_for_each(|finding| output::line(escaping::continued(&finding.to_string())))?;
     match findings.iter().filter(|finding| finding.is_problem()).count() {
         0 => output::line(
             "No problems found. Of tables that are not copied yet, only the first rows were tried.",

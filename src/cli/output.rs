@@ -1,14 +1,15 @@
 //! Standard output, and progress bars on standard error.
 
+use crate::cli::escaping;
 use crate::error::{Context, Result};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde::Serialize;
 use std::fmt::Display;
 use std::io::Write;
 
-/// A reader that has seen enough closes its end; that is an error here, and a panic in `print!`.
+/// Control characters are escaped. A reader that has seen enough closes its end; that is an error here, and a panic in `print!`.
 pub(super) fn print(text: &str) -> Result<()> {
-    std::io::stdout().write_all(text.as_bytes()).context("standard output")
+    std::io::stdout().write_all(escaping::lines(text).as_bytes()).context("standard output")
 }
 
 pub(super) fn line(text: impl Display) -> Result<()> {
@@ -22,6 +23,7 @@ pub(super) fn either(json: bool, document: &impl Serialize, text: &str) -> Resul
 
 /// Each column is as wide as its longest cell.
 pub(super) fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    let rows = rows.map(|row| row.map(|cell| escaping::one_line(&cell)));
     let rows = Vec::from_iter([header.map(String::from)].into_iter().chain(rows));
     let widths: [usize; N] =
         std::array::from_fn(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0));
@@ -42,7 +44,7 @@ pub(super) fn progress_bar(label: &str) -> Box<dyn FnMut(u64, u64)> {
         ProgressStyle::with_template("{msg} [{bar:40}] {percent}%, {eta} left").expect("a valid template");
     let bar = ProgressBar::no_length()
         .with_style(style.progress_chars("# "))
-        .with_message(label.to_owned())
+        .with_message(escaping::one_line(label))
         .with_finish(ProgressFinish::AndClear);
     Box::new(move |done, total| {
         if bar.length() != Some(total) {

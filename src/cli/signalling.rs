@@ -24,9 +24,25 @@ pub(crate) struct StopArguments {
     no_wait: bool,
 }
 
+/// Arguments of `redoubt reload`.
+#[derive(clap::Args)]
+pub(crate) struct ReloadArguments {
+    #[command(flatten)]
+    common: Arguments,
+    /// How long to wait for a server that is still starting.
+    #[arg(short, long, value_name = "SECONDS", default_value_t = 5)]
+    timeout: u64,
+    /// Waits for such a server; the default.
+    #[arg(short, long, overrides_with = "no_wait")]
+    wait: bool,
+    /// Does not wait for it.
+    #[arg(short = 'W', long)]
+    no_wait: bool,
+}
+
 /// Arguments of both commands.
 #[derive(clap::Args)]
-pub(crate) struct Arguments {
+struct Arguments {
     #[command(flatten)]
     place: Place,
     /// Prints only errors and warnings.
@@ -58,9 +74,10 @@ pub(super) fn stop(StopArguments { common, mode, timeout, wait, no_wait }: StopA
     common.say(if waits { "server stopped" } else { "server shutting down" })
 }
 
-pub(super) fn reload(arguments: Arguments) -> Result<()> {
-    signalling::reload(&arguments.place.directory)?;
-    arguments.say("server signaled")
+pub(super) fn reload(ReloadArguments { common, timeout, wait, no_wait }: ReloadArguments) -> Result<()> {
+    let limit = Duration::from_secs(if wait || !no_wait { timeout } else { 0 });
+    signalling::reload(&common.place.directory, limit)?;
+    common.say("server signaled")
 }
 
 impl Arguments {

@@ -2,7 +2,7 @@
 
 use crate::admin::status::diagnosis::{Diagnosis, Trouble, Verdict};
 use crate::admin::status::{Kind, Status};
-use crate::cli::{Place, backups, output};
+use crate::cli::{Place, backups, escaping, output};
 use crate::cluster::standby::StandbyStatus;
 use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
@@ -14,6 +14,8 @@ use redoubt_session::cluster::Member;
 use redoubt_version::PostgresVersion;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
+use std::sync::mpsc;
+use std::time::Duration;
 
 /// The exit codes of `pg_ctl status`.
 const EXIT_NOT_RUNNING: u8 = 3;
@@ -27,23 +29,52 @@ pub(crate) struct Arguments {
     /// One JSON document instead of text.
     #[arg(long)]
     json: bool,
+    /// Prints only troubles and warnings.
+    #[arg(short, long, conflicts_with = "json")]
+    silent: bool,
+    /// Fails if the status is not complete in this time. Without it, each request has its own timeout.
+    #[arg(short, long, value_name = "SECONDS")]
+    timeout: Option<u64>,
+    /// Accepted as by pg_ctl, whose status waits for no start or stop either.
+    #[arg(short = 'w', long = "wait", short_alias = 'W', alias = "no-wait", action = clap::ArgAction::Count)]
+    _wait: u8,
 }
 
-pub(super) fn run(Arguments { place, json }: &Arguments) -> Result<ExitCode> {
-    let diagnosis = Diagnosis::of(&place.directory)?;
-    output::either(*json, &diagnosis, &text(&diagnosis))?;
+impl Arguments {
+    fn diagnose(&self) -> Result<Diagnosis> {
+        let dir = self.place.directory.clone();
+        let Some(seconds) = self.timeout else { return Diagnosis::of(&dir) };
+        let (sender, receiver) = mpsc::channel();
+        let work = move || drop(sender.send(Diagnosis::of(&dir)));
+        std::thread::Builder::new().spawn(work).map_err(Error::Threads)?;
+        receiver
+            .recv_timeout(Duration::from_secs(seconds))
+            .map_err(|_| Error::Unavailable(format!("the status is not complete after {seconds} s")))?
+    }
+
+    fn print(&self, diagnosis: &Diagnosis) -> Result<()> {
+        if self.silent {
+            return output::print(&findings(&diagnosis.troubles, &diagnosis.warnings).concat());
+        }
+        output::either(self.json, diagnosis, &text(diagnosis))
+    }
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<ExitCode> {
+    let diagnosis = arguments.diagnose()?;
+    arguments.print(&diagnosis)?;
     Ok(if diagnosis.running { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_RUNNING) })
 }
 
 /// Scripts wait for an embedded server or a standby by this command's failure.
-pub(super) fn run_ctl(Arguments { place, json }: &Arguments) -> Result<()> {
-    Topology::of(&place.directory)?;
-    let diagnosis = Diagnosis::of(&place.directory)?;
+pub(super) fn run_ctl(arguments: &Arguments) -> Result<()> {
+    Topology::of(&arguments.place.directory)?;
+    let diagnosis = arguments.diagnose()?;
     match (&diagnosis.status, diagnosis.troubles.first()) {
         (Status { mode: Kind::Embedded | Kind::Standby, writer: None, standby: None, .. }, Some(trouble)) => {
             Err(Error::Unavailable(format!("{}; {}", trouble.problem, trouble.remedy)))
         }
-        _ => output::either(*json, &diagnosis, &text(&diagnosis)),
+        _ => arguments.print(&diagnosis),
     }
 }
 
@@ -215,7 +246,7 @@ fn standby_table(said: &StandbyStatus) -> String {
 }
 
 fn row(label: &str, value: impl std::fmt::Display) -> String {
-    format!("{label:<11} {value}\n")
+    format!("{label:<11} {}\n", escaping::one_line(&value.to_string()))
 }
 
 /// As `pg_lsn` spells it.

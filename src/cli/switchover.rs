@@ -1,7 +1,7 @@
 //! What `ctl failover` and `ctl upgrade` print. Standard output has the outcome, which scripts compare; the fate of sessions
 //! goes to standard error.
 
-use super::output;
+use super::{escaping, output};
 use crate::admin::upgrade::Event;
 use crate::cluster;
 use crate::error::Result;
@@ -39,5 +39,5 @@ fn show_sessions(member: &str, report: Option<MoveReport>) {
 }
 
 fn note(text: String) {
-    let _nobody_reads = writeln!(std::io::stderr(), "{text}");
+    let _nobody_reads = writeln!(std::io::stderr(), "{}", escaping::one_line(&text));
 }

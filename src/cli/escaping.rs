@@ -1,0 +1,97 @@
+//! Names and messages come from users of the database. A terminal must show them, and not obey them.
+
+use std::fmt::{self, Write};
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::FormatFields;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+
+/// The usual format of a log line's message and fields, but escaped.
+pub(super) struct LogFields;
+
+impl<'writer> FormatFields<'writer> for LogFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
+        let mut plain = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut plain), fields)?;
+        writer.write_str(&lines(&plain))
+    }
+}
+
+/// Keeps line feeds and tabs. The escapes are JSON's, so a document keeps its meaning.
+pub(super) fn lines(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c {
+            '\r' => out += "\\r",
+            c if is_control(c) && c != '\n' && c != '\t' => push_code(&mut out, "\\u", c),
+            c => out.push(c),
+        }
+    }
+    out
+}
+
+/// For a text that must not begin a line of its own, which could pass for ours.
+pub(super) fn one_line(text: &str) -> String {
+    lines(text).replace('\n', "\\n").replace('\t', "\\t")
+}
+
+/// For a text that may have several lines. All but the first are indented, so that none passes for ours.
+pub(super) fn continued(text: &str) -> String {
+    lines(text).replace('\n', "\n  ")
+}
+
+/// Writes the quoted names that have control characters as `U&"..."`, which means the same. The server has escaped the literals.
+pub(super) fn sql(statement: &str) -> String {
+    let (mut out, mut chars, mut is_in_literal) = (String::new(), statement.chars().peekable(), false);
+    while let Some(c) = chars.next() {
+        is_in_literal ^= c == '\'';
+        if is_in_literal || c != '"' {
+            out.push(c);
+            continue;
+        }
+        let (mut plain, mut escaped) = (String::new(), String::new());
+        while let Some(c) = chars.next() {
+            if c == '"' && chars.next_if_eq(&'"').is_none() {
+                break;
+            }
+            plain.extend(std::iter::repeat_n(c, if c == '"' { 2 } else { 1 }));
+            match c {
+                '"' | '\\' => escaped.extend([c, c]),
+                c if is_control(c) => push_code(&mut escaped, "\\", c),
+                c => escaped.push(c),
+            }
+        }
+        out.extend(if plain.contains(is_control) { ["U&\"", &escaped, "\""] } else { ["\"", &plain, "\""] });
+    }
+    out
+}
+
+/// Also those of Unicode that break a line or change the direction of text.
+fn is_control(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61C}' | '\u{200E}' | '\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2066}'..='\u{2069}')
+}
+
+fn push_code(out: &mut String, prefix: &str, c: char) {
+    write!(out, "{prefix}{:04X}", u32::from(c)).expect("a string takes any text");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_escaped_and_json_keeps_its_meaning() {
+        let name = "ä\r\u{1b}[2K\u{9b}\u{7f}\u{202e}\n";
+        assert_eq!(one_line(name), r"ä\r\u001B[2K\u009B\u007F\u202E\n");
+        let document = lines(&serde_json::json!(name).to_string());
+        assert!(!document.contains(is_control));
+        assert_eq!(serde_json::from_str::<String>(&document).expect("JSON"), name);
+    }
+
+    #[test]
+    fn only_names_with_control_characters_change_in_sql() {
+        let same = r#"DELETE FROM "a""\'b" WHERE c = ANY ('{"1","it''s"}');"#;
+        assert_eq!(sql(same), same);
+        assert_eq!(sql("'\"' \"s\".\"a\"\"\\\r\n'\";\n"), "'\"' \"s\".U&\"a\"\"\\\\\\000D\\000A'\";\n");
+    }
+}
