@@ -7,6 +7,7 @@ use crate::datadir::running::{self, Process, ProcessKind};
 use crate::datadir::settings;
 use crate::datadir::topology::Topology;
 use crate::error::{Context, Error, Result};
+use redoubt_quic::MemberName;
 use redoubt_session::settings::Settings;
 use redoubt_version::PostgresVersion;
 use rustix::process::Signal;
@@ -18,7 +19,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Stops all that runs in a directory, also what was started by hand.
 /// Even without `waits`, it waits for a process that needs one of those that are signalled later.
 pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration) -> Result<()> {
-    let (processes, begun) = (find(dir)?, Instant::now());
+    let (mut processes, begun) = (find(dir)?, Instant::now());
+    leave_writer_to_server(dir, &mut processes);
     if is_immediate {
         processes.iter().try_for_each(|process| process.signal(Signal::KILL))?;
     }
@@ -43,6 +45,19 @@ pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration)
         }
     }
     Ok(())
+}
+
+/// An added instance that is the writer is stopped by `redoubt start`. Before that, it would resign and expect a successor.
+fn leave_writer_to_server(dir: &Path, processes: &mut [Process]) {
+    if processes.iter().any(|process| process.kind == ProcessKind::Server) {
+        let writers = running::processes(&dir.join(MemberName::Writer.to_string()));
+        for process in processes.iter_mut().filter(|process| process.is_added_instance()) {
+            if writers.iter().any(|writer| writer.pid == process.pid) {
+                process.kind = ProcessKind::Owned;
+            }
+        }
+        processes.sort_by_key(|process| process.kind);
+    }
 }
 
 /// Has the instances read their configuration again. Fails if the directory's files do not load.

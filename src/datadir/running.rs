@@ -84,6 +84,12 @@ impl Process {
         mask.is_none_or(|mask| mask & (1 << (signal.as_raw() - 1)) != 0)
     }
 
+    /// Whether it was started with `redoubt reader`. It may be the writer by now.
+    pub(crate) fn is_added_instance(&self) -> bool {
+        let command = self.arguments.iter().find(|word| !word.starts_with('-'));
+        self.kind == ProcessKind::Engine && command.is_some_and(|command| command == "reader")
+    }
+
     /// What its command line gives with `-c`.
     pub(crate) fn settings(&self) -> Vec<String> {
         let (mut words, mut settings) = (self.arguments.iter(), Vec::new());

@@ -16,7 +16,7 @@ use crate::cluster::{BoundRouter, RouterHandle};
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::options::Start;
-use crate::datadir::{control, settings};
+use crate::datadir::{control, running, settings};
 use crate::error::{Context, Error, Result};
 use crate::instance::{rehearsal, server};
 use crate::launch::owner::Owner;
@@ -306,7 +306,14 @@ impl Members<'_> {
     /// Stops the writer, then the nodes: what it still has to say is heard.
     fn stop(&mut self) {
         self.router.iter().for_each(RouterHandle::wind_down);
+        // Instances that were added by hand end with the router anyway, and one of them may be the writer.
+        let mut added = if self.router.is_some() { running::processes(&self.start.directory) } else { Vec::new() };
+        added.retain(|process| process.is_added_instance() && process.signal(Signal::TERM).is_ok());
+        let deadline = Instant::now() + STOP_LIMIT;
         self.stop_those(|member| !matches!(member, Owned::Node(_)));
+        while added.iter().any(running::Process::is_alive) && Instant::now() < deadline {
+            std::thread::park_timeout(LOOK);
+        }
         self.stop_those(|_| true);
     }
 
