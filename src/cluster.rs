@@ -131,6 +131,12 @@ pub(crate) fn members(directory: &Path) -> Result<Option<Vec<Member>>> {
     }
 }
 
+/// The settings that the files of the writer or the standby have changed, and that need a restart. None if it does not tell.
+pub(crate) fn pending_restart(directory: &Path) -> Vec<String> {
+    let request = crate::instance::checks::Request::PendingRestart;
+    Recipient::Checker.connect(directory).and_then(|call| call.ask(&request, Some(PATIENCE))).unwrap_or_default()
+}
+
 /// Whether the writer runs in this directory, and has a reader.
 pub(crate) fn can_hand_over(directory: &Path) -> Result<bool> {
     let (machine, members) = (Machine::read(directory)?, members(directory)?.unwrap_or_default());

@@ -12,6 +12,7 @@ pub(crate) mod encryption;
 pub(crate) mod endpoints;
 pub(crate) mod join_token;
 pub(crate) mod joining;
+pub(crate) mod last_start;
 pub(crate) mod members;
 pub(crate) mod metadata;
 pub(crate) mod new_cluster;

@@ -78,8 +78,12 @@ pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
         std::thread::park_timeout(POLL_INTERVAL);
     }
     servers.iter().try_for_each(|server| server.signal(Signal::HUP))?;
-    let loaded = load_settings(dir, &Status::of(dir).unwrap_or_default());
+    let status = Status::of(dir).unwrap_or_default();
+    let loaded = load_settings(dir, &status);
     loaded.context("the server keeps its present settings")?.iter().for_each(settings::warn_of_unknown);
+    for name in status.pending_restart(dir) {
+        tracing::warn!("parameter \"{name}\" cannot be changed without restarting the server");
+    }
     Ok(())
 }
 

@@ -71,6 +71,12 @@ impl Status {
         self.writer.as_ref().or(self.remote_writer.as_ref())
     }
 
+    /// Asks the writer or the standby, if that has answered, which settings wait for a restart.
+    pub(crate) fn pending_restart(&self, dir: &Path) -> Vec<String> {
+        let has_server = self.any_writer().is_some() || self.standby.is_some();
+        if has_server && !self.router_hangs { crate::cluster::pending_restart(dir) } else { Vec::new() }
+    }
+
     /// Asks the members of the cluster that a directory is a part of.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
         let mut status = Self::as_reported(dir)?;

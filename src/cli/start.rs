@@ -50,9 +50,10 @@ pub(crate) struct StartArguments {
     #[arg(long)]
     processes: bool,
     /// With --processes: runs so many readers, of which one takes over when the writer fails. They answer at the next port.
-    #[arg(long, value_name = "N", default_value_t = 0, requires = "processes", conflicts_with_all = ["node", "writer"])]
+    /// None by default.
+    #[arg(long, value_name = "N", requires = "processes", conflicts_with_all = ["node", "writer"])]
     #[arg(value_parser = clap::value_parser!(u16).range(..i64::from(cluster::MAX_INSTANCES)))]
-    readers: u16,
+    readers: Option<u16>,
     /// With --readers or --join: a further port, which leads to these instances; may be given several times.
     #[arg(long, value_name = "NAME:PORT=INSTANCE,...")]
     endpoint: Vec<CustomEndpoint>,
@@ -143,7 +144,8 @@ impl StartArguments {
             copies: self.copies,
             postgres_version: self.postgres_version,
             mode: super::mode(self.processes),
-            readers: self.readers,
+            readers: self.readers.unwrap_or(0),
+            has_readers_option: self.readers.is_some(),
             endpoint: self.endpoint.clone(),
             init_archive: self.init_archive,
             drain: self.drain_seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs),

@@ -78,7 +78,7 @@ pub(super) fn run_ctl(arguments: &Arguments) -> Result<()> {
     }
 }
 
-fn text(Diagnosis { verdict, troubles, warnings, status, .. }: &Diagnosis) -> String {
+fn text(Diagnosis { verdict, troubles, warnings, start_command, status, .. }: &Diagnosis) -> String {
     let headline = match verdict {
         Verdict::Healthy if status.standby.is_some() => "healthy: the standby follows its archive",
         Verdict::Healthy => "healthy: no trouble was found",
@@ -92,6 +92,7 @@ fn text(Diagnosis { verdict, troubles, warnings, status, .. }: &Diagnosis) -> St
     if *verdict != Verdict::Stopped {
         paragraphs.extend(status.standby.as_ref().map(standby_table));
         paragraphs.extend(status.any_writer().map(|writer| summary(status, writer)));
+        paragraphs.extend(start_command.as_ref().map(|command| row("started as", command)));
         paragraphs.extend(tables(status));
     }
     paragraphs.join("\n")

@@ -11,6 +11,7 @@ use crate::backup::restore::{self, AsOf};
 use crate::backup::{cloning, reservation};
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::Machine;
+use crate::datadir::last_start::LastStart;
 use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
 use crate::datadir::requests::{self, Call};
@@ -141,6 +142,7 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
     let source = Location::parse(source.trim_end(), dir).context(PRIMARY_FILE)?;
     check_branch(dir, &source)?;
     directory::upgrade(dir)?;
+    LastStart::record_server(start);
     let origin = Arc::new(Origin::open(&folder)?);
     let is_backtracking = |control: &Page| matches!(backtrack_origin(control), Ok(Some(_)));
     let mirror = Mirror::open(origin.clone(), source.clone(), is_backtracking)?;

@@ -59,7 +59,7 @@ impl Writing {
         archiving::start(&volume, instance, &start.directory)?;
         cloning::attend(&volume, engine.pool(), &start.directory)?;
         crate::instance::catalog_copy::serve(home, engine);
-        crate::instance::checks::serve(&start.directory, instance);
+        crate::instance::checks::serve(start, instance);
         let (port, nodes) = (instance.settings().int(Parameter::Port), storage.nodes.clone());
         Ok(Self {
             storage,

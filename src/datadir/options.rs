@@ -26,6 +26,8 @@ pub(crate) struct Start {
     /// The mode that was asked for.
     pub(crate) mode: Mode,
     pub(crate) readers: u16,
+    /// Tells `--readers 0` from an option that was forgotten.
+    pub(crate) has_readers_option: bool,
     pub(crate) endpoint: Vec<CustomEndpoint>,
     /// A directory that is still to be made gets `archive_mode = on`.
     pub(crate) init_archive: bool,

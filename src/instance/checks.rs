@@ -1,7 +1,11 @@
 //! The server's end of `redoubt ctl check`. Routers carry one answer to a request, so the command starts a check and
 //! then polls it. A check whose command has gone is cancelled.
+//!
+//! The same socket tells which settings wait for a restart.
 
+use crate::datadir::options::Start;
 use crate::datadir::requests::{self, Call};
+use crate::datadir::settings;
 use crate::error::{Error, Result};
 use crate::instance::damage;
 use parking_lot::Mutex;
@@ -9,7 +13,6 @@ use redoubt_session::Instance;
 use redoubt_session::check::{self, Handle, Report};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
-use std::path::Path;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -24,6 +27,8 @@ const ABANDONED: Duration = Duration::from_secs(30);
 pub(crate) enum Request {
     Start(check::Request),
     Poll { id: u64 },
+    /// Answered with the names of settings, as the files are now. Releases before 0.6.0 do not answer.
+    PendingRestart,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -36,13 +41,15 @@ pub(crate) enum Answer {
 type Running = Mutex<HashMap<u64, Sender<Call>>>;
 
 /// Takes requests in the cluster's directory, on the writer or a standby.
-pub(crate) fn serve(directory: &Path, instance: &Arc<Instance>) {
+pub(crate) fn serve(start: &Start, instance: &Arc<Instance>) {
+    let (directory, start) = (&start.directory, start.clone());
     let (instance, running) = (Arc::downgrade(instance), Arc::<Running>::default());
     let handle = move |request, call: Call| match request {
         Request::Start(request) => match Check::start(&instance, request) {
             Ok(check) => check.attend(call, &running),
             Err(error) => call.refuse(error),
         },
+        Request::PendingRestart => call.answer(pending_restart(&start, &instance)),
         Request::Poll { id } => match running.lock().get(&id) {
             Some(polls) => drop(polls.send(call)),
             None => call.refuse(Error::Unavailable("the check was broken off; run it again".into())),
@@ -51,6 +58,12 @@ pub(crate) fn serve(directory: &Path, instance: &Arc<Instance>) {
     if let Err(error) = requests::serve(directory, SOCKET, handle) {
         tracing::warn!(%error, "no socket for commands: ctl check will not find this server");
     }
+}
+
+fn pending_restart(start: &Start, instance: &Weak<Instance>) -> Result<Vec<&'static str>> {
+    let instance = instance.upgrade().ok_or_else(|| Error::Unavailable("the server is stopping".into()))?;
+    let mut running = (*instance.settings()).clone();
+    Ok(running.adopt(&settings::load_settings(start, true)?))
 }
 
 struct Check {

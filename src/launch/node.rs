@@ -3,6 +3,7 @@
 use crate::admin::upgrade;
 use crate::datadir::control::Control;
 use crate::datadir::joining::{Joining, Part};
+use crate::datadir::last_start::LastStart;
 use crate::datadir::members::{Cluster, MemberLock};
 use crate::datadir::shared_config::{Scope, SharedConfig};
 use crate::datadir::{directory, permissions, settings};
@@ -68,6 +69,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         upgrade::nodes::with_heartbeat(metadata.clone(), id, || {
             start(&cluster, &entry, options.listen, &settings)
         })?;
+    if cluster.machine.is_some() {
+        LastStart::record_node(&options.directory, options.listen, &options.settings);
+    }
     let (shown, chosen, id, zone) = (shards.handles().to_vec(), device.clone(), entry.id, entry.zone);
     let _control = Control::serve(&home, move || NodeStatus::of(id, zone, listen, &chosen, &shown));
     tracing::info!(node = id, %zone, %listen, is_new, shards = executors, reader, %device, "storage node is ready");

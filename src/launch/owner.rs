@@ -2,6 +2,7 @@
 
 use crate::admin::upgrade;
 use crate::cluster::scaling::Wanted;
+use crate::datadir::last_start::LastStart;
 use crate::datadir::options::Start;
 use crate::datadir::owner::{Description, MAINTENANCE_FILE, Request, SOCKET};
 use crate::datadir::requests::{self, Call};
@@ -25,6 +26,7 @@ pub(crate) struct Owner {
 impl Owner {
     /// For who has locked the directory. `wanted` is there if instances come and go with the load.
     pub(crate) fn serve(start: &Start, wanted: Option<Wanted>) -> Result<Self> {
+        LastStart::record_server(start);
         let (pid, formats) = (std::process::id(), upgrade::formats());
         let description = Description {
             pid,

@@ -8,6 +8,7 @@ use crate::cluster::standby::StandbyStatus;
 use crate::datadir::damage::{Damage, DamageRecord};
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::Machine;
+use crate::datadir::last_start::{self, LastStart, StartOption};
 use crate::datadir::owner::{self, Description};
 use crate::datadir::requests::Call;
 use crate::datadir::running;
@@ -64,6 +65,10 @@ pub(crate) struct Diagnosis {
     pub(crate) warnings: Vec<Trouble>,
     /// Whether any member runs in this directory.
     pub(crate) running: bool,
+    /// The command of the directory's last start, without secrets. Earlier releases have not recorded it.
+    pub(crate) start_command: Option<String>,
+    /// Settings that the files have changed, and that need a restart.
+    pub(crate) pending_restart: Vec<String>,
     #[serde(flatten)]
     pub(crate) status: Status,
 }
@@ -85,8 +90,15 @@ impl Diagnosis {
         let mut findings = Findings::new(dir, topology);
         findings.check_all(&status, running);
         findings.check_damage(&mut status);
-        let Findings { verdict, troubles, warnings, .. } = findings;
-        Ok(Self { verdict, troubles, warnings, running, status })
+        let (last, pending_restart) = (LastStart::read(dir), status.pending_restart(dir));
+        last.iter().for_each(|last| findings.check_options(last));
+        if !pending_restart.is_empty() {
+            let problem = format!("changed settings wait for a restart: {}", pending_restart.join(", "));
+            findings.warn(problem, "stop the server, and start it again");
+        }
+        let Findings { verdict, troubles, warnings, topology, .. } = findings;
+        let start_command = last.map(|last| start_command(dir, &topology, &last.options));
+        Ok(Self { verdict, troubles, warnings, running, start_command, pending_restart, status })
     }
 
     fn of_first_start(dir: &Path) -> Self {
@@ -101,13 +113,22 @@ impl Diagnosis {
             troubles: vec![trouble],
             warnings: Vec::new(),
             running: true,
+            start_command: None,
+            pending_restart: Vec::new(),
             status: Status { mode, ..Status::default() },
         }
     }
 }
 
-/// The remedy for a directory in which nothing runs. Its port and readers are not on record.
+/// The remedy for a directory in which nothing runs.
 pub(crate) fn start_advice(dir: &Path, topology: &Topology) -> String {
+    match LastStart::read(dir) {
+        Some(last) => format!("start it as last time: {}", start_command(dir, topology, &last.options)),
+        None => format!("start it, adding its usual options: {}", start_command(dir, topology, &[])),
+    }
+}
+
+fn start_command(dir: &Path, topology: &Topology, options: &[StartOption]) -> String {
     let words = match topology {
         Topology::Machine(machine) if machine.is_node => "node",
         _ if topology.mode() == Mode::Processes && matches!(Machine::read(dir), Ok(None)) => {
@@ -115,7 +136,7 @@ pub(crate) fn start_advice(dir: &Path, topology: &Topology) -> String {
         }
         _ => "start",
     };
-    format!("start it, adding its usual options: {}", command(words, dir))
+    format!("{} {}", command(words, dir), last_start::join(options)).trim_end().into()
 }
 
 fn command(words: &str, dir: &Path) -> String {
@@ -198,6 +219,20 @@ impl Findings {
             self.check_room();
         }
         self.check_metadata(status);
+    }
+
+    fn check_options(&mut self, LastStart { options, dropped }: &LastStart) {
+        if dropped.is_empty() {
+            return;
+        }
+        let problem = format!("the last start lacks options of the one before: {}", last_start::join(dropped));
+        let whole = start_command(&self.dir, &self.topology, &[&options[..], &dropped[..]].concat());
+        let remedy = format!("if that was meant, this ends with the next start. Otherwise restart with: {whole}");
+        if dropped.iter().any(StartOption::protects_cluster) {
+            self.degrade(problem, remedy);
+        } else {
+            self.warn(problem, remedy);
+        }
     }
 
     /// Also fills in the status's list.

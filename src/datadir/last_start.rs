@@ -1,0 +1,157 @@
+//! The options of a directory's last start, in `DIR/last_start.json`. The status prints them, and a start that lacks one warns.
+//! They are never applied: a start does what its own command line says.
+//!
+//! Options that only matter for a new directory are left out, and so is the join token.
+
+use crate::datadir::config;
+use crate::datadir::directory::write_durably;
+use crate::datadir::options::Start;
+use crate::datadir::settings;
+use crate::program::{self, quoted};
+use redoubt_session::settings::{Parameter, Settings, Source};
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+
+const FILE: &str = "last_start.json";
+const READERS: &str = "--readers";
+
+#[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct LastStart {
+    pub(crate) options: Vec<StartOption>,
+    /// Those of the start before that this one lacks.
+    pub(crate) dropped: Vec<StartOption>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StartOption {
+    /// The setting that it sets, or else its flag.
+    name: String,
+    /// As a shell takes it, but without a value that may be a secret.
+    text: String,
+}
+
+impl LastStart {
+    /// Nothing before the first start of this release.
+    pub(crate) fn read(dir: &Path) -> Option<Self> {
+        serde_json::from_slice(&fs::read(dir.join(FILE)).ok()?).ok()
+    }
+
+    /// For a `redoubt start` that has locked its directory.
+    pub(crate) fn record_server(start: &Start) {
+        let mut options = Vec::new();
+        options.extend(start.port.map(|port| StartOption::new("port", "-p", port)));
+        options.extend(start.listen.iter().map(|address| StartOption::new("listen_addresses", "--listen", address)));
+        options.extend(start.has_readers_option.then(|| StartOption::new(READERS, READERS, start.readers)));
+        for endpoint in &start.endpoint {
+            let instances = Vec::from_iter(endpoint.instances.iter().map(u16::to_string)).join(",");
+            let value = format!("{}:{}={instances}", endpoint.name, endpoint.port);
+            options.push(StartOption::new(&format!("--endpoint {}", endpoint.name), "--endpoint", value));
+        }
+        let drain = "--drain-seconds";
+        options.extend(start.drain.map(|limit| StartOption::new(drain, drain, limit.as_secs())));
+        options.extend(start.settings.iter().filter_map(|argument| StartOption::of_setting(argument)));
+        Self::record(&start.directory, options, || settings::load_settings(start, true).ok());
+    }
+
+    /// For a storage node that has a directory of its own.
+    pub(crate) fn record_node(dir: &Path, listen: Option<SocketAddr>, arguments: &[String]) {
+        let mut options = Vec::from_iter(listen.map(|address| StartOption::new("--listen", "--listen", address)));
+        options.extend(arguments.iter().filter_map(|argument| StartOption::of_setting(argument)));
+        Self::record(dir, options, || settings::load_for_node(dir, arguments).ok());
+    }
+
+    fn record(dir: &Path, options: Vec<StartOption>, load_settings: impl FnOnce() -> Option<Settings>) {
+        let before = Self::read(dir);
+        // An upgrade or a backtrack repeats the command line, which settles nothing.
+        if program::is_restarted() && before.is_some() {
+            return;
+        }
+        let mut dropped = before.as_ref().map(|before| before.options.clone()).unwrap_or_default();
+        dropped.retain(|old| old.text != "--readers 0" && options.iter().all(|new| new.name != old.name));
+        if !dropped.is_empty()
+            && let Some(settings) = load_settings()
+        {
+            dropped.retain(|old| !is_set_by_file(&settings, &old.name));
+        }
+        if !dropped.is_empty() {
+            tracing::warn!("this start lacks options of the one before: {}", join(&dropped));
+        }
+        let this = Self { options, dropped };
+        let text = serde_json::to_string_pretty(&this).expect("texts are JSON") + "\n";
+        if before != Some(this)
+            && let Err(error) = write_durably(&dir.join(FILE), &text)
+        {
+            tracing::warn!(%error, "the options of this start are not recorded");
+        }
+    }
+}
+
+impl StartOption {
+    /// Whether the cluster loses its failover or its backups without it.
+    pub(crate) fn protects_cluster(&self) -> bool {
+        match self.name.as_str() {
+            READERS | "redoubt.archive_location" => true,
+            "archive_mode" => {
+                !["=off", "=false", "=no", "=0"].iter().any(|off| self.text.to_lowercase().ends_with(off))
+            }
+            _ => false,
+        }
+    }
+
+    fn new(name: &str, flag: &str, value: impl ToString) -> Self {
+        Self { name: name.into(), text: format!("{flag} {}", quoted(&value.to_string())) }
+    }
+
+    fn of_setting(argument: &str) -> Option<Self> {
+        let config::Assignment { name, value } = config::parse_argument(argument).ok()?;
+        let name = name.to_lowercase();
+        if may_be_secret(&name, &value) {
+            // Unquoted, so that a shell refuses the command until the value is filled in.
+            return Some(Self { text: format!("-c {}=<hidden>", quoted(&name)), name });
+        }
+        Some(Self::new(&name, "-c", format!("{name}={value}")))
+    }
+}
+
+/// As on a command line.
+pub(crate) fn join(options: &[StartOption]) -> String {
+    Vec::from_iter(options.iter().map(|option| option.text.as_str())).join(" ")
+}
+
+/// Applications keep keys in settings of their own, and commands and URLs can hold passwords.
+fn may_be_secret(name: &str, value: &str) -> bool {
+    let has_login = || ["@", "secret", "password", "token"].iter().any(|mark| value.to_lowercase().contains(mark));
+    Parameter::by_name(name).is_none()
+        || name.ends_with("_command")
+        || name.ends_with("conninfo")
+        || value.contains("://") && has_login()
+}
+
+fn is_set_by_file(settings: &Settings, name: &str) -> bool {
+    match Parameter::by_name(name) {
+        Some(parameter) => settings.row(parameter).2 == Source::ConfigurationFile,
+        None => settings.custom_names().any(|custom| custom.eq_ignore_ascii_case(name)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_hidden() {
+        for (argument, text) in [
+            ("Work-Mem=64MB", "-c work_mem=64MB"),
+            ("search_path=a, b", "-c 'search_path=a, b'"),
+            ("app.key=hunter2", "-c app.key=<hidden>"),
+            ("archive_command=upload -p hunter2", "-c archive_command=<hidden>"),
+            ("redoubt.archive_location=s3://b/p", "-c redoubt.archive_location=s3://b/p"),
+            ("redoubt.archive_location=s3://b?endpoint=http://u:hunter2@h", "-c redoubt.archive_location=<hidden>"),
+        ] {
+            assert_eq!(StartOption::of_setting(argument).expect("a setting").text, text);
+        }
+    }
+}
