@@ -1,5 +1,7 @@
 //! The everyday commands, with the habits and slips of someone who knows `pg_ctl`.
 
+mod status;
+
 use redoubt_conformance::members::{self, Member};
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_ports};
 use std::fs;

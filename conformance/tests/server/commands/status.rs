@@ -1,0 +1,164 @@
+//! The status says what is so: of damage, of processes that hang, of options and settings.
+
+use super::Shell;
+use redoubt_conformance::members::{self, Member};
+use redoubt_conformance::{Server, metrics, unused_port};
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::time::{Duration, Instant};
+
+const ROUTED: &str = "--copies=1 --processes --readers=1 --init-archive -credoubt.writer_lease_ms=60s";
+
+#[test]
+fn a_lost_page_is_reported_until_it_is_resolved() {
+    let (shell, port) = (Shell::new(), unused_port());
+    let options = format!(
+        "--copies=1 -cshared_buffers=32MB -credoubt.shards=1 -credoubt.log_size=128MB -credoubt.log_lazy_size=16MB \
+         -credoubt.file_cache_size=0 -credoubt.prewarm=off -cautovacuum=off -credoubt.metrics_address=127.0.0.1:{port}"
+    );
+    let server = shell.start("data", &options);
+    server.psql(
+        "CREATE TABLE t AS SELECT g, (SELECT string_agg(md5(g || '-' || h), '') FROM generate_series(1, 20) h)
+         FROM generate_series(1, 90000) g",
+    );
+    let folder = server.dir.join("volume/pages");
+    let largest = || {
+        let files = fs::read_dir(&folder).expect("it exists").flatten();
+        files.filter_map(|file| Some((file.metadata().ok()?.len(), file.path()))).max().unwrap_or_default()
+    };
+    let begun = Instant::now();
+    while largest().0 < 20_000_000 {
+        assert!(begun.elapsed() < Duration::from_secs(120), "no page images are written");
+        std::thread::park_timeout(Duration::from_millis(100));
+    }
+    assert_eq!(server.stop(), Some(0));
+    let (bytes, path) = largest();
+    let file = File::options().write(true).open(path).expect("it opens");
+    for tenth in 4..7 {
+        file.write_all_at(&[0xA5; 4096], bytes / 40960 * tenth * 4096).expect("written");
+    }
+
+    let server = shell.start("data", &options);
+    // Also an error that a function has caught.
+    server.psql("DO $$BEGIN PERFORM sum(length(t::text)) FROM t; EXCEPTION WHEN data_corrupted THEN END$$");
+    assert!(shell.wait_for("redoubt status", "data are damaged: every copy of page").starts_with("degraded"));
+    assert!(metrics(port, ["redoubt_unresolved_damage"]).expect("metrics")[0] > 0.0);
+    assert_eq!(server.stop(), Some(0));
+
+    let server = shell.start("data", &options);
+    shell.check("redoubt status", 0, "data are damaged");
+    shell.check("redoubt ctl check", 1, "DAMAGED: table public.t");
+    assert!(members::status(&server.dir)["damage"][0]["page"].is_u64());
+    server.psql("DROP TABLE t");
+    shell.check("redoubt ctl check && redoubt status", 0, "\nhealthy");
+    assert_eq!(metrics(port, ["redoubt_unresolved_damage"]), Ok([0.0]));
+}
+
+#[test]
+fn what_a_check_finds_is_shown_safely_and_stays_until_it_is_repaired() {
+    let shell = Shell::new();
+    let server = shell.start("data", "--copies=1");
+    server.try_psql("DO $$BEGIN RAISE data_corrupted; END$$").expect_err("it is raised");
+    let name = r#"U&"t\000D\001B[2K\000A\202E""\\DROP TABLE orders; --""#;
+    server.psql(&format!(
+        "CREATE FUNCTION f(int) RETURNS bool IMMUTABLE LANGUAGE sql AS 'SELECT true';
+         CREATE TABLE {name} (a int CHECK (f(a))); INSERT INTO {name} VALUES (1);
+         CREATE OR REPLACE FUNCTION f(int) RETURNS bool IMMUTABLE LANGUAGE sql AS 'SELECT false'"
+    ));
+    assert_eq!(members::status(&server.dir)["verdict"], "healthy");
+    let report = shell.check("redoubt ctl check -d postgres", 1, &format!("DELETE FROM ONLY public.{name}"));
+    let status = shell.check("redoubt status -s", 0, "data are damaged in database postgres");
+    let document = shell.check("redoubt status --json", 0, "DROP TABLE orders");
+    for text in [&report, &status, &document] {
+        assert!(!text.contains(['\r', '\u{1b}', '\u{202e}']), "{text:?}");
+    }
+    assert_eq!(status.lines().count(), 2, "{status}");
+
+    let repair = &report[report.find("BEGIN;").expect("a repair")..report.find("COMMIT;").expect("its end")];
+    server.psql(&format!("{repair} COMMIT"));
+    assert_eq!(members::status(&server.dir)["verdict"], "degraded");
+    shell.check("redoubt ctl check -d postgres && redoubt status", 0, "\nhealthy");
+}
+
+#[test]
+fn a_start_that_drops_options_is_reported() {
+    let shell = Shell::new();
+    let server = shell.start("data", "--copies=1 -carchive_mode=on -cwork_mem=9MB -capp.key=hunter2");
+    for words in ["status -w", "status -W -t 60", "reload -w", "-s -W reload", "reload -t 9"] {
+        shell.check(&format!("redoubt {words}"), 0, "");
+    }
+    let port = server.port;
+    assert_eq!(server.stop(), Some(0));
+    let said = shell.check("redoubt status", 3, "-c archive_mode=on -c work_mem=9MB -c app.key=<hidden>\n");
+    assert!(said.contains(&format!("redoubt start -D data -p {port} ")), "{said}");
+    shell.check("echo work_mem=9MB >>data/postgresql.conf", 0, "");
+
+    let server = shell.start("data", "");
+    let lacks = "lacks options of the one before: -c archive_mode=on -c app.key=<hidden>\n";
+    assert!(shell.check("redoubt status", 0, lacks).starts_with("degraded"));
+    assert!(Server::log(&server.dir).contains(lacks));
+    shell.check("grep -c hunter2 data/last_start.json", 1, "0");
+    assert_eq!(server.stop(), Some(0));
+
+    let server = shell.start("data", "");
+    assert_eq!(shell.check("redoubt status -s", 0, ""), "");
+    server.psql("ALTER SYSTEM SET archive_mode = on");
+    assert!(shell.check("redoubt status", 0, "wait for a restart: archive_mode\n").starts_with("healthy"));
+    shell.check("redoubt reload", 0, "\"archive_mode\" cannot be changed without restarting");
+}
+
+#[test]
+fn commands_return_when_the_router_hangs() {
+    let shell = Shell::new();
+    let server = shell.start("data", ROUTED);
+    shell.wait_for("redoubt status", "healthy");
+    shell.check(&format!("kill -STOP {}", server.pid()), 0, "");
+    members::wait_until_stopped(&server.pid().to_string());
+    std::thread::scope(|scope| {
+        let shell = &shell;
+        for words in ["backup", "ctl check", "ctl failover", "ctl failover --if-writer", "ctl upgrade"] {
+            let line = format!("redoubt --detailed-exit-codes {words}");
+            scope.spawn(move || shell.check(&line, 10, "does not answer"));
+        }
+        shell.check("redoubt status -t 1", 4, "not complete after 1 s");
+        assert!(shell.check("redoubt status", 0, "the router in redoubt start").starts_with("unavailable"));
+    });
+    shell.check(&format!("kill -CONT {}", server.pid()), 0, "");
+    shell.wait_for("redoubt status", "healthy");
+
+    // A request that may take any time ends too.
+    members::signal(&server.dir, "writer", "-STOP");
+    let (code, said) = shell.run("redoubt backup");
+    members::signal(&server.dir, "writer", "-CONT");
+    assert!(code == Some(1) && said.contains("does not answer"), "{said}");
+}
+
+/// Runs the commands with each of `writers` in turn. Then a stop must be clean, which the promotion of a standby proves.
+fn stop_after_failovers(writers: &[u16], stop: impl FnOnce(&Shell, Server)) {
+    let shell = Shell::new();
+    let server = shell.start("data", ROUTED);
+    shell.check("redoubt backup && redoubt restore --from data -D far --standby --copies 1", 0, "");
+    let (_standby, _added) = (shell.start("far", ""), Member::run(&server.dir, &["reader", "--id=3"]));
+    for (turn, id) in writers.iter().enumerate() {
+        shell.wait_for(&format!("redoubt ctl failover --to {id}"), &format!("instance-{id} is the writer"));
+        shell.wait_for("redoubt status | grep -c '^instance-.  *reader'", "2");
+        server.psql(&format!("CREATE TABLE t{turn} AS SELECT 1"));
+        shell.wait_for("redoubt status", "healthy");
+        for words in ["reload", "backup", "ctl check -d postgres", &format!("ctl snapshot create s{turn}")] {
+            shell.check(&format!("redoubt {words}"), 0, "");
+        }
+    }
+    stop(&shell, server);
+    shell.check("redoubt status", 3, "--readers 1");
+    shell.wait_for("redoubt ctl promote -D far", "promoted at");
+}
+
+#[test]
+fn commands_work_with_each_instance_as_the_writer() {
+    stop_after_failovers(&[2, 1, 3], |shell, _server| drop(shell.check("redoubt stop", 0, "server stopped")));
+}
+
+#[test]
+fn a_signal_to_the_server_stops_an_added_writer_cleanly() {
+    stop_after_failovers(&[3], |_, server| assert_eq!(server.stop(), Some(0)));
+}
