@@ -134,7 +134,10 @@ pub(crate) fn members(directory: &Path) -> Result<Option<Vec<Member>>> {
 /// The settings that the files of the writer or the standby have changed, and that need a restart. None if it does not tell.
 pub(crate) fn pending_restart(directory: &Path) -> Vec<String> {
     let request = crate::instance::checks::Request::PendingRestart;
-    Recipient::Checker.connect(directory).and_then(|call| call.ask(&request, Some(PATIENCE))).unwrap_or_default()
+    Recipient::Checker
+        .connect(directory)
+        .and_then(|call| call.ask(&request, Some(PATIENCE)))
+        .unwrap_or_default()
 }
 
 /// Whether the writer runs in this directory, and has a reader.
@@ -168,7 +171,11 @@ pub(crate) fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io:
 }
 
 /// Nothing if the socket is on this machine.
-fn dial_other_machine(directory: &Path, instance: Option<u16>, socket: &str) -> io::Result<Option<UnixStream>> {
+fn dial_other_machine(
+    directory: &Path,
+    instance: Option<u16>,
+    socket: &str,
+) -> io::Result<Option<UnixStream>> {
     let link = match Link::connect(directory) {
         Ok(link) => link,
         Err(error) if requests::is_timeout(&error) => return Err(error),

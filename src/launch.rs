@@ -11,7 +11,7 @@ pub(crate) mod writer;
 use crate::admin;
 use crate::cluster::{self, standby};
 use crate::datadir::directory::Mode;
-use crate::datadir::joining::{Joining, Machine, Part};
+use crate::datadir::joining::{Joining, Part};
 use crate::datadir::options::Start;
 use crate::datadir::staging;
 use crate::datadir::topology::Topology;
@@ -31,13 +31,13 @@ pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) 
                 Err("a directory that has joined a cluster is started without --processes".into())
             }
             (Topology::Machine(_), _) => processes::run(start, true),
-            _ if start.drain.is_some() && Machine::read(&start.directory)?.is_none() => {
+            (topology, _) if start.drain.is_some() && topology.machine().is_none() => {
                 Err("--drain-seconds and REDOUBT_DRAIN_SECONDS need --join".into())
             }
             _ if start.readers == 0 && !start.endpoint.is_empty() => {
                 Err("--endpoint needs --readers or --join".into())
             }
-            (Topology::Standby(_), _) => standby::run(start, admin::SERVICES),
+            (Topology::Standby(_, machine), _) => standby::run(start, machine.is_some(), admin::SERVICES),
             (Topology::Embedded, _) => writer::run_embedded(start),
             (Topology::Processes, None) => processes::run(start, false),
             (Topology::Processes, Some(MemberName::Writer)) => writer::run(start, true, false),

@@ -23,7 +23,7 @@ pub(crate) struct KeyStatus {
 impl KeyStatus {
     pub(crate) fn of(dir: &Path) -> Result<Self> {
         let own = encryption::master_key_of(dir)?.to_string();
-        let is_standby = matches!(Topology::of(dir)?, Topology::Standby(_));
+        let is_standby = matches!(Topology::of(dir)?, Topology::Standby(..));
         let read = |folder: &Path| {
             folder.is_dir().then(|| master_keys_in(folder)).transpose().context(folder.display())
         };

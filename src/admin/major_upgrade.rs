@@ -46,7 +46,7 @@ pub(crate) fn run(
     let dir = Path::new(place);
     let cluster = Maintenance::of(dir, overrides)?;
     let home = match cluster.topology {
-        Topology::Standby(_) => return Err("a standby follows the upgrade of its primary".into()),
+        Topology::Standby(..) => return Err("a standby follows the upgrade of its primary".into()),
         Topology::Embedded => dir.to_owned(),
         _ => dir.join(MemberName::Writer.to_string()),
     };

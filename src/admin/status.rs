@@ -7,7 +7,6 @@ use crate::cluster::Overview;
 use crate::cluster::standby::{self, StandbyStatus};
 use crate::datadir::control;
 use crate::datadir::damage::Damage;
-use crate::datadir::joining::Machine;
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
@@ -60,7 +59,7 @@ impl Kind {
             Topology::Embedded => Self::Embedded,
             Topology::Processes => Self::Processes,
             Topology::Machine(_) => Self::Machine,
-            Topology::Standby(_) => Self::Standby,
+            Topology::Standby(..) => Self::Standby,
         }
     }
 }
@@ -79,7 +78,11 @@ impl Status {
 
     /// Asks the members of the cluster that a directory is a part of.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
-        let mut status = Self::as_reported(dir)?;
+        Self::of_topology(dir, &Topology::of(dir)?)
+    }
+
+    fn of_topology(dir: &Path, topology: &Topology) -> Result<Self> {
+        let mut status = Self::as_reported(dir, topology)?;
         let down: Vec<_> =
             status.nodes.iter().filter(|node| node.running == Some(false)).map(|node| node.node).collect();
         status.writer = status.writer.map(|writer| writer.assessed(&down));
@@ -89,8 +92,8 @@ impl Status {
 
     /// The same, but a writer that runs in another directory is `remote_writer`. Scripts tell by `writer` whether it is
     /// here, and send signals to its process id.
-    pub(crate) fn seen_from(dir: &Path) -> Result<Self> {
-        let mut status = Self::of(dir)?;
+    pub(crate) fn seen_from(dir: &Path, topology: &Topology) -> Result<Self> {
+        let mut status = Self::of_topology(dir, topology)?;
         if status.mode == Kind::Machine {
             status.remote_writer = status.writer.take_if(|writer| {
                 control::ask::<WriterStatus>(&dir.join(MemberName::Writer.to_string()))
@@ -101,20 +104,20 @@ impl Status {
     }
 
     /// On several machines, adds the members that the metadata store lists, if it answers.
-    pub(crate) fn with_members(self, dir: &Path) -> Result<Self> {
-        let members = Machine::read(dir)?.and_then(|machine| {
-            Registered::all(&machine)
+    pub(crate) fn with_members(self, topology: &Topology) -> Self {
+        let members = topology.machine().and_then(|machine| {
+            Registered::all(machine)
                 .inspect_err(|error| tracing::warn!(%error, "the members are not listed"))
                 .ok()
         });
-        Ok(Self { members, ..self })
+        Self { members, ..self }
     }
 
-    fn as_reported(dir: &Path) -> Result<Self> {
+    fn as_reported(dir: &Path, topology: &Topology) -> Result<Self> {
         let home = |member: MemberName| dir.join(member.to_string());
         let mut router_hangs = false;
-        let (mode, Overview { instances, writer }, nodes) = match Topology::of(dir)? {
-            Topology::Standby(_) => {
+        let (mode, Overview { instances, writer }, nodes) = match topology {
+            Topology::Standby(..) => {
                 return Ok(Self {
                     mode: Kind::Standby,
                     standby: Some(standby::status(dir)?),
@@ -132,7 +135,7 @@ impl Status {
                 Overview::of(dir)
                     .or_else(|error| {
                         router_hangs = matches!(error, Error::NoAnswer(_));
-                        if router_hangs { Overview::from_any_router(&machine) } else { Err(error) }
+                        if router_hangs { Overview::from_any_router(machine) } else { Err(error) }
                     })
                     .inspect_err(|error| tracing::warn!(%error, "other machines were not asked"))
                     .unwrap_or_default(),

@@ -77,7 +77,7 @@ pub(crate) fn check_server() -> Result<String> {
 /// Members finish by themselves what they are asked, so this can be killed anywhere and repeated.
 pub(crate) fn run(dir: &Path, tell: &dyn Fn(Event<'_>) -> Result<()>) -> Result<Upgraded> {
     let (topology, upgrade) = (Topology::of(dir)?, Upgrade { dir, tell });
-    if matches!(topology, Topology::Standby(_)) {
+    if matches!(topology, Topology::Standby(..)) {
         return upgrade.standby().map(|version| Upgraded { version, silent: Vec::new() });
     }
     let owner = describe(dir, None)?;

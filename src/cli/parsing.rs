@@ -81,7 +81,7 @@ impl<'a> Subject<'a> {
             }
             (Error::NotRunning { .. }, Ok(topology)) => match (&self.command[..], topology) {
                 (["ctl", "check"], _) => error.to_string(),
-                (_, Topology::Standby(_)) => {
+                (_, Topology::Standby(..)) => {
                     "this is a standby; run that on its primary, or see redoubt ctl promote".into()
                 }
                 (["backup"] | ["ctl", "backup" | "snapshot", _], _) => {

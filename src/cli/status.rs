@@ -99,8 +99,11 @@ fn text(Diagnosis { verdict, troubles, warnings, start_command, status, .. }: &D
 }
 
 fn findings(troubles: &[Trouble], warnings: &[Trouble]) -> Vec<String> {
-    let labelled = troubles.iter().map(|one| ("trouble", one)).chain(warnings.iter().map(|one| ("warning", one)));
-    labelled.map(|(label, Trouble { problem, remedy })| row(label, problem) + &row("remedy", remedy)).collect()
+    let labelled =
+        troubles.iter().map(|one| ("trouble", one)).chain(warnings.iter().map(|one| ("warning", one)));
+    labelled
+        .map(|(label, Trouble { problem, remedy })| row(label, problem) + &row("remedy", remedy))
+        .collect()
 }
 
 fn summary(status: &Status, writer: &WriterStatus) -> String {

@@ -191,7 +191,8 @@ impl Link {
     pub(super) fn listen(directory: &Path) -> io::Result<OwnedFd> {
         let path = directory.join(SOCKET_NAME);
         let _absent = fs::remove_file(&path);
-        let socket = net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
+        let socket =
+            net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
         at_short_path(directory, |path| Ok(net::bind(&socket, &SocketAddrUnix::new(path)?)?))?;
         fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
         net::listen(&socket, 64)?;
@@ -214,10 +215,11 @@ impl Link {
     pub(super) fn ask(directory: &Path, request: &Request) -> Result<(Self, Order)> {
         // An instance keeps its link for life, and outlasts a router that pauses.
         let limit = (!matches!(request, Request::Join { .. })).then_some(ROUTER_TIMEOUT);
-        let link = Self::connect_within(directory, limit).map_err(|error| match requests::is_timeout(&error) {
-            true => Error::NoAnswer("the router"),
-            false => Error::not_connected("cluster started with --readers", directory, error),
-        })?;
+        let link =
+            Self::connect_within(directory, limit).map_err(|error| match requests::is_timeout(&error) {
+                true => Error::NoAnswer("the router"),
+                false => Error::not_connected("cluster started with --readers", directory, error),
+            })?;
         let receive = || -> io::Result<(Order, Vec<OwnedFd>)> {
             if !matches!(request, Request::Failover { .. } | Request::Restart { .. }) {
                 return link.receive();

@@ -49,7 +49,8 @@ impl Replay {
         read_only.raise_tails((0..).map(PgId::new).zip(tails.into_iter().map(Lsn::new)));
         state.visible.store(vdl, Ordering::Release);
         let volume = Arc::new(ReaderVolume { state: state.clone(), read_only, read_floor: vdl.into() });
-        let engine = Engine::open_reader(crate::instance::damage::watch_reads(volume.clone()), pages, &outcomes)?;
+        let engine =
+            Engine::open_reader(crate::instance::damage::watch_reads(volume.clone()), pages, &outcomes)?;
         engine.txns().refuse_borrowing_below(Lsn::new(vdl));
         Ok(Self { state: state.clone(), volume, engine, catalog: Catalog::new() })
     }

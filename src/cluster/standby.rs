@@ -10,7 +10,6 @@ use crate::backup::offline::NewVolume;
 use crate::backup::restore::{self, AsOf};
 use crate::backup::{cloning, reservation};
 use crate::datadir::directory::{self, Mode};
-use crate::datadir::joining::Machine;
 use crate::datadir::last_start::LastStart;
 use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
@@ -129,9 +128,9 @@ fn ask<A: serde::de::DeserializeOwned>(dir: &Path, request: &Request) -> Result<
 }
 
 /// Follows and serves until it is told to stop, or is promoted.
-pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
+pub(crate) fn run(start: &Start, has_joined: bool, services: Services) -> Result<()> {
     let dir = &start.directory;
-    let mode = Machine::read(dir)?.map_or(start.mode, |_| Mode::Processes);
+    let mode = if has_joined { Mode::Processes } else { start.mode };
     // One without a name would refuse the settings that are for the router that it will have.
     let name = if mode == Mode::Processes { "instance-1" } else { "" };
     let sessions = restart::inherit(dir)?;
@@ -189,7 +188,8 @@ pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
         }
         End::Restart => save(),
         End::Promote { stopped_at, is_verified, call } => {
-            let report = become_primary(&following, stopped_at, is_verified, dir, mode, &settings);
+            let report =
+                become_primary(&following, stopped_at, is_verified, dir, mode, has_joined, &settings);
             if let Err(error) = &report {
                 tracing::error!(%error, "the promotion has failed");
             }
@@ -208,6 +208,7 @@ fn become_primary(
     is_verified: bool,
     dir: &Path,
     mode: Mode,
+    has_joined: bool,
     settings: &Settings,
 ) -> Result<Promoted> {
     let origin = &following.origin;
@@ -217,7 +218,6 @@ fn become_primary(
     origin.save()?;
     progress::step("promotion-origin-saved");
     let source = if stopped_at.is_some() { Source::Replaced(origin.lsn()) } else { Source::MayHaveGoneOn };
-    let has_joined = Machine::read(dir)?.is_some();
     if has_joined {
         // Other machines cannot read this one's origin, so the nodes get all pages first.
         let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };

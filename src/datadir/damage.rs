@@ -45,12 +45,16 @@ impl Damage {
     /// Returns whether the list has changed.
     pub(crate) fn add_to(self, list: &mut Vec<Self>) -> bool {
         // The message for a page names the LSN of the read.
-        let is_known = |new: &Self| list.iter().any(|old| old == new || new.page.is_some() && old.page == new.page);
+        let is_known =
+            |new: &Self| list.iter().any(|old| old == new || new.page.is_some() && old.page == new.page);
         if is_known(&self) {
             return false;
         }
-        let entry =
-            if list.len() < MAX_ENTRIES { self } else { Self::unlocated("more damage was found than is listed") };
+        let entry = if list.len() < MAX_ENTRIES {
+            self
+        } else {
+            Self::unlocated("more damage was found than is listed")
+        };
         let is_new = !is_known(&entry);
         list.extend(is_new.then_some(entry));
         is_new
@@ -83,7 +87,9 @@ impl DamageRecord {
             match self {
                 // The list is read again under the lock.
                 Self::Directory(dir) if lock.is_none() => lock = Some(lock_file(&dir.join(LOCK_FILE))?),
-                Self::Directory(dir) => return write_durably(&dir.join(FILE), &text).map(|()| new).context(FILE),
+                Self::Directory(dir) => {
+                    return write_durably(&dir.join(FILE), &text).map(|()| new).context(FILE);
+                }
                 Self::Metadata(store) => match store.compare_and_set(KEY, revision, text.as_bytes()) {
                     Ok(_) => return Ok(new),
                     Err(MetadataError::Conflict) => {}

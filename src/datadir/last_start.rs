@@ -43,7 +43,9 @@ impl LastStart {
     pub(crate) fn record_server(start: &Start) {
         let mut options = Vec::new();
         options.extend(start.port.map(|port| StartOption::new("port", "-p", port)));
-        options.extend(start.listen.iter().map(|address| StartOption::new("listen_addresses", "--listen", address)));
+        options.extend(
+            start.listen.iter().map(|address| StartOption::new("listen_addresses", "--listen", address)),
+        );
         options.extend(start.has_readers_option.then(|| StartOption::new(READERS, READERS, start.readers)));
         for endpoint in &start.endpoint {
             let instances = Vec::from_iter(endpoint.instances.iter().map(u16::to_string)).join(",");
@@ -58,7 +60,8 @@ impl LastStart {
 
     /// For a storage node that has a directory of its own.
     pub(crate) fn record_node(dir: &Path, listen: Option<SocketAddr>, arguments: &[String]) {
-        let mut options = Vec::from_iter(listen.map(|address| StartOption::new("--listen", "--listen", address)));
+        let mut options =
+            Vec::from_iter(listen.map(|address| StartOption::new("--listen", "--listen", address)));
         options.extend(arguments.iter().filter_map(|argument| StartOption::of_setting(argument)));
         Self::record(dir, options, || settings::load_for_node(dir, arguments).ok());
     }
@@ -123,7 +126,8 @@ pub(crate) fn join(options: &[StartOption]) -> String {
 
 /// Applications keep keys in settings of their own, and commands and URLs can hold passwords.
 fn may_be_secret(name: &str, value: &str) -> bool {
-    let has_login = || ["@", "secret", "password", "token"].iter().any(|mark| value.to_lowercase().contains(mark));
+    let has_login =
+        || ["@", "secret", "password", "token"].iter().any(|mark| value.to_lowercase().contains(mark));
     Parameter::by_name(name).is_none()
         || name.ends_with("_command")
         || name.ends_with("conninfo")
@@ -149,7 +153,10 @@ mod tests {
             ("app.key=hunter2", "-c app.key=<hidden>"),
             ("archive_command=upload -p hunter2", "-c archive_command=<hidden>"),
             ("redoubt.archive_location=s3://b/p", "-c redoubt.archive_location=s3://b/p"),
-            ("redoubt.archive_location=s3://b?endpoint=http://u:hunter2@h", "-c redoubt.archive_location=<hidden>"),
+            (
+                "redoubt.archive_location=s3://b?endpoint=http://u:hunter2@h",
+                "-c redoubt.archive_location=<hidden>",
+            ),
         ] {
             assert_eq!(StartOption::of_setting(argument).expect("a setting").text, text);
         }

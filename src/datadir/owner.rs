@@ -47,6 +47,7 @@ pub(crate) fn is_there(directory: &Path) -> bool {
 
 /// Asks the `redoubt start` that runs in a directory.
 pub(crate) fn ask<A: serde::de::DeserializeOwned>(directory: &Path, request: &Request) -> Result<A> {
-    let call = Call::to(directory, SOCKET).map_err(|error| Error::not_connected("server", directory, error))?;
+    let call =
+        Call::to(directory, SOCKET).map_err(|error| Error::not_connected("server", directory, error))?;
     call.ask(request, matches!(request, Request::Describe).then_some(requests::SILENCE_LIMIT))
 }

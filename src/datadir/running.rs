@@ -54,7 +54,9 @@ pub(crate) fn processes(dir: &Path) -> Vec<Process> {
 /// Whether any member runs. One in another container shows only by its sockets.
 pub(crate) fn is_running(dir: &Path) -> bool {
     let listens = |folder: PathBuf| {
-        ["owner", "control", "standby"].iter().any(|socket| requests::has_listener(requests::connect(&folder, socket)))
+        ["owner", "control", "standby"]
+            .iter()
+            .any(|socket| requests::has_listener(requests::connect(&folder, socket)))
     };
     folders(dir).any(listens) || !processes(dir).is_empty()
 }

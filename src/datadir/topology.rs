@@ -18,8 +18,8 @@ pub(crate) enum Topology {
     Processes,
     /// The directory is one member of a cluster on several machines.
     Machine(Machine),
-    /// It follows an archive, and gets a volume of this mode when it is promoted.
-    Standby(Mode),
+    /// It follows an archive, and gets a volume of this mode when it is promoted. It may have joined a cluster for that.
+    Standby(Mode, Option<Machine>),
 }
 
 impl Topology {
@@ -35,11 +35,20 @@ impl Topology {
     /// What a start in `mode` runs. The directory may still have to be made.
     pub(crate) fn to_start(dir: &Path, mode: Mode) -> Result<Self> {
         Ok(match (Machine::read(dir)?, mode) {
-            _ if dir.join(PRIMARY_FILE).exists() => Self::Standby(mode),
+            (machine, _) if dir.join(PRIMARY_FILE).exists() => Self::Standby(mode, machine),
             (Some(machine), _) => Self::Machine(machine),
             (None, Mode::Embedded) => Self::Embedded,
             (None, Mode::Processes) => Self::Processes,
         })
+    }
+
+    /// Which member the directory is, if it has joined a cluster on several machines.
+    pub(crate) fn machine(&self) -> Option<&Machine> {
+        match self {
+            Self::Embedded | Self::Processes => None,
+            Self::Machine(machine) => Some(machine),
+            Self::Standby(_, machine) => machine.as_ref(),
+        }
     }
 
     /// How the directory's files are laid out.
@@ -47,7 +56,7 @@ impl Topology {
         match self {
             Self::Embedded => Mode::Embedded,
             Self::Processes | Self::Machine(_) => Mode::Processes,
-            Self::Standby(mode) => *mode,
+            Self::Standby(mode, _) => *mode,
         }
     }
 }

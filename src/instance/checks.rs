@@ -26,7 +26,9 @@ const ABANDONED: Duration = Duration::from_secs(30);
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
     Start(check::Request),
-    Poll { id: u64 },
+    Poll {
+        id: u64,
+    },
     /// Answered with the names of settings, as the files are now. Releases before 0.6.0 do not answer.
     PendingRestart,
 }

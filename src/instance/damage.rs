@@ -39,7 +39,8 @@ pub(super) fn start(dir: &Path) -> Result<()> {
             ..Damage::default()
         });
     });
-    let watcher = thread::Builder::new().name("redoubt-damage".into()).spawn(watch).map_err(Error::Threads)?;
+    let watcher =
+        thread::Builder::new().name("redoubt-damage".into()).spawn(watch).map_err(Error::Threads)?;
     WATCHER.get_or_init(|| watcher.thread().clone());
     Ok(())
 }
@@ -62,13 +63,20 @@ pub(super) fn before_check() -> Vec<Damage> {
 }
 
 /// Takes off what a check has covered, and records what it has found.
-pub(super) fn after_check(before: &[Damage], request: &Request, visited: &[(String, String)], report: &Report) {
+pub(super) fn after_check(
+    before: &[Damage],
+    request: &Request,
+    visited: &[(String, String)],
+    report: &Report,
+) {
     let change = |list: &mut Vec<Damage>| {
         list.retain(|damage| !(before.contains(damage) && is_covered(damage, request, visited, report)));
         for Finding { database, table, kind, name, .. } in &report.damaged {
             let object = name.as_ref().map_or_else(|| kind.clone(), |name| format!("{kind} {name}"));
-            let problem = format!("ctl check has found damage in {}: {object}", table.as_deref().unwrap_or("it"));
-            Damage { problem, page: None, database: Some(database.clone()), table: table.clone() }.add_to(list);
+            let problem =
+                format!("ctl check has found damage in {}: {object}", table.as_deref().unwrap_or("it"));
+            Damage { problem, page: None, database: Some(database.clone()), table: table.clone() }
+                .add_to(list);
         }
     };
     if let Err(error) = update(change) {
@@ -78,14 +86,18 @@ pub(super) fn after_check(before: &[Damage], request: &Request, visited: &[(Stri
 
 /// Whether a check would have reported this damage if it were still there.
 fn is_covered(damage: &Damage, request: &Request, visited: &[(String, String)], report: &Report) -> bool {
-    let in_database = |finding: &&Finding| damage.database.as_ref().is_none_or(|name| *name == finding.database);
-    let is_whole = request.tables.is_empty() && (request.database.is_none() || request.database == damage.database);
+    let in_database =
+        |finding: &&Finding| damage.database.as_ref().is_none_or(|name| *name == finding.database);
+    let is_whole =
+        request.tables.is_empty() && (request.database.is_none() || request.database == damage.database);
     let Some(table) = &damage.table else {
         // A violated constraint explains no failed read.
         let is_stored = |finding: &Finding| ["database", "table", "index"].contains(&finding.kind.as_str());
-        return is_whole && !report.damaged.iter().chain(&report.unchecked).filter(in_database).any(is_stored);
+        return is_whole
+            && !report.damaged.iter().chain(&report.unchecked).filter(in_database).any(is_stored);
     };
-    let was_visited = visited.iter().any(|(database, name)| damage.database.as_ref() == Some(database) && name == table);
+    let was_visited =
+        visited.iter().any(|(database, name)| damage.database.as_ref() == Some(database) && name == table);
     let concerns_it = |finding: &Finding| finding.table.as_ref().is_none_or(|name| name == table);
     (is_whole || was_visited) && !report.unchecked.iter().filter(in_database).any(concerns_it)
 }
@@ -126,7 +138,8 @@ fn update(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
 fn watch() {
     let (mut readable, mut was_failing) = (Vec::new(), false);
     for round in 0.. {
-        let updated = update(|list| list.retain(|damage| damage.page.is_none_or(|page| !readable.contains(&page))));
+        let updated =
+            update(|list| list.retain(|damage| damage.page.is_none_or(|page| !readable.contains(&page))));
         let is_failing = updated.is_err() && !UNSAVED.lock().is_empty();
         if let Err(error) = &updated
             && is_failing
@@ -200,7 +213,12 @@ impl PageVolume for WatchedVolume {
         self.0.throttle_status()
     }
 
-    fn append(&self, budget: Budget, changes: &mut [PageChange], stamp: &mut dyn FnMut(usize, Lsn)) -> Appended {
+    fn append(
+        &self,
+        budget: Budget,
+        changes: &mut [PageChange],
+        stamp: &mut dyn FnMut(usize, Lsn),
+    ) -> Appended {
         self.0.append(budget, changes, stamp)
     }
 
@@ -228,8 +246,11 @@ mod tests {
     #[test]
     fn a_check_resolves_only_what_it_has_covered() {
         let text = |text: &str| Some(String::from(text)).filter(|text| !text.is_empty());
-        let entries = [("", ""), ("shop", ""), ("shop", "public.t")]
-            .map(|(database, table)| Damage { database: text(database), table: text(table), ..Damage::default() });
+        let entries = [("", ""), ("shop", ""), ("shop", "public.t")].map(|(database, table)| Damage {
+            database: text(database),
+            table: text(table),
+            ..Damage::default()
+        });
         let check = |database: &str, table: &str, unchecked: Option<(&str, &str)>, expect: [bool; 3]| {
             let request =
                 Request { database: text(database), tables: Vec::from_iter(text(table)), lock_timeout_s: 0 };

@@ -41,7 +41,8 @@ pub(crate) fn check(start: &Start, own_ports: &[u16]) -> Result<()> {
     let (settings, _) = settings::load(&Start { segment_pages: None, ..start.clone() }, &Found::Cluster)?;
     settings::shard_options(&settings)?;
     settings::device(&settings)?;
-    if !matches!(Topology::of(&start.directory)?, Topology::Processes | Topology::Standby(Mode::Processes)) {
+    if !matches!(Topology::of(&start.directory)?, Topology::Processes | Topology::Standby(Mode::Processes, _))
+    {
         settings::refuse_scaling(&settings)?;
     }
     for socket in sockets(&settings)? {

@@ -63,7 +63,8 @@ pub(crate) struct EmbeddedNodes {
 
 impl EmbeddedNodes {
     pub(crate) fn of(shards: &[ShardHandle]) -> Self {
-        let Counters { damage_found, damage_repaired, .. } = shards.iter().map(ShardHandle::counters).sum::<Counters>();
+        let Counters { damage_found, damage_repaired, .. } =
+            shards.iter().map(ShardHandle::counters).sum::<Counters>();
         let segments = shards.iter().flat_map(ShardHandle::statuses);
         let unrepaired_segments = segments.filter(|status| status.joined && !status.clean).count();
         Self { damage_found, damage_repaired, unrepaired_segments }

@@ -307,7 +307,8 @@ impl Members<'_> {
     fn stop(&mut self) {
         self.router.iter().for_each(RouterHandle::wind_down);
         // Instances that were added by hand end with the router anyway, and one of them may be the writer.
-        let mut added = if self.router.is_some() { running::processes(&self.start.directory) } else { Vec::new() };
+        let mut added =
+            if self.router.is_some() { running::processes(&self.start.directory) } else { Vec::new() };
         added.retain(|process| process.is_added_instance() && process.signal(Signal::TERM).is_ok());
         let deadline = Instant::now() + STOP_LIMIT;
         self.stop_those(|member| !matches!(member, Owned::Node(_)));

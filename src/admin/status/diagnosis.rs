@@ -32,8 +32,7 @@ const MAX_ARCHIVE_LAG_S: u64 = 300;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long `redoubt start` may take to describe itself.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
-const HANG_REMEDY: &str =
-    "if it is suspended, continue it with SIGCONT; otherwise stop it with --mode immediate, and start it again";
+const HANG_REMEDY: &str = "if it is suspended, continue it with SIGCONT; otherwise stop it with --mode immediate, and start it again";
 /// With less than this beyond its reserve, a disk is nearly full.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
@@ -81,11 +80,11 @@ impl Diagnosis {
             Err(Error::NoCluster(_)) if running => return Ok(Self::of_first_start(dir)),
             topology => topology?,
         };
-        let mut status = match Status::seen_from(dir) {
+        let mut status = match Status::seen_from(dir, &topology) {
             Err(error) if error.class() == Class::Unavailable => {
                 Status { mode: Kind::of(&topology), ..Status::default() }
             }
-            status => status?.with_members(dir)?,
+            status => status?.with_members(&topology),
         };
         let mut findings = Findings::new(dir, topology);
         findings.check_all(&status, running);
@@ -131,9 +130,7 @@ pub(crate) fn start_advice(dir: &Path, topology: &Topology) -> String {
 fn start_command(dir: &Path, topology: &Topology, options: &[StartOption]) -> String {
     let words = match topology {
         Topology::Machine(machine) if machine.is_node => "node",
-        _ if topology.mode() == Mode::Processes && matches!(Machine::read(dir), Ok(None)) => {
-            "start --processes"
-        }
+        _ if topology.mode() == Mode::Processes && topology.machine().is_none() => "start --processes",
         _ => "start",
     };
     format!("{} {}", command(words, dir), last_start::join(options)).trim_end().into()
@@ -162,7 +159,13 @@ struct Findings {
 
 impl Findings {
     fn new(dir: &Path, topology: Topology) -> Self {
-        Self { dir: dir.into(), topology, verdict: Verdict::Healthy, troubles: Vec::new(), warnings: Vec::new() }
+        Self {
+            dir: dir.into(),
+            topology,
+            verdict: Verdict::Healthy,
+            troubles: Vec::new(),
+            warnings: Vec::new(),
+        }
     }
 
     fn warn(&mut self, problem: impl ToString, remedy: impl ToString) {
@@ -225,9 +228,11 @@ impl Findings {
         if dropped.is_empty() {
             return;
         }
-        let problem = format!("the last start lacks options of the one before: {}", last_start::join(dropped));
+        let problem =
+            format!("the last start lacks options of the one before: {}", last_start::join(dropped));
         let whole = start_command(&self.dir, &self.topology, &[&options[..], &dropped[..]].concat());
-        let remedy = format!("if that was meant, this ends with the next start. Otherwise restart with: {whole}");
+        let remedy =
+            format!("if that was meant, this ends with the next start. Otherwise restart with: {whole}");
         if dropped.iter().any(StartOption::protects_cluster) {
             self.degrade(problem, remedy);
         } else {
@@ -402,7 +407,10 @@ impl Findings {
             .map_err(|error| Error::not_connected("server", &self.dir, error))
             .and_then(|call| call.ask::<Description>(&owner::Request::Describe, Some(OWNER_TIMEOUT)));
         if matches!(answer, Err(Error::NoAnswer(_))) {
-            self.degrade("redoubt start does not answer, so no member that crashes is started again", HANG_REMEDY);
+            self.degrade(
+                "redoubt start does not answer, so no member that crashes is started again",
+                HANG_REMEDY,
+            );
         }
         answer.ok()?.instances
     }

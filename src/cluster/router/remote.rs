@@ -68,7 +68,8 @@ impl Command {
         let ((tell, told), own) = (mpsc::channel(), identity.clone());
         let ask = move || drop(tell.send(self.send(router, &own, None)));
         thread::Builder::new().spawn(ask).map_err(Error::Threads)?;
-        let receive = || told.recv_timeout(PING_INTERVAL).map_err(|_| io::Error::from(io::ErrorKind::TimedOut));
+        let receive =
+            || told.recv_timeout(PING_INTERVAL).map_err(|_| io::Error::from(io::ErrorKind::TimedOut));
         let answers_ping = || Self::Overview.send(router, &identity, Some(2 * PATIENCE)).is_ok();
         requests::wait_while_alive(receive, answers_ping).map_err(|_| Error::NoAnswer("the router"))?
     }

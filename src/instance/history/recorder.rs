@@ -38,7 +38,7 @@ pub(super) fn start(
     let settings = instance.settings();
     let name = match settings.text(Parameter::InstanceName) {
         // Its volume has the history of the primary's instances.
-        _ if matches!(Topology::of(directory), Ok(Topology::Standby(_))) => "standby",
+        _ if matches!(Topology::of(directory), Ok(Topology::Standby(..))) => "standby",
         "" => "writer",
         name => name,
     };
