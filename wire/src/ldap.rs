@@ -95,9 +95,11 @@ impl Directory {
 
     async fn bind_user(&self, client: &mut Client, user: &str, password: &[u8]) -> io::Result<String> {
         let name = match &self.mode {
-            // The user's name is not an attribute's value here. It is a distinguished name itself, or a part of Active
+            // The rule gives no part of a distinguished name. The user's name is a whole one, or a part of Active
             // Directory's `DOMAIN\user` or `user@domain`, which know no escapes.
-            Mode::SimpleBind { prefix, suffix } if !prefix.contains('=') => format!("{prefix}{user}{suffix}"),
+            Mode::SimpleBind { prefix, suffix } if !prefix.contains('=') && !suffix.contains('=') => {
+                format!("{prefix}{user}{suffix}")
+            }
             Mode::SimpleBind { prefix, suffix } => format!("{prefix}{}{suffix}", escaped(user)),
             Mode::Search { base, scope, filter, bind_name, bind_password } => {
                 let filter = filter::parse(filter, user).ok_or(io::ErrorKind::InvalidInput)?;

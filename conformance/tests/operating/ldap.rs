@@ -119,6 +119,8 @@ fn a_directory_checks_passwords() {
         (SIMPLE, "twin,ou=guests", "sesame", FAILED),
         ("ldapsuffix=@shop", "ann+db", "sesame", FAILED),
         (r#"ldapprefix="""#, "uid=ann,ou=staff,o=shop", "sesame", ANN),
+        (r#"ldapsuffix=",ou=staff,o=shop""#, "uid=twin,ou=guests", "sesame", FAILED),
+        (r#"ldapsuffix=",ou=staff,o=shop""#, "uid=Doe, J (hr)", "sesame", "does not exist"),
         (SIMPLE, "roleless", "sesame", "role \"roleless\" does not exist"),
         (SEARCH, "ann", "sesame", ANN),
         (SEARCH, "ann", "reads", FAILED),
