@@ -192,4 +192,8 @@ DELETE: id[integer]:2 v[text]:'dd
 INSERT: id[integer]:2 v[text]:'e'
 UUU"#;
     assert_same_lines(output_of(redoubt(15).port, script).trim(), expected);
+    // From version 17 on, the first rows of a view are not shown.
+    let refreshed =
+        expected.lines().filter(|line| !["\"a\"", "\"b\"", "'a'", "'b'"].iter().any(|v| line.contains(v)));
+    assert_same_lines(output_of(redoubt(18).port, script).trim(), &Vec::from_iter(refreshed).join("\n"));
 }

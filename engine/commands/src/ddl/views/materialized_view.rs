@@ -79,7 +79,9 @@ pub(crate) fn create_materialized_view(
         set_populated(tx, view, false)?;
         return Ok(TAG.into());
     }
-    Ok(format!("SELECT {}", refill(tx, view, true, explained)?))
+    // To apply the safe search path, PostgreSQL fills a new view by a refresh, whose rows logical decoding does not see.
+    let logs_rows = !Behavior::MaintainPrivilege.is_on();
+    Ok(format!("SELECT {}", refill(tx, view, logs_rows, explained)?))
 }
 
 /// REFRESH MATERIALIZED VIEW.
@@ -113,8 +115,13 @@ pub fn refresh_materialized_view(
 
 /// Runs the query as the view's owner and puts its rows in the place of those that are there, which the query may still read.
 /// The new rows are frozen: the old ones go with their storage, and older snapshots must not find the view empty.
-/// As in PostgreSQL, logical decoding sees the rows only if the view `is_new`.
-fn refill(tx: Transaction<'_>, view: Oid, is_new: bool, explained: Option<&mut Explained>) -> PgResult<u64> {
+/// Logical decoding sees them only with `logs_rows`.
+fn refill(
+    tx: Transaction<'_>,
+    view: Oid,
+    logs_rows: bool,
+    explained: Option<&mut Explained>,
+) -> PgResult<u64> {
     tx.as_owner_of(view, || {
         let relation = current(tx, view)?;
         let planned = plan_of_view(tx, &relation)?;
@@ -124,7 +131,7 @@ fn refill(tx: Transaction<'_>, view: Oid, is_new: bool, explained: Option<&mut E
         let mut buffer = InsertBuffer::new(&heap, tx.txn(), old.insert_options().appending()).frozen();
         let rows = fill_from(tx, view, &planned, &[], None, explained, &mut |row| {
             buffer.push(&relation.desc, row)?;
-            if is_new { scope.log_row(view, None, Some(row)) } else { Ok(()) }
+            if logs_rows { scope.log_row(view, None, Some(row)) } else { Ok(()) }
         })?;
         buffer.flush()?;
         tx.count_changes(view, Changes::inserted(rows));
