@@ -97,14 +97,17 @@ impl HttpService for LateErrors {
     }
 }
 
-/// The status that goes with an error code, as far as anybody here tells them apart.
+/// The status for an error code that came inside a `200 OK`. Stores have their own codes for temporary errors, so an unknown
+/// code counts as one.
 fn status_for(code: &str) -> u16 {
+    const BAD_REQUESTS: [&str; 6] = ["BadDigest", "EntityToo", "ExpiredToken", "Invalid", "KMS.", "Malformed"];
     match code {
-        "AccessDenied" => 403,
-        "NoSuchBucket" | "NoSuchKey" | "NoSuchUpload" => 404,
-        "InternalError" => 500,
-        "ServiceUnavailable" | "SlowDown" => 503,
-        _ => 400,
+        "AccessDenied" | "AllAccessDisabled" | "QuotaExceeded" | "SignatureDoesNotMatch" => 403,
+        "PreconditionFailed" => 412,
+        "NotImplemented" => 501,
+        _ if code.starts_with("NoSuch") => 404,
+        _ if BAD_REQUESTS.iter().any(|prefix| code.starts_with(prefix)) => 400,
+        _ => 500,
     }
 }
 
@@ -165,6 +168,7 @@ mod tests {
         );
         let client = client(vec![
             (200, error("InternalError")),
+            (200, error("SlowDownWrite")),
             (200, done),
             (200, error("EntityTooSmall")),
             (200, error("AccessDenied")),
@@ -175,7 +179,7 @@ mod tests {
         let complete = || store.complete_multipart(&path, &id, vec![PartId { content_id: "1".into() }]);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
-            client.retrying(complete).await.expect("the second attempt succeeds");
+            client.retrying(complete).await.expect("the third attempt succeeds");
             let refused = client.retrying(complete).await.expect_err("too small");
             assert_eq!(Answer::of(&refused).expect("an answer").code, "EntityTooSmall");
             let denied = client.retrying(|| store.copy(&path, &path)).await.expect_err("denied");
