@@ -119,6 +119,8 @@ pub(crate) fn run(hangups: BlockedHangups) -> ExitCode {
         .with_writer(std::io::stderr)
         .with_ansi(is_terminal)
         .with_target(false)
+        // It would report a failed write with `eprintln!`, which panics when the terminal has closed or the log's disk is full.
+        .log_internal_errors(false)
         .init();
     program::heed_mapping_limits();
     let is_member = matches!(

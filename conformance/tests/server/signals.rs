@@ -17,12 +17,16 @@ struct Starting {
 
 impl Starting {
     fn new(arguments: &[&str]) -> Self {
+        Self::with_log(arguments, "data.log")
+    }
+
+    fn with_log(arguments: &[&str], log: &str) -> Self {
         let (steps, port) = (scratch_dir("signals"), unused_ports(6));
         let (dir, waiting) = (steps.join("data"), steps.join("waiting"));
         fs::write(steps.join("directory-filled"), "").expect("written");
         let mut command = Server::command(&dir, port, arguments);
         command.arg("--copies=1").env("REDOUBT_TEST_STEPS", &steps);
-        command.stderr(fs::File::create(dir.with_extension("log")).expect("a log file"));
+        command.stderr(fs::File::create(steps.join(log)).expect("a log file"));
         let mut starting = Self { child: command.spawn().expect("the binary starts"), dir, port, waiting };
         starting.wait_until("the start waits", |starting| starting.waiting.exists());
         starting
@@ -78,6 +82,18 @@ fn a_reload_during_the_start_takes_effect_afterwards() {
         let log = Server::log(&server.dir);
         assert!(!log.contains("has ended"), "{log}");
     }
+}
+
+/// After SIGHUP from a terminal that has closed, every write to the log fails.
+#[test]
+fn a_server_runs_although_its_log_cannot_be_written() {
+    let mut server = Starting::with_log(&[], "/dev/full");
+    fs::write(server.dir.join("postgresql.conf"), "work_mem = 7MB\n").expect("written");
+    server.signal("-HUP");
+    fs::remove_file(&server.waiting).expect("removed");
+    server.wait_until("the reload", |server| server.work_mem() == "7MB");
+    server.signal("-TERM");
+    assert_eq!(server.child.wait().expect("it ends").code(), Some(0));
 }
 
 #[test]

@@ -100,7 +100,8 @@ impl HttpService for LateErrors {
 /// The status for an error code that came inside a `200 OK`. Stores have their own codes for temporary errors, so an unknown
 /// code counts as one.
 fn status_for(code: &str) -> u16 {
-    const BAD_REQUESTS: [&str; 6] = ["BadDigest", "EntityToo", "ExpiredToken", "Invalid", "KMS.", "Malformed"];
+    const BAD_REQUESTS: [&str; 6] =
+        ["BadDigest", "EntityToo", "ExpiredToken", "Invalid", "KMS.", "Malformed"];
     match code {
         "AccessDenied" | "AllAccessDisabled" | "QuotaExceeded" | "SignatureDoesNotMatch" => 403,
         "PreconditionFailed" => 412,
