@@ -17,7 +17,7 @@ use redoubt_wire::{Host, Visitor};
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 const MAX_REQUEST_BYTES: usize = 8 << 10;
 /// Questions that are answered at once, each with a thread and a connection slot.
@@ -67,6 +67,12 @@ pub enum Operation {
 type Operate = dyn Fn(&Operation) -> Result<Value, String> + Send + Sync;
 type Refusal = (StatusCode, String);
 
+enum Answer {
+    Done(Value),
+    /// The role may ask for this, and it has yet to be carried out.
+    Permitted(Operation),
+}
+
 struct Console {
     host: Host,
     history: Arc<history::History>,
@@ -105,14 +111,27 @@ async fn answer(
     Json(question): Json<questions::Question>,
 ) -> Result<Json<Value>, Refusal> {
     let turn = console.turns.clone().acquire_owned().await;
+    let asked = console.clone();
     let answered = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
         let ticket =
             headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-        console.answer(&visitor, ticket.unwrap_or_default(), question)
+        (asked.answer(&visitor, ticket.unwrap_or_default(), question), turn)
     });
-    answered
-        .await
-        .map_err(|_| (StatusCode::SERVICE_UNAVAILABLE, "the server could not answer".into()))?
-        .map(Json)
+    let (answer, turn) = answered.await.map_err(|_| unavailable())?;
+    let operation = match answer? {
+        Answer::Done(value) => return Ok(Json(value)),
+        Answer::Permitted(operation) => operation,
+    };
+    // A server that stops waits for its runtime's blocking tasks, and a failover waits for this server to stop.
+    let (done, outcome) = oneshot::channel();
+    let run = move || {
+        let _turn = turn;
+        let _client_has_gone = done.send((console.operate)(&operation));
+    };
+    std::thread::Builder::new().name("redoubt-console".into()).spawn(run).map_err(|_| unavailable())?;
+    outcome.await.map_err(|_| unavailable())?.map(Json).map_err(|reason| (StatusCode::CONFLICT, reason))
+}
+
+fn unavailable() -> Refusal {
+    (StatusCode::SERVICE_UNAVAILABLE, "the server could not answer".into())
 }

@@ -2,7 +2,7 @@
 
 use crate::history::{Dimension, Period, StatementKey, Viewer, now_s};
 use crate::logins::Login;
-use crate::{Console, Operation, Refusal};
+use crate::{Answer, Console, Operation, Refusal};
 use axum::http::StatusCode;
 use redoubt_error::{PgError, code};
 use redoubt_wire::{DirectSession, Proof, Visitor};
@@ -101,9 +101,9 @@ impl Console {
         visitor: &Visitor,
         ticket: &str,
         question: Question,
-    ) -> Result<Value, Refusal> {
+    ) -> Result<Answer, Refusal> {
         let session = |database: Option<&str>| self.session(visitor, ticket, database);
-        match question {
+        let value = match question {
             Question::LogIn { user, database, password } => {
                 let direct = self
                     .host
@@ -159,9 +159,10 @@ impl Console {
                 if !only_reads {
                     tracing::info!(role = about["role"].as_str(), ?operation, "asked for in the console");
                 }
-                (self.operate)(&operation).map_err(|reason| (StatusCode::CONFLICT, reason))
+                return Ok(Answer::Permitted(operation));
             }
-        }
+        };
+        value.map(Answer::Done)
     }
 
     fn session(
