@@ -1,7 +1,7 @@
 //! An instance that steps down leaves a [`Manifest`] of its sessions in the metadata store, where the next one is sure to find it
 //! before it serves. That one replaces it by a report for `redoubt ctl`. The sessions themselves go through the routers.
 //!
-//! No change of roles depends on this. Without a manifest there is no report, and sessions with advisory locks end.
+//! No change of roles depends on this. Without a manifest there is no report, and sessions that listen or have advisory locks end.
 
 use super::Overview;
 use super::state::State;
@@ -43,14 +43,14 @@ enum Entry {
 /// For an instance that has given its sessions to the router.
 pub(super) fn leave(dir: &Path, state: &State, manifest: Manifest) {
     if let Err(error) = try_leave(dir, state, manifest) {
-        tracing::warn!(%error, "the next instance is not told of the sessions; those with advisory locks end");
+        tracing::warn!(%error, "the next instance is not told of the sessions; those that listen or have advisory locks end");
     }
 }
 
 /// For an instance that is about to take a role.
 pub(super) fn take(dir: &Path, state: &Arc<State>, role: Role) {
     if let Err(error) = try_take(dir, state, role) {
-        tracing::warn!(%error, "sessions that come with advisory locks will end");
+        tracing::warn!(%error, "sessions that listen or have advisory locks will end");
     }
 }
 

@@ -180,6 +180,11 @@ impl Nodes {
             {
                 std::thread::park_timeout(DRAIN_LIMIT / 200);
             }
+            if written.status().unacked_bytes > 0 {
+                tracing::warn!(
+                    "stopping before storage has confirmed the end of the log; asynchronous commits may be lost"
+                );
+            }
             transport.stop();
             Ok(())
         });

@@ -13,7 +13,9 @@ use crate::tls::MovedTls;
 use arrival::Arrival;
 use parking_lot::Mutex;
 use redoubt_error::{PgError, code};
-use redoubt_session::{Instance, Session};
+use redoubt_page::Lsn;
+use redoubt_session::settings::Parameter;
+use redoubt_session::{Instance, MovedSession, Session};
 use route::Route;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -21,7 +23,7 @@ use std::io;
 use std::mem::take;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
@@ -75,6 +77,12 @@ pub(crate) struct Handover {
     /// Those of all tickets, by their addresses.
     routes: Mutex<BTreeMap<usize, Arc<Route>>>,
     stopped: AtomicUsize,
+    /// How far the log must be durable for the sessions that have stopped.
+    position: AtomicU64,
+    /// The sessions that somebody else had told to end before the instance shut down.
+    terminated: Mutex<Vec<i32>>,
+    /// Whether every notification that will ever commit here is in the queue.
+    has_all_notifications: AtomicBool,
     may_leave: watch::Sender<bool>,
     left: Mutex<Vec<(OwnedFd, Luggage)>>,
     /// A connection has stopped, left or ended, or a session has.
@@ -116,12 +124,28 @@ impl Handover {
             instance.client_sessions(false),
             "still in a transaction after redoubt.switchover_wait_ms",
         );
+        *self.terminated.lock() = instance.terminated_sessions();
         instance.shut_down();
-        // From here on nobody commits, so no notification is lost.
         self.wait_until(LEAVING, || instance.session_count() <= self.stopped.load(Ordering::SeqCst)).await;
+        let has_all_notifications =
+            self.wait_until(LEAVING, || !instance.is_committing_notifications()).await;
+        self.has_all_notifications.store(has_all_notifications, Ordering::SeqCst);
+        self.flush_log(instance).await;
         self.may_leave.send_replace(true);
         self.wait_until(LEAVING, || self.left.lock().len() >= self.stopped.load(Ordering::SeqCst)).await;
         self.depart()
+    }
+
+    /// Commits that were answered early must reach the next instance, also those of sessions that have ended. Waiting for
+    /// storage costs little, because the next writer could not commit without it either.
+    async fn flush_log(&self, instance: &Instance) {
+        let position =
+            Lsn::new(self.position.load(Ordering::SeqCst)).max(instance.last_asynchronous_commit());
+        let limit = Duration::from_secs(instance.settings().int(Parameter::FailoverWait) as u64);
+        let _checked_below = tokio::time::timeout(limit, instance.flush_log(position)).await;
+        if instance.durable_end() < position {
+            tracing::warn!("storage has not confirmed the end of the log; asynchronous commits may be lost");
+        }
     }
 
     /// For those that have given no reason themselves.
@@ -136,8 +160,14 @@ impl Handover {
         let (mut left, mut reasons) = (take(&mut *self.left.lock()), take(&mut *self.reasons.lock()));
         left.sort_by_key(|(_, luggage)| (!luggage.session.listens(), !luggage.session.holds_locks()));
         let number = RandomState::new().hash_one(());
-        let mut manifest =
-            Manifest { number, sessions: left.len(), lock_holders: 0, report: MoveReport::default() };
+        let listeners = Some(left.iter().filter(|(_, luggage)| luggage.session.listens()).count());
+        let mut manifest = Manifest {
+            number,
+            sessions: left.len(),
+            lock_holders: 0,
+            listeners,
+            report: MoveReport::default(),
+        };
         for (_, luggage) in &mut left {
             luggage.manifest = Some(number);
             manifest.lock_holders += usize::from(luggage.session.holds_locks());
@@ -150,13 +180,14 @@ impl Handover {
         }
     }
 
-    async fn wait_until(&self, patience: Duration, is_done: impl Fn() -> bool) {
+    /// Returns whether it became true in time.
+    async fn wait_until(&self, patience: Duration, is_done: impl Fn() -> bool) -> bool {
         let done = async {
             while !is_done() {
                 let _no_news = tokio::time::timeout(LOOK_AROUND, self.changed.notified()).await;
             }
         };
-        let _late = tokio::time::timeout(patience, done).await;
+        tokio::time::timeout(patience, done).await.is_ok()
     }
 }
 
@@ -174,11 +205,27 @@ impl Ticket {
         self.0.reasons.lock().insert(session.process_id(), (session.name(), reason));
     }
 
-    /// Waits for all others. [`Ticket::leave`] must follow.
-    pub(crate) async fn stop(&self) {
+    /// Waits for all others, and for the log to be durable up to `position`. Returns why the session cannot move after all.
+    /// [`Ticket::leave`] must follow in any case.
+    pub(crate) async fn stop(
+        &self,
+        instance: &Instance,
+        session: &MovedSession,
+        position: Lsn,
+    ) -> Result<(), &'static str> {
+        self.0.position.fetch_max(position.get(), Ordering::SeqCst);
         self.0.stopped.fetch_add(1, Ordering::SeqCst);
         self.0.changed.notify_one();
         let _sender_is_ours = self.0.may_leave.subscribe().wait_for(|may_leave| *may_leave).await.is_ok();
+        if self.0.terminated.lock().contains(&session.process_id()) {
+            Err("it had been told to end")
+        } else if instance.durable_end() < position {
+            Err("asynchronous commits were not durable after redoubt.failover_wait_s")
+        } else if session.listens() && !self.0.has_all_notifications.load(Ordering::SeqCst) {
+            Err("it could have missed notifications")
+        } else {
+            Ok(())
+        }
     }
 
     /// Nothing if the client has gone meanwhile.

@@ -147,8 +147,8 @@ impl Host {
         self.handover.run(&self.instance, patience).await
     }
 
-    /// Keeps the advisory locks of sessions that are on their way. Called before this instance runs a statement in its new
-    /// role; [`Host::wait_for_sessions`] must follow.
+    /// Keeps the advisory locks and the notifications of sessions that are on their way. Called before this instance runs a
+    /// statement in its new role; [`Host::wait_for_sessions`] must follow.
     pub fn expect_sessions(&self, manifest: &Manifest) {
         self.handover.arrival.expect(&self.instance, Some(manifest.clone()));
     }
@@ -188,7 +188,7 @@ impl Host {
         };
         socket.serves(&session);
         let mut connection = Connection::new(stream, luggage.input[..].into(), session, instance, ticket);
-        connection.connect_notices();
+        connection.resume();
         self.spawner.spawn(connection.run(), socket.lookout());
         Ok(())
     }

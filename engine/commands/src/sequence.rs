@@ -171,9 +171,10 @@ impl UsedSequences {
         known
     }
 
-    /// Each sequence that has a `currval`, its storage, and that value.
-    pub fn current_values(&self) -> impl Iterator<Item = (Oid, RelNode, i64)> {
-        self.known.iter().filter_map(|(sequence, known)| Some((*sequence, known.node, known.current?)))
+    /// All that is known, and the last sequence, for a session that moves to another instance.
+    pub fn describe_for_move(&self) -> (Vec<(Oid, UsedSequence)>, Option<Oid>) {
+        let UsedSequences { known, last } = self;
+        (known.iter().map(|(sequence, known)| (*sequence, *known)).collect(), *last)
     }
 
     /// Forgets everything: DISCARD SEQUENCES.

@@ -3,7 +3,7 @@
 pub(crate) mod distributions;
 
 /// Generator state. Equal seeds give the same `random()` sequence as PostgreSQL.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Prng {
     s0: u64,
     s1: u64,

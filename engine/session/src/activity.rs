@@ -72,7 +72,51 @@ pub(crate) struct Activity {
     pub wait: Option<(&'static str, &'static str)>,
 }
 
+/// What moves of an idle session's row.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct MovedActivity {
+    session_start_us: i64,
+    query_start_us: i64,
+    state_change_us: i64,
+    query: String,
+}
+
 impl Activity {
+    pub(crate) fn describe_for_move(&self) -> MovedActivity {
+        let Activity {
+            session_start_us,
+            query_start_us,
+            state_change_us,
+            query,
+            // These follow from the login and the settings.
+            database: _,
+            user: _,
+            is_tracked: _,
+            application_name: _,
+            client_address: _,
+            encryption: _,
+            // Sessions of these kinds do not move.
+            automatic: _,
+            applies: _,
+            is_observer: _,
+            sender: _,
+            // These end with a statement or a transaction.
+            transaction_start_us: _,
+            doing: _,
+            part: _,
+            part_start_us: _,
+            plan: _,
+            wait: _,
+        } = self.clone();
+        MovedActivity { session_start_us, query_start_us, state_change_us, query }
+    }
+
+    pub(crate) fn restore_moved(&mut self, moved: MovedActivity) {
+        let MovedActivity { session_start_us, query_start_us, state_change_us, query } = moved;
+        (self.session_start_us, self.query_start_us) = (session_start_us, query_start_us);
+        (self.state_change_us, self.query) = (state_change_us, query);
+    }
+
     /// The statement of the query that runs.
     pub(crate) fn statement(&self) -> &str {
         if self.part.is_empty() { &self.query } else { &self.part }
@@ -171,6 +215,13 @@ impl Session {
         row.session_start_us = self.facts.statement_timestamp_us;
         row.state_change_us = self.facts.statement_timestamp_us;
         row.application_name.push_str(&self.settings.text(Parameter::ApplicationName));
+    }
+
+    /// It has moved here, and has its settings again.
+    pub(crate) fn report_resumed(&self) {
+        let mut row = self.registration.activity.lock();
+        row.is_tracked = self.settings.bool(Parameter::TrackActivities);
+        row.application_name = self.settings.text(Parameter::ApplicationName).to_string();
     }
 
     /// It runs a statement that has just arrived.

@@ -130,7 +130,8 @@ impl Session {
         // Notifications arrive in the order of their commits.
         let instance = self.has_notified().then(|| self.instance.clone());
         let order = instance.as_ref().map(|instance| instance.notifications.lock_commit_order());
-        match self.tx().txn().commit() {
+        let admitted = if order.is_some() { self.instance.check_accepts_notifications() } else { Ok(()) };
+        match admitted.and_then(|()| self.tx().txn().commit()) {
             Ok(lsn) => {
                 match synchronous {
                     SynchronousCommit::Off if has_written => self.instance.asynchronous_commits.note(lsn),

@@ -52,6 +52,16 @@ fn time(settings: &Settings, at_us: i64, fraction: &str) -> Option<String> {
 }
 
 impl Subject {
+    /// The number of the last line. The rest follows from the login.
+    pub(crate) fn describe_for_move(&self) -> u64 {
+        let Subject { lines, backend: _, activity: _, user: _, database: _ } = self;
+        lines.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn restore_moved(&self, lines: u64) {
+        self.lines.store(lines, Ordering::Relaxed);
+    }
+
     pub(crate) fn new(
         backend: &Arc<Backend>,
         activity: SharedActivity,

@@ -1,34 +1,42 @@
-//! A session between two transactions, written down by a writer that steps down and continued by the next.
+//! A session between two transactions, described by an instance that steps down and continued by the next.
+//!
+//! A moved session is the same session, or it is closed. Each struct with session state is therefore taken apart by a pattern
+//! without `..`, in its `describe_for_move` or `check_may_move`. A new field does not compile until it is one of these:
+//!
+//! 1. It moves. Its part of the description needs a default, because earlier releases do not send it.
+//! 2. It closes the session, with a reason for the operator. `docs/production.md` lists those.
+//! 3. It is ignored, with a comment that says why no client can tell: it is a cache, it ends with a transaction, or it belongs
+//!    to the instance.
 
-use crate::activity::Activity;
+mod login;
+mod statements;
+
+use crate::CancelSecret;
+use crate::activity::{Activity, MovedActivity};
 use crate::advisory::MovedLock;
-use crate::eviction::find_statement;
-use crate::extended::Prepared;
 use crate::instance::Instance;
-use crate::session::{Session, SessionStart};
-use crate::{CancelSecret, EncryptionFacts};
+use crate::session::Session;
+use login::MovedLogin;
 use redoubt_buffer::RelNode;
+use redoubt_commands::sequence::UsedSequence;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
+use redoubt_page::Lsn;
+use redoubt_routines::routine::MovedRoutines;
 use redoubt_statement::block::State;
-use redoubt_statement::client::{Format, OutputColumn};
-use redoubt_statement::settings::{Context, Flag, Parameter, Source};
+use redoubt_statement::moving::MovedState;
+use redoubt_statement::settings::{MovedSettings, Parameter};
 use serde::{Deserialize, Serialize};
-use std::net::IpAddr;
-use std::ops::Range;
+use statements::MovedStatement;
 use std::sync::Arc;
 
 /// All of a session that its client can tell.
 #[derive(Serialize, Deserialize)]
 pub struct MovedSession {
-    parameters: Vec<(String, String)>,
-    system_user: Option<String>,
-    client_address: Option<(IpAddr, u16)>,
-    server_address: Option<(IpAddr, u16)>,
+    #[serde(flatten)]
+    login: MovedLogin,
     cancel_key: (i32, CancelSecret),
-    /// The database, the user who logged in, and the current one: names may have passed to others since.
-    identity: [Oid; 3],
-    /// Name, value, and whether SET gave it.
+    /// Name, value, and whether SET gave it. This field and the next two count only without `details`.
     settings: Vec<(String, String, bool)>,
     /// The same for our own and extensions' parameters that nobody has set. Another release need not know them.
     #[serde(default)]
@@ -49,39 +57,32 @@ pub struct MovedSession {
     name: String,
     #[serde(default)]
     advisory_locks: Vec<MovedLock>,
-    encryption: Option<MovedEncryption>,
+    details: Option<Details>,
 }
 
+/// What release 0.5.0 and earlier ones do not send.
 #[derive(Serialize, Deserialize)]
-struct MovedEncryption(#[serde(with = "EncryptionJson")] EncryptionFacts);
-
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "EncryptionFacts")]
-struct EncryptionJson {
-    version: String,
-    cipher: String,
-    certificate: Option<[String; 2]>,
-    serial: Option<Vec<u8>>,
-    attributes: [Vec<(String, String)>; 2],
-    extensions: Vec<(String, String, bool)>,
+struct Details {
+    settings: MovedSettings,
+    state: MovedState,
+    routines: MovedRoutines,
+    activity: MovedActivity,
+    log_lines: u64,
+    cached_values: Vec<CachedValues>,
 }
 
-/// It is planned again when it is used, and must then have the columns that the client was told.
+/// The values that a session has reserved of a sequence with CACHE.
 #[derive(Serialize, Deserialize)]
-struct MovedStatement {
-    name: String,
-    text: String,
-    /// Where in the text it is; nothing if that is empty.
-    range: Option<Range<usize>>,
-    param_types: Vec<Oid>,
-    /// Name, table, attribute, type, its length and its modifier.
-    columns: Vec<(String, Oid, i16, Oid, i16, i32)>,
-    prepared_us: i64,
-    from_sql: bool,
+struct CachedValues {
+    sequence: Oid,
+    node: u32,
+    last: i64,
+    cached: i64,
+    increment: i64,
 }
 
 impl MovedSession {
-    /// Whether it has to arrive before the sessions that might notify it.
+    /// Whether it listens, and so needs the notifications that are sent before it arrives.
     pub fn listens(&self) -> bool {
         !self.channels.is_empty()
     }
@@ -107,53 +108,6 @@ pub(crate) fn name(process_id: i32, activity: &Activity) -> String {
     format!("pid {process_id} {:?} from {host}", activity.application_name)
 }
 
-impl MovedStatement {
-    fn of(name: &str, prepared: &Prepared) -> Self {
-        let column = |c: &OutputColumn| {
-            (c.name.to_string(), c.table_oid, c.attribute, c.type_oid, c.type_length, c.typmod)
-        };
-        Self {
-            name: name.to_owned(),
-            text: prepared.text.to_string(),
-            range: prepared.range.clone(),
-            param_types: prepared.param_types.to_vec(),
-            columns: prepared.columns.iter().map(column).collect(),
-            prepared_us: prepared.prepared_us,
-            from_sql: prepared.from_sql,
-        }
-    }
-
-    fn parse(self) -> PgResult<(String, Arc<Prepared>)> {
-        let statement = find_statement(&self.text, self.range.as_ref(), self.from_sql)?;
-        if statement.is_some() != self.range.is_some() {
-            return Err(PgError::unsupported(format!("moving prepared statement \"{}\"", self.name)));
-        }
-        let columns =
-            self.columns.into_iter().map(|(name, table_oid, attribute, type_oid, type_length, typmod)| {
-                OutputColumn {
-                    name: name.into(),
-                    table_oid,
-                    attribute,
-                    type_oid,
-                    type_length,
-                    typmod,
-                    format: Format::Text,
-                }
-            });
-        let mut prepared = Prepared {
-            declared: self.param_types.clone(),
-            param_types: self.param_types.into(),
-            columns: columns.collect(),
-            prepared_us: self.prepared_us,
-            from_sql: self.from_sql,
-            ..Prepared::new(&self.name, &self.text, statement, true)
-        };
-        // All sessions of a pool arrive at once, and their syntax trees may not fit.
-        prepared.evict();
-        Ok((self.name, Arc::new(prepared)))
-    }
-}
-
 impl Session {
     /// Whether no transaction and no statement has begun.
     pub fn is_between_transactions(&self) -> bool {
@@ -165,17 +119,10 @@ impl Session {
         name(self.process_id(), &self.registration.activity.lock())
     }
 
-    /// What keeps it on this instance.
-    fn tie(&self) -> Option<&'static str> {
-        let ties = [
-            (self.replication.is_some(), "replication connection"),
-            (self.state.temporary.schema_name().is_some(), "temporary objects"),
-            (!self.cursors.borrow().is_empty(), "cursor WITH HOLD"),
-            (self.txns().slots().iter().any(|slot| slot.pid == Some(self.process_id())), "replication slot"),
-            (self.origin.borrow().is_some(), "replication origin"),
-            (!self.foreign.links.is_empty(), "dblink connection"),
-        ];
-        ties.into_iter().find_map(|(is_tied, reason)| is_tied.then_some(reason))
+    /// How far the log must be durable before it moves. Its next statement must see every commit that has been answered, and
+    /// must not get a sequence's value again.
+    pub fn position_for_move(&self) -> Lsn {
+        self.facts.backend.position_for_move().max(self.instance.last_asynchronous_commit())
     }
 
     /// Moves its advisory locks into its description, once the instance is frozen. Returns whether those were all of its locks.
@@ -185,60 +132,93 @@ impl Session {
     }
 
     /// Describes a session that is between transactions, or says why it cannot move. [`Session::pack_locks`] must follow.
-    pub fn describe_for_move(&self) -> Result<MovedSession, &'static str> {
-        if let Some(reason) = self.tie() {
-            return Err(reason);
+    pub fn describe_for_move(&mut self) -> Result<MovedSession, &'static str> {
+        self.check_may_move()?;
+        let state = self.state.describe_for_move()?;
+        self.adopt_reloaded_settings();
+        let statements =
+            self.describe_statements().map_err(|_| "its prepared statements could not be checked")?;
+        let settings = self.settings.borrow().describe_for_move();
+        let (values, custom_names) = settings.without_sources();
+        let (cancel_key, activity) = self.registration.describe_for_move();
+        let (used, last_sequence) = self.sequences.borrow().describe_for_move();
+        let (mut sequences, mut cached_values) = (Vec::new(), Vec::new());
+        for (sequence, UsedSequence { node: RelNode(node), current, last, cached, increment }) in used {
+            sequences.extend(current.map(|current| (sequence, node, current)));
+            cached_values.push(CachedValues { sequence, node, last, cached, increment });
         }
-        let (settings, sequences) = (self.settings.borrow(), self.sequences.borrow());
-        let settable = settings.listed().into_iter().filter(|parameter| {
-            matches!(parameter.definition().context, Context::User | Context::Superuser)
-                && !parameter.is(Flag::NoResetAll)
-        });
-        let (defaults, known): (Vec<_>, Vec<_>) = settable.partition(|parameter| {
-            parameter.definition().name.contains('.') && settings.row(*parameter).2 == Source::Default
-        });
-        let describe = |parameter: Parameter| {
-            let was_set = settings.row(parameter).2 == Source::Session;
-            (parameter.definition().name.to_owned(), settings.show_parameter(parameter), was_set)
-        };
-        let custom = settings
-            .custom_names()
-            .filter_map(|name| Some((name.to_owned(), settings.show(name).ok()?, true)));
+        let (routines, log_lines) = (self.routines.describe_for_move(), self.subject.describe_for_move());
+        let channels = self.instance.notifications.channels(self.process_id());
         Ok(MovedSession {
+            login: MovedLogin::describe_for_move(&self.facts, &self.parameters),
+            cancel_key,
+            settings: values,
+            defaults: Vec::new(),
+            custom_names,
+            session_user: self.settings.text(Parameter::SessionAuthorization).to_owned(),
+            role: self.settings.text(Parameter::Role).to_owned(),
+            statements,
+            channels: channels.iter().map(Arc::to_string).collect(),
+            sequences,
+            last_sequence,
+            has_loaded_auto_explain: self.state.has_loaded_auto_explain.get(),
             name: self.name(),
             advisory_locks: Vec::new(),
-            encryption: self.facts.encryption.as_deref().cloned().map(MovedEncryption),
-            parameters: self.parameters.clone(),
-            client_address: self.facts.client_address,
-            server_address: self.facts.server_address,
-            system_user: self.facts.system_user.clone(),
-            cancel_key: (self.process_id(), self.secret()),
-            identity: self.identity(),
-            settings: known.into_iter().map(describe).chain(custom).collect(),
-            defaults: defaults.into_iter().map(describe).collect(),
-            custom_names: settings.custom_names().map(String::from).collect(),
-            session_user: settings.text(Parameter::SessionAuthorization).to_owned(),
-            role: settings.text(Parameter::Role).to_owned(),
-            statements: self
-                .prepared
-                .borrow()
-                .iter()
-                .map(|(name, prepared)| MovedStatement::of(name, prepared))
-                .collect(),
-            channels: self
-                .instance
-                .notifications
-                .channels(self.process_id())
-                .iter()
-                .map(Arc::to_string)
-                .collect(),
-            sequences: sequences
-                .current_values()
-                .map(|(sequence, node, value)| (sequence, node.0, value))
-                .collect(),
-            last_sequence: sequences.last,
-            has_loaded_auto_explain: self.state.has_loaded_auto_explain.get(),
+            details: Some(Details { settings, state, routines, activity, log_lines, cached_values }),
         })
+    }
+
+    fn check_may_move(&self) -> Result<(), &'static str> {
+        let Session {
+            // These move, as far as their own descriptions say.
+            parameters: _,
+            facts: _,
+            state: _,
+            registration: _,
+            settings: _,
+            seen_reloads: _,
+            prepared: _,
+            sequences: _,
+            routines: _,
+            subject: _,
+            // These can close the session.
+            replication,
+            cursors,
+            origin,
+            foreign,
+            // Caches and counters that only save work.
+            catalog: _,
+            unnamed: _,
+            frames: _,
+            unlisted_sequences: _,
+            unsent_temporary_commits: _,
+            // These end with a statement or a transaction.
+            block: _,
+            txn: _,
+            portals: _,
+            failed_portals: _,
+            portal_formats: _,
+            notify_actions: _,
+            large_objects: _,
+            freeing_xid: _,
+            planning: _,
+            long_text: _,
+            statement_timer: _,
+            transaction_timer: _,
+            // These are set again by the next instance, or matter only at the login.
+            instance: _,
+            notices: _,
+            has_client: _,
+            may_have_login_triggers: _,
+        } = self;
+        let ties = [
+            (replication.is_some(), "replication connection"),
+            (!cursors.borrow().is_empty(), "cursor WITH HOLD"),
+            (self.txns().slots().iter().any(|slot| slot.pid == Some(self.process_id())), "replication slot"),
+            (origin.borrow().is_some(), "replication origin"),
+        ];
+        ties.into_iter().try_for_each(|(is_tied, reason)| if is_tied { Err(reason) } else { Ok(()) })?;
+        foreign.check_may_move()
     }
 
     /// Continues a session. Its user must still be allowed to connect, and to take its role.
@@ -246,47 +226,75 @@ impl Session {
     /// # Errors
     /// Those of [`Session::start`] and of SET ROLE.
     pub fn resume(instance: &Arc<Instance>, moved: MovedSession) -> PgResult<Session> {
-        let MovedSession { parameters, client_address, server_address, system_user, .. } = moved;
-        let start = SessionStart {
-            parameters,
-            client_address,
-            server_address,
-            system_user,
-            encryption: moved.encryption.map(|encryption| encryption.0),
-            ..SessionStart::default()
-        };
-        let mut session = Session::start_as(instance, start, false, Some(moved.cancel_key))?;
+        let MovedSession {
+            login,
+            cancel_key,
+            settings,
+            mut defaults,
+            custom_names,
+            session_user,
+            role,
+            statements,
+            channels,
+            sequences,
+            last_sequence,
+            has_loaded_auto_explain,
+            name: _,
+            advisory_locks,
+            details,
+        } = moved;
+        let mut session =
+            Session::start_as(instance, login.start(details.is_some()), false, Some(cancel_key))?;
+        // Release 0.4.0 sends no manifest, without which the next instance does not avoid the process ids in use.
+        if details.is_some() && session.process_id() != cancel_key.0 {
+            return Err(PgError::unsupported("moving a session whose process ID is in use"));
+        }
         // The client has heard what its login had to say.
         session.notices = Default::default();
-        let defaults = moved.defaults.iter().filter(|(name, ..)| session.settings.show(name).is_ok());
-        for (name, value, was_set) in defaults.chain(&moved.settings) {
-            if moved.custom_names.contains(name) {
-                // As in PostgreSQL when a library is loaded, a value that the session may not set is dropped.
-                let _refused = session.settings.set(name, Some(value), false, 0, session.facts.superuser());
-            } else if *was_set || session.settings.show(name)? != *value {
-                session.settings.set(name, Some(value), false, 0, true)?;
-            }
+        let superuser = session.facts.login_superuser;
+        if let Some(details) = &details {
+            session.settings.get_mut().restore_moved(&details.settings, &instance.settings(), superuser)?;
+        } else {
+            defaults.retain(|(name, ..)| session.settings.show(name).is_ok());
+            defaults.extend(settings);
+            session.settings.get_mut().restore_without_sources(&defaults, &custom_names, superuser)?;
         }
         session.apply_timeouts();
-        session.tx().set_session_authorization(Some(&moved.session_user), false)?;
-        session.tx().set_role(Some(&moved.role), false)?;
-        if session.identity() != moved.identity {
-            return Err(PgError::unsupported("moving a session whose role has been replaced"));
+        // The session's default level may wait for other transactions, and a reader may refuse it.
+        session.tx().start_transaction("read committed")?;
+        if let Some(login_role) = details.as_ref().map(|details| details.settings.login_role.as_str()) {
+            session.tx().admit_role(Parameter::Role, Some(login_role))?;
+            session.settings.set_fact(Parameter::Role, login_role);
         }
-        moved.channels.iter().try_for_each(|channel| session.listen(channel))?;
+        session.tx().set_session_authorization(Some(&session_user), false)?;
+        session.tx().set_role(Some(&role), false)?;
+        login.check_same(&session.facts)?;
+        session.restore_statements(statements)?;
         session.commit()?;
-        *session.prepared.get_mut() =
-            moved.statements.into_iter().map(MovedStatement::parse).collect::<PgResult<_>>()?;
-        for (sequence, node, value) in moved.sequences {
+        for (sequence, node, value) in sequences {
             session.sequences.get_mut().of(sequence, RelNode(node)).current = Some(value);
         }
-        session.sequences.get_mut().last = moved.last_sequence;
-        session.state.has_loaded_auto_explain.set(moved.has_loaded_auto_explain);
-        session.take_advisory_locks(&moved.advisory_locks)?;
+        session.sequences.get_mut().last = last_sequence;
+        session.state.has_loaded_auto_explain.set(has_loaded_auto_explain);
+        if let Some(details) = details {
+            session.restore_details(details);
+        }
+        session.report_resumed();
+        session.take_advisory_locks(&advisory_locks)?;
+        session.restore_channels(&channels);
         Ok(session)
     }
 
-    fn identity(&self) -> [Oid; 3] {
-        [self.facts.database, self.facts.login_oid, self.facts.user_oid()]
+    fn restore_details(&mut self, details: Details) {
+        let Details { settings, state, routines, activity, log_lines, cached_values } = details;
+        self.settings.get_mut().restore_reports(&settings);
+        self.state.restore_moved(state);
+        self.routines.restore_moved(routines);
+        self.registration.activity.lock().restore_moved(activity);
+        self.subject.restore_moved(log_lines);
+        for CachedValues { sequence, node, last, cached, increment } in cached_values {
+            let known = self.sequences.get_mut().of(sequence, RelNode(node));
+            (known.last, known.cached, known.increment) = (last, cached, increment);
+        }
     }
 }

@@ -9,10 +9,11 @@ mod queue;
 pub use queue::QueuePosition;
 
 use crate::functions::{Family, SetFamily, all_rows, session_functions, session_sets};
+use crate::instance::Instance;
 use crate::session::Session;
 use parking_lot::{Mutex, MutexGuard};
 use queue::Queue;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Rows, memory};
 use redoubt_page::Lsn;
 use redoubt_statement::client::Client;
@@ -234,6 +235,16 @@ impl Session {
         }
     }
 
+    /// Listens again after a move. It also gets what the instance has retained: see [`Instance::retain_notifications`].
+    pub(crate) fn restore_channels(&self, channels: &[String]) {
+        self.instance.notifications.change(|queue| {
+            for channel in channels {
+                queue.listen_with_retained(self.process_id(), (self.facts.database, channel.as_str().into()));
+            }
+        });
+        self.registration.lifeline.memory().charge(|| memory::adjust(channels.len() as i64 * LISTEN_BYTES));
+    }
+
     /// The end of the notifications that the client is to get now. Nothing if there are none, or a transaction runs. What is
     /// queued later wakes the session.
     #[inline]
@@ -258,6 +269,33 @@ impl Session {
         let has_delivered = !batch.is_empty();
         memory::uncharged(|| drop(batch));
         has_delivered
+    }
+}
+
+impl Instance {
+    /// Keeps all notifications from now on, for listeners that are on their way from another instance.
+    pub fn retain_notifications(&self) {
+        self.notifications.change(Queue::retain);
+    }
+
+    /// Ends [`Instance::retain_notifications`], and frees what only those listeners would have read.
+    pub fn release_notifications(&self) {
+        self.notifications.change(Queue::release);
+    }
+
+    /// Whether a transaction is between its commit and its notifications. Once that is false after [`Instance::shut_down`],
+    /// no notification is queued any more.
+    pub fn is_committing_notifications(&self) -> bool {
+        self.notifications.commit_order.try_lock().is_none()
+    }
+
+    /// Called under the lock of the commit order. The listeners of an instance that stops may have moved already.
+    pub(crate) fn check_accepts_notifications(&self) -> PgResult<()> {
+        if self.is_stopping() {
+            let message = "terminating connection due to administrator command";
+            return Err(PgError::report(Severity::Fatal, code::ADMIN_SHUTDOWN, message));
+        }
+        Ok(())
     }
 }
 

@@ -9,14 +9,17 @@
 use crate::env::StatementEnv;
 use crate::run::Planned;
 use crate::scope::{StatementScope, analysis};
-use crate::settings::Parameter;
+use crate::settings::{Parameter, zone_by_name};
 use parking_lot::Mutex;
 use redoubt_analyze::query::Query;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
 use redoubt_catalog::Dependencies;
-use redoubt_error::PgResult;
-use redoubt_functions::{Datum, Oid, Settings as FormatSettings, noting_relative_times};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{
+    DateOrder, Datum, IntervalStyle, Oid, Settings as FormatSettings, noting_relative_times,
+};
 use redoubt_sql::tree::DmlStatement;
+use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -38,7 +41,28 @@ struct Analyzed {
     query: OnceLock<Box<Query>>,
     param_types: Vec<Oid>,
     /// What analysis was given. Nothing if it cannot be repeated.
-    inputs: Option<(Params, Arc<FormatSettings>)>,
+    params: Option<Params>,
+    formats: Arc<FormatSettings>,
+    /// The time that a constant such as `'now'` was read at, if there is one.
+    dated_us: Option<i64>,
+}
+
+/// What a statement's constants were read under. Another instance needs it to give them the same values.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub struct ConstantContext {
+    dated_us: Option<i64>,
+    timezone: String,
+    date_order: DateOrder,
+    interval_style: IntervalStyle,
+    array_nulls: bool,
+}
+
+impl ConstantContext {
+    fn new(formats: &FormatSettings, dated_us: Option<i64>) -> Self {
+        let FormatSettings { date_order, interval_style, array_nulls, .. } = *formats;
+        let timezone = formats.timezone.name().to_string();
+        Self { dated_us, timezone, date_order, interval_style, array_nulls }
+    }
 }
 
 impl KeptAnalysis {
@@ -73,9 +97,42 @@ impl KeptAnalysis {
     /// Drops the query tree, if it can be made again.
     pub fn evict(&mut self) {
         let Some(kept) = self.0.get_mut().as_mut().and_then(Arc::get_mut) else { return };
-        if kept.inputs.is_some() && kept.query.take().is_some() {
+        if kept.params.is_some() && kept.query.take().is_some() {
             kept.catalogs.iter_mut().for_each(Dependencies::intern);
         }
+    }
+
+    /// The context of the last analysis, unless a new one under these formats would read the constants alike.
+    pub fn describe_for_move(&self, current: &FormatSettings) -> Option<ConstantContext> {
+        let kept = self.0.lock().clone()?;
+        let context = ConstantContext::new(&kept.formats, kept.dated_us);
+        (context != ConstantContext::new(current, None)).then_some(context)
+    }
+
+    /// Analyzes a statement that has moved here, as it was analyzed before.
+    ///
+    /// # Errors
+    /// Those of analysis.
+    pub fn restore_moved(
+        &self,
+        scope: &StatementScope<'_>,
+        statement: &DmlStatement,
+        params: &Params,
+        context: ConstantContext,
+    ) -> PgResult<()> {
+        let ConstantContext { dated_us, timezone, date_order, interval_style, array_nulls } = context;
+        let timezone = zone_by_name(&timezone).ok_or_else(|| {
+            PgError::unsupported(format!("moving a statement with time zone \"{timezone}\""))
+        })?;
+        let current = FormatSettings::clone(&scope.tx.settings.formats());
+        let formats =
+            Arc::new(FormatSettings { timezone, date_order, interval_style, array_nulls, ..current });
+        let clock = &scope.tx.facts.transaction_timestamp_us;
+        let now_us = clock.replace(dated_us.unwrap_or(clock.get()));
+        let env = StatementEnv { formats: Some(formats.clone()), ..scope.env() };
+        let analyzed = scope.tx.without_notices(|| self.analyze_in(scope, &env, formats, statement, params));
+        clock.set(now_us);
+        analyzed.map(drop)
     }
 
     fn analyze(
@@ -87,8 +144,20 @@ impl KeptAnalysis {
         if let Some(kept) = self.0.lock().as_ref().filter(|kept| kept.is_good(scope)) {
             return Ok(kept.clone());
         }
-        let (env, recording, formats) = (scope.env(), scope.catalog().record(), scope.tx.settings.formats());
-        let context = AnalyzeContext { params: params.clone(), ..analysis(scope, &env) };
+        self.analyze_in(scope, &scope.env(), scope.tx.settings.formats(), statement, params)
+    }
+
+    /// `formats` are those that `env` has.
+    fn analyze_in(
+        &self,
+        scope: &StatementScope<'_>,
+        env: &StatementEnv<'_>,
+        formats: Arc<FormatSettings>,
+        statement: &DmlStatement,
+        params: &Params,
+    ) -> PgResult<Arc<Analyzed>> {
+        let recording = scope.catalog().record();
+        let context = AnalyzeContext { params: params.clone(), ..analysis(scope, env) };
         let has_read_session = &scope.tx.state.has_read_session;
         let outer = has_read_session.replace(false);
         let (result, is_dated) = noting_relative_times(|| analyze_statement(statement, context));
@@ -104,7 +173,9 @@ impl KeptAnalysis {
             is_for_one_role: AtomicBool::new(true),
             query: Box::new(query).into(),
             param_types: found.types().to_vec(),
-            inputs: is_repeatable.then(|| (params.clone(), formats)),
+            params: is_repeatable.then(|| params.clone()),
+            formats,
+            dated_us: is_dated.then(|| scope.tx.facts.transaction_timestamp_us.get()),
         };
         Ok(self.0.lock().insert(Arc::new(analyzed)).clone())
     }
@@ -123,8 +194,8 @@ impl Analyzed {
         if let Some(query) = self.query.get() {
             return Ok(query);
         }
-        let (params, formats) = self.inputs.clone().expect("only what can be repeated is evicted");
-        let env = StatementEnv { formats: Some(formats), ..scope.env() };
+        let params = self.params.clone().expect("only what can be repeated is evicted");
+        let env = StatementEnv { formats: Some(self.formats.clone()), ..scope.env() };
         // Only names that are looked up under the scope's own path need USAGE, and this is a copy.
         let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &self.path, params };
         let (query, _) = scope.tx.without_notices(|| analyze_statement(statement, context))?;

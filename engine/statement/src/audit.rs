@@ -33,6 +33,18 @@ pub(crate) struct AuditState {
     substatements: u64,
 }
 
+impl AuditState {
+    /// The last statement ID. The rest ends with a statement.
+    pub(crate) fn describe_for_move(&self) -> u64 {
+        let AuditState { statement_id, stack: _, frames: _, substatements: _ } = self;
+        *statement_id
+    }
+
+    pub(crate) fn restore_moved(&mut self, statement_id: u64) {
+        self.statement_id = statement_id;
+    }
+}
+
 /// Names a running statement.
 #[derive(Clone, Copy, PartialEq)]
 #[must_use]

@@ -22,6 +22,7 @@ pub mod in_use;
 mod inline;
 mod internal_plan;
 mod measures;
+pub mod moving;
 mod name_settings;
 pub mod nested;
 pub mod object_names;

@@ -14,6 +14,7 @@ mod identifiers;
 mod libraries;
 mod live;
 mod lookup;
+mod moving;
 mod rds;
 mod reload;
 mod reports;
@@ -28,6 +29,7 @@ pub use checks::{too_late_for_read_write, zone_by_name};
 pub use definition::{Context, Definition, Flag, Kind};
 pub use identifiers::split_identifiers;
 pub use live::SessionSettings;
+pub use moving::MovedSettings;
 pub(crate) use rds::is_for_administrators;
 use redoubt_error::PgResult;
 use redoubt_functions::{ByteaOutput, Encoding, IntervalStyle, Settings as FormatSettings};
@@ -37,7 +39,7 @@ pub use table::{DEFINITIONS, Parameter};
 use value::Value;
 
 /// Where a value came from (`pg_settings.source`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Source {
     /// The built-in default.
     Default,

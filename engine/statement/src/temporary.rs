@@ -62,6 +62,12 @@ impl Temporary {
         self.schema.borrow().as_ref().map(|(_, name)| name.clone())
     }
 
+    /// Temporary objects do not move to another instance.
+    pub(crate) fn check_may_move(&self) -> Result<(), &'static str> {
+        let Temporary { schema, on_commit: _ } = self;
+        if schema.borrow().is_some() { Err("temporary objects") } else { Ok(()) }
+    }
+
     /// Notes what is to happen to a table at commit.
     pub fn at_commit(&self, table: Oid, action: OnCommit) {
         if matches!(action, OnCommit::DeleteRows | OnCommit::Drop) {

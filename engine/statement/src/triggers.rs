@@ -39,6 +39,14 @@ pub struct TriggerState {
 
 type Event = (&'static str, Vec<Vec<Datum>>);
 
+impl TriggerState {
+    /// Nothing here moves to another instance: it is cached, or it ends with a transaction.
+    pub(crate) fn check_may_move(&self) -> Result<(), &'static str> {
+        let TriggerState { deferred, conditions: _, rules: _, depth: _, event: _ } = self;
+        if deferred.borrow().is_empty() { Ok(()) } else { Err("deferred triggers") }
+    }
+}
+
 /// A trigger that fires, as its function sees it.
 pub struct Occasion<'a> {
     /// It sees the catalogs of now. Its snapshot and search path may be older.

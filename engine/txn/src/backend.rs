@@ -195,6 +195,45 @@ impl Backend {
         self.permanent.fetch_max(lsn.get(), Ordering::Relaxed);
     }
 
+    /// How far the log must be durable before the connection's session moves to another instance.
+    ///
+    /// Every field is named, so that a new one needs a decision: see `engine/session/src/moving.rs`.
+    pub fn position_for_move(&self) -> Lsn {
+        let Self {
+            acknowledged,
+            permanent,
+            // The session describes its process ID, its advisory locks and its settings.
+            pid: _,
+            held: _,
+            deadlock_timeout_ms: _,
+            lock_timeout_ms: _,
+            wait_log: _,
+            // A session that has been told to end is closed.
+            interrupts: _,
+            // The last answer has waited for these.
+            dependencies: _,
+            // Temporary objects close the session.
+            temporary_commits: _,
+            // These belong to this instance.
+            id: _,
+            local_xid: _,
+            last_waited_in: _,
+            // These end with a transaction.
+            snapshots: _,
+            active: _,
+            top_xid: _,
+            combos: _,
+            granted: _,
+            wait: _,
+            row_locks: _,
+            effects: _,
+            logs_changes: _,
+            changes: _,
+            progress: _,
+        } = self;
+        Lsn::new(acknowledged.load(Ordering::Relaxed).max(permanent.load(Ordering::Relaxed)))
+    }
+
     /// The current transaction's number in this backend: `pg_locks.virtualxid` is `id/local`.
     #[inline]
     pub fn local_xid(&self) -> u32 {

@@ -1,7 +1,7 @@
 //! A connection's last steps on an instance that steps down, or when it is drained.
 
 use super::Connection;
-use crate::handover::{Luggage, Transport, switchover_error};
+use crate::handover::{Luggage, Ticket, Transport, switchover_error};
 use redoubt_error::{PgError, code};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
@@ -31,31 +31,59 @@ impl<S: Transport> Connection<S> {
         if self.ticket.is_drained() {
             return self.end_drained().await;
         }
-        let mut session = match self.movable.and_then(|()| self.session.describe_for_move()) {
-            Ok(session) => session,
-            Err(reason) => {
-                self.ticket.note_reason(&self.session, reason);
-                self.farewell(&switchover_error(reason)).await;
-                self.session.log_disconnection();
-                return drop(self.session);
-            }
+        let mut moved = match self.movable.and_then(|()| self.session.describe_for_move()) {
+            Ok(moved) => moved,
+            Err(reason) => return drop(self.end_unmoved(reason).await),
         };
         self.ticket.note_reason(&self.session, "connection lost or stalled");
-        self.ticket.stop().await;
+        let position = self.session.position_for_move();
+        let stopped = self.ticket.stop(&self.instance, &moved, position).await;
+        if let Err(reason) = stopped {
+            return self.end_unmoved(reason).await.leave(None);
+        }
         let notified = match self.session.pending_notifications() {
             Some(end) => self.send_notifications(end).await,
             None => Ok(()),
         };
-        let is_ready =
-            notified.is_ok() && self.flush().await.is_ok() && self.session.pack_locks(&mut session);
+        let is_ready = notified.is_ok() && self.flush().await.is_ok() && self.session.pack_locks(&mut moved);
+        // Every field is named, so that a new one needs a decision: see `engine/session/src/moving.rs`.
+        let Connection {
+            output,
+            session,
+            ticket,
+            instance: _,
+            // It has been checked above.
+            movable: _,
+            // A connection that skips to a Sync does not stop.
+            skip_to_sync: _,
+            // It only delays answers, and all have been written.
+            is_mid_pipeline: _,
+        } = self;
+        session.log_disconnection();
+        drop(session);
+        // The stream is used up here, so this process cannot encrypt another record.
+        let (outgoing, incoming) = output.into_parts();
+        let detached = if is_ready { incoming.half.unsplit(outgoing.half).detach().ok() } else { None };
+        let (input, routers) = (incoming.bytes.into(), ticket.routers());
+        ticket.leave(
+            detached.map(|(socket, tls)| {
+                (socket, Luggage { session: moved, tls, manifest: None, routers, input })
+            }),
+        );
+    }
+
+    /// Tells the client why its session cannot move, and ends it.
+    async fn end_unmoved(mut self, reason: &'static str) -> Ticket {
+        self.ticket.note_reason(&self.session, reason);
+        self.farewell(&switchover_error(reason)).await;
         self.session.log_disconnection();
         drop(self.session);
-        // The stream is used up here, so this process cannot encrypt another record.
-        let (outgoing, incoming) = self.output.into_parts();
-        let detached = if is_ready { incoming.half.unsplit(outgoing.half).detach().ok() } else { None };
-        let (input, routers) = (incoming.bytes.into(), self.ticket.routers());
-        self.ticket.leave(
-            detached.map(|(socket, tls)| (socket, Luggage { session, tls, manifest: None, routers, input })),
-        );
+        self.ticket
+    }
+
+    /// Prepares a connection that has moved here. Notifications may have been queued for it before it could be woken.
+    pub(crate) fn resume(&mut self) {
+        self.connect_notices();
+        self.output.input().woken.raise();
     }
 }

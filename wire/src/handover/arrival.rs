@@ -37,10 +37,19 @@ pub struct Manifest {
     /// How many sessions are on their way, and how many of those hold advisory locks.
     pub(super) sessions: usize,
     pub(super) lock_holders: usize,
+    /// How many of them listen. Release 0.5.0 does not say.
+    pub(super) listeners: Option<usize>,
     pub(super) report: MoveReport,
 }
 
-/// Advisory locks are frozen while the expected manifest has lock holders left.
+impl Manifest {
+    fn awaits_listeners(&self) -> bool {
+        self.listeners.unwrap_or(self.sessions) > 0
+    }
+}
+
+/// Advisory locks are frozen while the expected manifest has lock holders left, and notifications are retained while it has
+/// listeners left.
 #[derive(Default)]
 pub(crate) struct Arrival {
     expected: Mutex<Option<Manifest>>,
@@ -57,7 +66,7 @@ impl MoveReport {
 }
 
 impl Arrival {
-    /// Replaces the manifest before, whose remaining lock holders are refused.
+    /// Replaces the manifest before, whose remaining lock holders and listeners are refused.
     pub(crate) fn expect(&self, instance: &Instance, manifest: Option<Manifest>) {
         let mut expected = self.expected.lock();
         match &manifest {
@@ -65,26 +74,41 @@ impl Arrival {
             // Without a manifest, this instance's own sessions are about to leave.
             _ => instance.freeze_advisory_locks(),
         }
+        match &manifest {
+            Some(manifest) if manifest.awaits_listeners() => instance.retain_notifications(),
+            _ => instance.release_notifications(),
+        }
+        // A server without a router would count from 1 again.
+        if let Some(Manifest { number, sessions: 1.., .. }) = &manifest {
+            instance.choose_process_ids(*number);
+        }
         *expected = manifest;
         self.changed.notify_all();
     }
 
-    /// Continues and counts a session. One with locks needs the freeze that began with its own manifest.
+    /// Continues and counts a session. One that has locks or listens needs its own manifest to be still expected.
     pub(crate) fn admit(
         &self,
         instance: &Arc<Instance>,
         number: Option<u64>,
         moved: MovedSession,
     ) -> PgResult<Session> {
-        let (name, holds_locks) = (moved.name().to_owned(), moved.holds_locks());
+        let (name, holds_locks, listens) = (moved.name().to_owned(), moved.holds_locks(), moved.listens());
         // Not under the mutex: a login can wait for a transaction that waits for the thaw.
         let session = Session::resume(instance, moved);
         let mut expected = self.expected.lock();
         let manifest = expected.as_mut().filter(|manifest| Some(manifest.number) == number);
-        let Some(manifest) = manifest.filter(|manifest| !holds_locks || manifest.lock_holders > 0) else {
-            let late =
-                PgError::new(code::LOCK_NOT_AVAILABLE, "advisory locks were not kept until it arrived");
-            return if holds_locks { Err(late) } else { session };
+        let is_in_time = |manifest: &Manifest| {
+            (!holds_locks || manifest.lock_holders > 0) && (!listens || manifest.awaits_listeners())
+        };
+        let Some(manifest) = manifest.filter(|manifest| is_in_time(manifest)) else {
+            return if holds_locks {
+                Err(PgError::new(code::LOCK_NOT_AVAILABLE, "advisory locks were not kept until it arrived"))
+            } else if listens {
+                Err(PgError::new(code::ADMIN_SHUTDOWN, "notifications were not kept until it arrived"))
+            } else {
+                session
+            };
         };
         match &session {
             Ok(_) => manifest.report.moved += 1,
@@ -94,6 +118,10 @@ impl Arrival {
         manifest.lock_holders -= usize::from(holds_locks);
         if holds_locks && manifest.lock_holders == 0 {
             instance.thaw_advisory_locks();
+        }
+        manifest.listeners = manifest.listeners.map(|count| count.saturating_sub(usize::from(listens)));
+        if !manifest.awaits_listeners() {
+            instance.release_notifications();
         }
         self.changed.notify_all();
         session
@@ -112,6 +140,7 @@ impl Arrival {
         {}
         let Manifest { sessions, mut report, .. } = expected.take_if(|now| now.number == manifest.number)?;
         instance.thaw_advisory_locks();
+        instance.release_notifications();
         if sessions > 0 {
             report.ended.entry("did not reach the next instance in time".into()).or_default().count +=
                 sessions;

@@ -40,6 +40,15 @@ impl Connections {
         tx.host.foreign_connections().downcast_ref().expect("the session keeps this type")
     }
 
+    /// Checks that the session can move to another instance. Connections of `postgres_fdw` are opened again there.
+    ///
+    /// # Errors
+    /// The reason why it cannot.
+    pub fn check_may_move(&self) -> Result<(), &'static str> {
+        let Connections { links, all: _, cursors: _, first_cursor_since_rollback: _ } = self;
+        if links.is_empty() { Ok(()) } else { Err("dblink connection") }
+    }
+
     /// Commits on every server, just before the local commit.
     pub fn commit(&self) -> PgResult<()> {
         let mut all = self.all.borrow_mut();

@@ -57,7 +57,49 @@ pub struct Routines {
     pub(crate) sql_stack: RefCell<Vec<super::sql::SqlFrame>>,
 }
 
+/// What moves of [`Routines`] with a session.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub struct MovedRoutines {
+    unnamed_portals: u32,
+    history_off: bool,
+    refint_began_with_delete: Vec<((Oid, String), bool)>,
+}
+
 impl Routines {
+    /// Describes them between two transactions. The rules are in `engine/session/src/moving.rs`.
+    pub fn describe_for_move(&self) -> MovedRoutines {
+        let Routines {
+            unnamed_portals,
+            history_off,
+            refint_began_with_delete,
+            // Caches.
+            sql: _,
+            plpgsql: _,
+            trigger_tables: _,
+            kept_plans: _,
+            casts: _,
+            utilities_run: _,
+            // These end with a call.
+            loop_cursors: _,
+            loop_queries: _,
+            stack: _,
+            sql_stack: _,
+        } = self;
+        MovedRoutines {
+            unnamed_portals: unnamed_portals.get(),
+            history_off: history_off.get(),
+            refint_began_with_delete: refint_began_with_delete.borrow().clone().into_iter().collect(),
+        }
+    }
+
+    /// Continues from a description.
+    pub fn restore_moved(&mut self, moved: MovedRoutines) {
+        let MovedRoutines { unnamed_portals, history_off, refint_began_with_delete } = moved;
+        self.unnamed_portals.set(unnamed_portals);
+        self.history_off.set(history_off);
+        self.refint_began_with_delete.get_mut().extend(refint_began_with_delete);
+    }
+
     /// Drops the plans of functions. No function may be running.
     pub fn evict_plans(&self) {
         self.sql.take();

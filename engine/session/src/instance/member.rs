@@ -1,22 +1,55 @@
 //! What its cluster does to an instance's sessions.
 
-use super::{Instance, raise};
+use super::{Instance, Registration, raise};
 use crate::CancelSecret;
+use crate::activity::MovedActivity;
 use crate::cluster::{Cluster, Readers};
 use redoubt_commands::ddl::database_lock;
+use redoubt_error::PgResult;
+use redoubt_page::Lsn;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::{Interrupt, LockTag};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+impl Registration {
+    /// The cancel key, and the row of `pg_stat_activity`. The lifeline has this instance's statistics and interrupts.
+    pub(crate) fn describe_for_move(&self) -> ((i32, CancelSecret), MovedActivity) {
+        let Registration { process_id, secret, activity, lifeline: _, waker: _, instance: _ } = self;
+        ((*process_id, *secret), activity.lock().describe_for_move())
+    }
+}
+
 impl Instance {
     /// Makes it one of several, before it has sessions. They only read until [`Instance::end_recovery`].
     pub fn join_cluster(&self, cluster: Arc<dyn Cluster>) {
-        // Sessions keep their process ids when they move, so each run of an instance counts from somewhere else.
-        self.next_process_id.store((cluster.status().own.run % 2000) as i32 * 1_000_000, Ordering::Relaxed);
+        self.choose_process_ids(cluster.status().own.run);
         self.cluster.get_or_init(|| cluster);
         self.set_recovery("on");
+    }
+
+    /// Sessions keep their process ids when they move, so an instance that may receive some counts from a random place.
+    pub fn choose_process_ids(&self, random: u64) {
+        self.next_process_id.store((random % 2000) as i32 * 1_000_000, Ordering::Relaxed);
+    }
+
+    /// The process ids of the sessions that have been told to end.
+    pub fn terminated_sessions(&self) -> Vec<i32> {
+        let sessions = self.sessions.lock();
+        sessions.iter().filter(|(_, session)| session.lifeline.is_terminated()).map(|(pid, _)| *pid).collect()
+    }
+
+    /// Sends the log up to `lsn`, and waits until that is durable.
+    ///
+    /// # Errors
+    /// When this writer is fenced or has failed.
+    pub async fn flush_log(&self, lsn: Lsn) -> PgResult<()> {
+        if self.durable_end() >= lsn {
+            return Ok(());
+        }
+        self.hasten(lsn);
+        self.durability.wait(lsn).await
     }
 
     /// Lets it divide queries among the readers, and run parts for other instances of the same `version`.

@@ -9,6 +9,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+/// The listener that stands in for those that are on their way from another instance. No session has this process id.
+const RETAINER: i32 = 0;
+
 /// A database and a channel's name.
 type ChannelKey = (Oid, Arc<str>);
 
@@ -34,6 +37,8 @@ pub(super) struct Queue {
     end: QueuePosition,
     /// The memory of all entries.
     bytes: usize,
+    /// Whether [`RETAINER`] listens to every channel that is notified.
+    is_retaining: bool,
 }
 
 #[derive(Default)]
@@ -61,7 +66,33 @@ struct Listener {
 
 impl Queue {
     pub fn bytes(&self) -> usize {
-        self.bytes
+        // No session is charged for the retainer's channels.
+        self.bytes + self.channel_count(RETAINER) * super::LISTEN_BYTES as usize
+    }
+
+    /// Keeps what is pushed from now on, for [`Queue::listen_with_retained`].
+    pub fn retain(&mut self) {
+        self.release();
+        self.is_retaining = true;
+    }
+
+    pub fn release(&mut self) {
+        self.is_retaining = false;
+        self.unlisten_all(RETAINER);
+    }
+
+    /// As [`Queue::listen`], but a new listener of the channel first gets what has been retained of it.
+    pub fn listen_with_retained(&mut self, process_id: i32, key: ChannelKey) {
+        let retained =
+            self.channels.get_mut(&key).and_then(|channel| Some((*channel.behind.get(&RETAINER)?, channel)));
+        let Some((position, channel)) = retained else { return self.listen(process_id, key) };
+        let listener = self.listeners.entry(process_id).or_default();
+        if listener.channels.insert(key.clone()) {
+            listener.unread.insert(position, key);
+            channel.behind.insert(process_id, position);
+            let first = channel.index_of(position);
+            channel.entries.range_mut(first..).for_each(|entry| entry.readers += 1);
+        }
     }
 
     /// The listener gets what is pushed from now on.
@@ -115,6 +146,9 @@ impl Queue {
 
     /// Appends a notification, unless nobody listens to its channel.
     pub fn push(&mut self, key: &ChannelKey, sender: i32, payload: &str, commit: Lsn) {
+        if self.is_retaining {
+            self.listen(RETAINER, key.clone());
+        }
         let Some(channel) = self.channels.get_mut(key) else { return };
         let position = self.end;
         self.end.0 += 1;
@@ -251,6 +285,27 @@ mod tests {
         push(&mut queue, "b", "6");
         assert_eq!(queue.read(2, end, usize::MAX).len(), 3);
         assert_eq!(read(&mut queue, 2, usize::MAX), "b6");
+    }
+
+    #[test]
+    fn a_listener_that_arrives_gets_what_was_retained() {
+        let mut queue = Queue::default();
+        queue.listen(1, key("a"));
+        push(&mut queue, "a", "0");
+        queue.retain();
+        for (channel, payload) in [("b", "1"), ("a", "2"), ("c", "3")] {
+            push(&mut queue, channel, payload);
+        }
+        assert_eq!(read(&mut queue, 1, usize::MAX), "a0 a2");
+        for channel in ["a", "b", "d"] {
+            queue.listen_with_retained(2, key(channel));
+        }
+        queue.listen(3, key("b"));
+        push(&mut queue, "d", "4");
+        queue.release();
+        push(&mut queue, "c", "5");
+        assert_eq!(read(&mut queue, 2, usize::MAX), "b1 a2 d4");
+        assert_eq!((queue.end_of_unread(3), queue.bytes(), queue.channels.len()), (None, 0, 3));
     }
 
     #[test]

@@ -23,6 +23,11 @@ impl SessionSettings {
         self.0.borrow()
     }
 
+    /// All of them, to be changed while no statement runs.
+    pub fn get_mut(&mut self) -> &mut Settings {
+        self.0.get_mut()
+    }
+
     /// [`Settings::bool`].
     #[inline]
     pub fn bool(&self, parameter: Parameter) -> bool {

@@ -1,0 +1,152 @@
+//! The prepared statements of a session that moves.
+
+use crate::eviction::find_statement;
+use crate::extended::Prepared;
+use crate::session::Session;
+use redoubt_analyze::Params;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Oid, Settings as FormatSettings};
+use redoubt_statement::analyzed::ConstantContext;
+use redoubt_statement::client::{Format, OutputColumn};
+use redoubt_statement::scope::StatementScope;
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// It is planned again when it is used, and must then have the columns that the client was told.
+#[derive(Serialize, Deserialize)]
+pub(super) struct MovedStatement {
+    name: String,
+    text: String,
+    /// Where in the text it is; nothing if that is empty.
+    range: Option<Range<usize>>,
+    param_types: Vec<Oid>,
+    /// Name, table, attribute, type, its length and its modifier.
+    columns: Vec<(String, Oid, i16, Oid, i16, i32)>,
+    prepared_us: i64,
+    from_sql: bool,
+    #[serde(default)]
+    generic_plans: u64,
+    #[serde(default)]
+    custom_plans: u64,
+    /// If its constants would have other values when they are read again.
+    constants: Option<ConstantContext>,
+}
+
+impl MovedStatement {
+    fn describe_for_move(name: &str, prepared: &Prepared, formats: &FormatSettings) -> Self {
+        let Prepared {
+            text,
+            range,
+            param_types,
+            columns,
+            prepared_us,
+            from_sql,
+            generic_plans,
+            custom_plans,
+            analysis,
+            // These are parsed again from the text.
+            utility: _,
+            dml: _,
+            // Parse has turned these into `param_types`.
+            declared: _,
+            // Caches.
+            planned: _,
+            evicted_plan: _,
+            has_evicted_plan: _,
+            formatted: _,
+        } = prepared;
+        let column = |c: &OutputColumn| {
+            (c.name.to_string(), c.table_oid, c.attribute, c.type_oid, c.type_length, c.typmod)
+        };
+        Self {
+            name: name.to_owned(),
+            text: text.to_string(),
+            range: range.clone(),
+            param_types: param_types.to_vec(),
+            columns: columns.iter().map(column).collect(),
+            prepared_us: *prepared_us,
+            from_sql: *from_sql,
+            generic_plans: generic_plans.load(Ordering::Relaxed),
+            custom_plans: custom_plans.load(Ordering::Relaxed),
+            constants: analysis.as_ref().and_then(|analysis| analysis.describe_for_move(formats)),
+        }
+    }
+
+    fn parse(self, scope: &StatementScope<'_>) -> PgResult<(String, Arc<Prepared>)> {
+        let statement = find_statement(&self.text, self.range.as_ref(), self.from_sql)?;
+        if statement.is_some() != self.range.is_some() {
+            return Err(PgError::unsupported(format!("moving prepared statement \"{}\"", self.name)));
+        }
+        let columns =
+            self.columns.into_iter().map(|(name, table_oid, attribute, type_oid, type_length, typmod)| {
+                OutputColumn {
+                    name: name.into(),
+                    table_oid,
+                    attribute,
+                    type_oid,
+                    type_length,
+                    typmod,
+                    format: Format::Text,
+                }
+            });
+        let mut prepared = Prepared {
+            declared: self.param_types.clone(),
+            param_types: self.param_types.into(),
+            columns: columns.collect(),
+            prepared_us: self.prepared_us,
+            from_sql: self.from_sql,
+            generic_plans: self.generic_plans.into(),
+            custom_plans: self.custom_plans.into(),
+            ..Prepared::new(&self.name, &self.text, statement, true)
+        };
+        if let (Some(constants), Some(analysis), Some(_)) =
+            (self.constants, &prepared.analysis, &prepared.dml)
+        {
+            let params = Params::fixed(prepared.param_types.to_vec());
+            analysis.restore_moved(scope, prepared.syntax_tree()?, &params, constants)?;
+        }
+        // All sessions of a pool arrive at once, and their syntax trees may not fit.
+        prepared.evict();
+        Ok((self.name, Arc::new(prepared)))
+    }
+}
+
+impl Session {
+    /// Runs a transaction of its own if some statement's constants depend on when they were read.
+    pub(super) fn describe_statements(&mut self) -> PgResult<Vec<MovedStatement>> {
+        let formats = self.settings.formats();
+        let all = self.prepared.get_mut().iter();
+        let mut moved = Vec::from_iter(
+            all.map(|(name, prepared)| MovedStatement::describe_for_move(name, prepared, &formats)),
+        );
+        if moved.iter().any(|statement| statement.constants.is_some()) {
+            self.lifeline().attend(|| {
+                self.begin_work();
+                self.forget_outdated_constants(&mut moved)?;
+                self.commit()
+            })?;
+        }
+        Ok(moved)
+    }
+
+    /// A statement that DDL has invalidated would read its constants again here too.
+    fn forget_outdated_constants(&self, moved: &mut [MovedStatement]) -> PgResult<()> {
+        self.tx().start_transaction("read committed")?;
+        let (scope, all) = (StatementScope::current(self.tx())?, self.prepared.borrow());
+        for statement in moved {
+            let analysis = all.get(&statement.name).and_then(|prepared| prepared.analysis.as_ref());
+            statement.constants.take_if(|_| !analysis.is_some_and(|analysis| analysis.is_good(&scope)));
+        }
+        Ok(())
+    }
+
+    /// Within a transaction, and under the session's settings and role.
+    pub(super) fn restore_statements(&self, moved: Vec<MovedStatement>) -> PgResult<()> {
+        let scope = StatementScope::current(self.tx())?;
+        let parsed = moved.into_iter().map(|statement| statement.parse(&scope)).collect::<PgResult<_>>()?;
+        self.prepared.replace(parsed);
+        Ok(())
+    }
+}

@@ -1,0 +1,78 @@
+//! This crate's part of a session that moves to another instance. The rules are in `engine/session/src/moving.rs`.
+
+use crate::transaction::StatementState;
+use redoubt_functions::random::Prng;
+use serde::{Deserialize, Serialize};
+
+/// What moves of a [`StatementState`].
+#[derive(Serialize, Deserialize)]
+pub struct MovedState {
+    random: Prng,
+    has_loaded_plpgsql: bool,
+    /// The last statement ID in the audit log.
+    audited_statements: u64,
+}
+
+impl StatementState {
+    /// Describes the state between two transactions.
+    ///
+    /// # Errors
+    /// The reason why the session cannot move.
+    pub fn describe_for_move(&self) -> Result<MovedState, &'static str> {
+        let StatementState {
+            random,
+            has_loaded_plpgsql,
+            audit,
+            temporary,
+            triggers,
+            // The session describes it, where earlier releases look for it.
+            has_loaded_auto_explain: _,
+            // The roles are chosen again from the settings, and must be the same ones.
+            roles: _,
+            // A replication origin closes the session.
+            origin: _,
+            // Caches.
+            statements: _,
+            executions: _,
+            open_tables: _,
+            internal_plans: _,
+            domain_checks: _,
+            described: _,
+            path: _,
+            used_row_types: _,
+            // These belong to this instance.
+            listed_buffers: _,
+            work_space: _,
+            // These end with a statement or a transaction.
+            definers: _,
+            acts_for_another: _,
+            is_recreating: _,
+            only_plans_at: _,
+            dropped_notice: _,
+            has_read_session: _,
+            call_depth: _,
+            running: _,
+            is_in_executor: _,
+            maintained: _,
+            ledger: _,
+            schema_in_making: _,
+        } = self;
+        temporary.check_may_move()?;
+        triggers.check_may_move()?;
+        Ok(MovedState {
+            random: random.borrow().clone(),
+            has_loaded_plpgsql: has_loaded_plpgsql.get(),
+            audited_statements: audit.as_ref().map_or(0, |audit| audit.borrow().describe_for_move()),
+        })
+    }
+
+    /// Continues from a description.
+    pub fn restore_moved(&mut self, moved: MovedState) {
+        let MovedState { random, has_loaded_plpgsql, audited_statements } = moved;
+        self.random.replace(random);
+        self.has_loaded_plpgsql.set(has_loaded_plpgsql);
+        if let Some(audit) = &mut self.audit {
+            audit.get_mut().restore_moved(audited_statements);
+        }
+    }
+}

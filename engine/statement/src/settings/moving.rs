@@ -1,0 +1,290 @@
+//! The settings of a session that moves to another instance.
+//!
+//! What its login or SET has given it moves, with the source and with the value that RESET returns to. All other values are
+//! the server's. The next instance has its own, and the session takes those as it would in a reload.
+
+use super::checks::{check_context, unrecognized};
+use super::value::{Value, show_raw};
+use super::{Context, Flag, Parameter, Settings, Source, UNSET, is_custom, table};
+use redoubt_error::{PgError, PgResult};
+use serde::{Deserialize, Serialize};
+
+/// A session's own part of its settings.
+#[derive(Serialize, Deserialize)]
+pub struct MovedSettings {
+    parameters: Vec<MovedSetting>,
+    /// All custom parameters, since even one without a value can be shown.
+    custom: Vec<MovedSetting>,
+    /// What RESET ROLE returns to.
+    pub login_role: String,
+    /// The reported parameters whose values the client knows.
+    known_to_client: Vec<(String, String)>,
+    reported_path: Option<String>,
+}
+
+/// A value is missing where it is the server's.
+#[derive(Serialize, Deserialize)]
+struct MovedSetting {
+    name: String,
+    value: Option<(String, Source)>,
+    reset: Option<(String, Source)>,
+}
+
+impl MovedSettings {
+    /// The same for [`Settings::restore_without_sources`] of an earlier release, and the custom names among them.
+    pub fn without_sources(&self) -> (Vec<(String, String, bool)>, Vec<String>) {
+        let values = self.parameters.iter().chain(&self.custom).filter_map(|setting| {
+            let (text, source) = setting.value.clone()?;
+            Some((setting.name.clone(), text, source == Source::Session))
+        });
+        (values.collect(), self.custom.iter().map(|setting| setting.name.clone()).collect())
+    }
+}
+
+impl Settings {
+    /// Describes the settings between two transactions.
+    pub fn describe_for_move(&self) -> MovedSettings {
+        let Settings {
+            values,
+            reset,
+            custom,
+            custom_reset,
+            reported,
+            reported_path,
+            // It ends with a transaction.
+            undo: _,
+            // These follow from the values.
+            formats: _,
+            search_path: _,
+            combinations: _,
+            // It is about the server's files.
+            ignored: _,
+        } = self;
+        let parameters = table::ALL.iter().filter(|parameter| self.moves(**parameter)).map(|parameter| {
+            let (name, index) = (parameter.definition().name.to_owned(), *parameter as usize);
+            MovedSetting { name, value: own_text(&values[index]), reset: own_text(&reset[index]) }
+        });
+        let custom =
+            custom.iter().filter(|(name, _)| self.assignable(name).is_none()).map(|(name, value)| {
+                let reset = custom_reset.get(name).and_then(own_text);
+                MovedSetting { name: name.clone(), value: own_text(value), reset }
+            });
+        let is_pending = |name: &str| reported.iter().any(|parameter| parameter.definition().name == name);
+        let known_to_client = self.all_reports().into_iter().filter(|(name, _)| !is_pending(name));
+        MovedSettings {
+            parameters: parameters
+                .filter(|setting| setting.value.is_some() || setting.reset.is_some())
+                .collect(),
+            custom: custom.collect(),
+            login_role: show_raw(&reset[Parameter::Role as usize].0),
+            known_to_client: known_to_client.map(|(name, value)| (name.to_owned(), value)).collect(),
+            reported_path: reported_path.clone(),
+        }
+    }
+
+    /// Turns the settings of a new login into those of the moved session. `server` has what that login began with.
+    ///
+    /// # Errors
+    /// If this instance does not know a parameter, or refuses its value.
+    pub fn restore_moved(
+        &mut self,
+        moved: &MovedSettings,
+        server: &Settings,
+        superuser: bool,
+    ) -> PgResult<()> {
+        // ALTER ROLE and ALTER DATABASE apply to later logins only. The parameters of a newly loaded library are an exception.
+        for &parameter in table::ALL {
+            let (name, index) = (parameter.definition().name, parameter as usize);
+            if is_own(self.reset[index].1)
+                && self.moves(parameter)
+                && moved.custom.iter().all(|setting| setting.name != name)
+            {
+                self.reset[index] = server.reset[index].clone();
+                self.values[index] = server.reset[index].clone();
+            }
+        }
+        self.custom.clone_from(&server.custom);
+        self.custom_reset.clone_from(&server.custom_reset);
+        for setting in &moved.parameters {
+            match self.assignable(&setting.name) {
+                Some(parameter) => self.restore_parameter(parameter, setting)?,
+                None => self.restore_custom(setting)?,
+            }
+        }
+        for setting in &moved.custom {
+            match (self.assignable(&setting.name), &setting.value) {
+                (None, _) => self.restore_custom(setting)?,
+                // As in PostgreSQL when a library is loaded, a value that the session may not set is dropped.
+                (Some(parameter), Some((text, Source::Session))) => {
+                    if let Ok(value) =
+                        check_context(parameter, superuser).and_then(|()| self.check(parameter, text))
+                    {
+                        self.values[parameter as usize] = (value, Source::Session);
+                    }
+                }
+                (Some(_), _) => {}
+            }
+        }
+        self.refresh_base();
+        Ok(())
+    }
+
+    /// The same for a description of release 0.5.0 or earlier: names, values, and whether SET gave them.
+    ///
+    /// # Errors
+    /// As [`Settings::restore_moved`], and if the source of a value cannot be inferred.
+    pub fn restore_without_sources(
+        &mut self,
+        values: &[(String, String, bool)],
+        custom_names: &[String],
+        superuser: bool,
+    ) -> PgResult<()> {
+        for (name, text, was_set) in values {
+            if custom_names.contains(name) {
+                // Those releases mark every custom value as set. One that the login gives too keeps its source.
+                if !self.show(name).is_ok_and(|shown| shown == *text) {
+                    let _refused = self.set(name, Some(text), false, 0, superuser);
+                }
+            } else if *was_set {
+                self.set(name, Some(text), false, 0, true)?;
+            } else if self.show(name)? != *text {
+                match self.assignable(name).map(|parameter| (parameter, self.reset[parameter as usize].1)) {
+                    // The session had yet to take over a reload.
+                    Some((parameter, Source::ConfigurationFile | Source::CommandLine)) => {
+                        self.note_report(parameter)
+                    }
+                    // A file or a role has lost the setting since, and only the first would apply to the session.
+                    Some((_, Source::Default)) | None => {
+                        return Err(PgError::unsupported(format!("moving \"{name}\" without its source")));
+                    }
+                    // ALTER ROLE or ALTER DATABASE has run since the login.
+                    Some((_, source)) => self.set_base(name, text, source)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The last step of a move: the client is to be told of the reported values that it does not know, and of no others.
+    pub fn restore_reports(&mut self, moved: &MovedSettings) {
+        let is_known = |parameter: Parameter| {
+            let (name, value) = (parameter.definition().name, self.show_parameter(parameter));
+            moved.known_to_client.iter().any(|known| known.0 == name && known.1 == value)
+        };
+        let all =
+            table::ALL.iter().copied().filter(|parameter| parameter.is(Flag::Report) && parameter.exists());
+        self.reported = all.filter(|parameter| !is_known(*parameter)).collect();
+        self.reported_path.clone_from(&moved.reported_path);
+    }
+
+    /// The roles need checks of their own, and a transaction's modes end with it.
+    fn moves(&self, parameter: Parameter) -> bool {
+        let definition = parameter.definition();
+        !matches!(definition.context, Context::Internal | Context::Postmaster | Context::Sighup)
+            && (!parameter.is(Flag::NoResetAll) || parameter == Parameter::Seed)
+            && self.assignable(definition.name) == Some(parameter)
+    }
+
+    fn restore_parameter(&mut self, parameter: Parameter, setting: &MovedSetting) -> PgResult<()> {
+        if !self.moves(parameter) {
+            return Err(PgError::unsupported(format!("moving \"{}\"", setting.name)));
+        }
+        let index = parameter as usize;
+        if let Some((text, source)) = &setting.reset {
+            self.reset[index] = (self.check(parameter, text)?, *source);
+        }
+        self.values[index] = match &setting.value {
+            Some((text, source)) => (self.check(parameter, text)?, *source),
+            None => self.reset[index].clone(),
+        };
+        Ok(())
+    }
+
+    fn restore_custom(&mut self, MovedSetting { name, value, reset }: &MovedSetting) -> PgResult<()> {
+        if !is_custom(name) {
+            return Err(unrecognized(name));
+        }
+        let as_value = |(text, source): (String, Source)| (Value::Text(text), source);
+        self.custom_reset.extend(reset.clone().map(|reset| (name.clone(), as_value(reset))));
+        let value = value.clone().map(as_value).or_else(|| self.custom_reset.get(name).cloned());
+        self.custom.insert(name.clone(), value.unwrap_or(UNSET));
+        Ok(())
+    }
+}
+
+/// Whether a value from this source belongs to the session, and not to the server.
+fn is_own(source: Source) -> bool {
+    !matches!(source, Source::Default | Source::ConfigurationFile | Source::CommandLine)
+}
+
+fn own_text((value, source): &(Value, Source)) -> Option<(String, Source)> {
+    is_own(*source).then(|| match value {
+        // SHOW rounds to six digits.
+        Value::Real(number) => (number.to_string(), *source),
+        other => (show_raw(other), *source),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Source::{ConfigurationFile, User};
+
+    fn with(mut settings: Settings, values: &[(&str, &str, Source)]) -> Settings {
+        for (name, value, source) in values {
+            settings.set_base(name, value, *source).expect("a valid value");
+        }
+        settings
+    }
+
+    fn row(settings: &Settings, name: &str) -> String {
+        let (value, reset, source) = settings.row(Parameter::by_name(name).expect(name));
+        format!("{value}, {reset}, {}", source.as_str())
+    }
+
+    #[test]
+    fn own_values_move_and_the_others_are_the_next_servers() {
+        let mut old = with(
+            Settings::default(),
+            &[
+                ("synchronous_commit", "off", ConfigurationFile),
+                ("work_mem", "1MB", User),
+                ("my.a", "1", User),
+            ],
+        );
+        for (name, value) in [("work_mem", "2MB"), ("my.a", "2"), ("random_page_cost", "1.23456789")] {
+            old.set(name, Some(value), false, 0, false).expect(name);
+        }
+        old.set("my.named", None, false, 0, false).expect("custom");
+        old.end_level(0, true);
+        let server = with(Settings::default(), &[("DateStyle", "German", ConfigurationFile)]);
+        let mut new = with(server.clone(), &[("lock_timeout", "1s", User), ("my.later", "1", User)]);
+        let moved = old.describe_for_move();
+        new.restore_moved(&moved, &server, false).expect("restored");
+        new.restore_reports(&moved);
+        assert_eq!(row(&new, "synchronous_commit"), "on, on, default");
+        assert_eq!(row(&new, "work_mem"), "2048, 1024, session");
+        assert_eq!(row(&new, "lock_timeout"), "0, 0, default");
+        assert_eq!(new.real(Parameter::by_name("random_page_cost").expect("known")), 1.23456789);
+        assert_eq!(new.take_reports(), [("DateStyle", "German, DMY".to_owned())]);
+        new.reset_all(0, false);
+        assert_eq!(
+            ["my.a", "my.named", "my.later"].map(|name| new.show(name).ok()),
+            [Some("1".to_owned()), Some(String::new()), None]
+        );
+    }
+
+    #[test]
+    fn sources_are_inferred_for_an_earlier_release() {
+        let check = |login: &[(&str, &str, Source)], was_set: bool, expect: Option<&str>| {
+            let mut new = with(Settings::default(), login);
+            let values = [("synchronous_commit".to_owned(), "off".to_owned(), was_set)];
+            let restored = new.restore_without_sources(&values, &[], false).ok();
+            assert_eq!(restored.map(|()| row(&new, "synchronous_commit")).as_deref(), expect);
+        };
+        check(&[], true, Some("off, on, session"));
+        check(&[("synchronous_commit", "on", ConfigurationFile)], false, Some("on, on, configuration file"));
+        check(&[("synchronous_commit", "on", User)], false, Some("off, off, user"));
+        check(&[], false, None);
+    }
+}
