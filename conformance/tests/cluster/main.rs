@@ -15,6 +15,7 @@ mod index_upkeep;
 mod machines;
 mod maintenance;
 mod migrations;
+mod moved_sessions;
 mod network;
 mod patching;
 mod pgbench;

@@ -107,6 +107,34 @@ fn every_layout_is_upgraded_under_load() {
 }
 
 #[test]
+fn sessions_move_from_the_last_release() {
+    let Some(old) = last_release() else { return };
+    let home = scratch_dir("release");
+    let binary = home.join("redoubt");
+    install(&old, &binary);
+    let cluster = Cluster::start_at(&binary, home.join("data"), 1, |_| Vec::new());
+    let mut listener = cluster.writer().after("LISTEN news");
+    let mut session = cluster.writer().after(
+        "CREATE SEQUENCE s; SELECT nextval('s'); SET work_mem = '2MB'; SET my.own = 'x'; PREPARE one AS SELECT 1",
+    );
+    cluster.writer().after("ALTER SYSTEM SET lock_timeout = '1h'").run("SELECT pg_reload_conf()");
+    install(&redoubt_binary(), &binary);
+    cluster.run("ctl upgrade");
+    session.check(
+        "EXECUTE one; SELECT lastval(); SHOW work_mem; SHOW my.own; SHOW lock_timeout",
+        "1\n1\n2MB\nx\n1h",
+    );
+    session.run("NOTIFY news");
+    // Releases before 0.5.0, which has format 6, do not announce their sessions. Their listeners are closed.
+    let is_announced = format_of(&old).parse::<u32>().expect("a number") >= 6;
+    assert_eq!(
+        listener.raw.receive().map(|message| message.kind),
+        Some(if is_announced { b'A' } else { b'E' })
+    );
+    fs::remove_file(&binary).expect("removed");
+}
+
+#[test]
 fn an_old_reader_follows_a_new_writer_only_in_its_format() {
     let Some(old) = last_release() else { return };
     let home = scratch_dir("release");

@@ -1,0 +1,165 @@
+//! A session that outlasts a switchover is the same session. The generator `sessions` compares more of it with PostgreSQL.
+
+use crate::network::output;
+use crate::{Client, Cluster, WHO, wait};
+use serde_json::{Value, json};
+use std::process::Command;
+
+const CLOSED: &str = "57P01 terminating connection due to switchover";
+
+fn start(settings: &[&str]) -> Cluster {
+    Cluster::start_with(1, |_| {
+        settings.iter().map(|setting| format!("-c{setting}")).chain(["--copies=1".into()]).collect()
+    })
+}
+
+/// Runs `during` while the writer steps down. Returns what `ctl failover` has printed.
+fn switch_over(cluster: &Cluster, during: impl FnOnce()) -> String {
+    let mut tied = cluster.writer().after("DECLARE c CURSOR WITH HOLD FOR SELECT");
+    std::thread::scope(|scope| {
+        let switchover = scope.spawn(|| cluster.run_in_full("ctl failover"));
+        assert_eq!(tied.answer(), Err(CLOSED.into()));
+        during();
+        switchover.join().expect("no panic")
+    })
+}
+
+fn next_payload(listener: &mut Client) -> String {
+    let message = listener.raw.receive().expect("the session goes on");
+    assert_eq!(message.kind, b'A', "{}", message.error());
+    let payload = message.body[4..].split(|byte| *byte == 0).nth(1).expect("a payload");
+    String::from_utf8_lossy(payload).into_owned()
+}
+
+#[test]
+fn listeners_get_what_is_sent_before_they_arrive() {
+    let cluster = start(&[]);
+    let mut listeners = Vec::from_iter((0..40).map(|_| cluster.writer().after("LISTEN news")));
+    let mut peer = cluster.writer().after("LISTEN news").after("BEGIN; NOTIFY news, 'old writer'");
+    let (mut sender, mut sent) = (cluster.instance(2), vec!["old writer".to_owned()]);
+    let said = switch_over(&cluster, || {
+        peer.run("COMMIT");
+        // It can notify from the promotion on, before any session has arrived.
+        while sent.len() < 20 {
+            let payload = sent.len().to_string();
+            match sender.attempt(&format!("NOTIFY news, '{payload}'")) {
+                Ok(_) => sent.push(payload),
+                Err(error) => assert!(error.starts_with("25006"), "{error}"),
+            }
+        }
+    });
+    assert!(said.contains("41 moved, 1 ended"), "{said}");
+    for listener in &mut listeners {
+        assert_eq!(Vec::from_iter(sent.iter().map(|_| next_payload(listener))), sent);
+    }
+    wait("the queue is empty", || sender.run("SELECT pg_notification_queue_usage()") == "0");
+}
+
+#[test]
+fn a_listener_without_its_manifest_is_closed() {
+    let cluster = start(&[]);
+    // The writer cannot store its manifest in the place of a directory.
+    std::fs::create_dir_all(cluster.server.dir.join("meta/metadata/instances/sessions-writer"))
+        .expect("made");
+    let (mut listener, mut other) = (cluster.writer().after("LISTEN news"), cluster.writer());
+    cluster.run("ctl failover");
+    assert_eq!(listener.answer(), Err(CLOSED.into()));
+    other.check(WHO, "instance-2|f");
+}
+
+#[test]
+fn an_asynchronous_commit_is_kept_or_its_session_is_closed() {
+    for storage_returns in [true, false] {
+        let limit = if storage_returns { "redoubt.failover_wait_s=120" } else { "redoubt.failover_wait_s=5" };
+        let cluster = start(&[limit, "autovacuum=off"]);
+        let mut session = cluster.writer().after("CREATE TABLE t (n int)").after("INSERT INTO t VALUES (1)");
+        let mut open = cluster.writer().after("BEGIN");
+        switch_over(&cluster, || {
+            // The writer waits for this transaction.
+            open.run("SET synchronous_commit = off; INSERT INTO t VALUES (2)");
+            let paused = cluster.pause("node-1");
+            open.run("COMMIT");
+            if !storage_returns {
+                assert_eq!(open.answer(), Err(CLOSED.into()));
+            }
+            drop(paused);
+        });
+        if storage_returns {
+            open.check("SELECT sum(n) FROM t", "3");
+            session.check("SELECT sum(n) FROM t", "3");
+        }
+    }
+}
+
+#[test]
+fn settings_keep_their_sources_and_follow_reloads() {
+    const SETTINGS: &str = "SELECT string_agg(concat_ws(' ', setting, reset_val, source), ', ' ORDER BY name)
+        FROM pg_settings WHERE name IN ('lock_timeout', 'synchronous_commit', 'work_mem')";
+    let cluster = start(&[]);
+    let configure = |value: &str| {
+        cluster
+            .writer()
+            .after(&format!("ALTER SYSTEM SET synchronous_commit = {value}"))
+            .run("SELECT pg_reload_conf()");
+        for id in [1, 2] {
+            wait("it is reloaded", || cluster.instance(id).run("SHOW synchronous_commit") == value);
+        }
+    };
+    configure("off");
+    cluster.writer().run("ALTER ROLE postgres SET work_mem = '1MB'");
+    let mut session = cluster.writer().after("SET work_mem = '2MB'");
+    cluster
+        .writer()
+        .run("ALTER ROLE postgres SET work_mem = '3MB'; ALTER ROLE postgres SET lock_timeout = '1h'");
+    configure("on");
+    assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
+    session.check(SETTINGS, "0 0 default, on on configuration file, 2048 1024 session");
+    cluster.wait_until_whole();
+    configure("local");
+    session.check("RESET work_mem; SHOW work_mem; SHOW synchronous_commit", "1MB\nlocal");
+}
+
+#[test]
+fn state_moves_and_a_terminated_session_does_not() {
+    const SAME: &str = "EXECUTE moment; EXECUTE midnight;
+        SELECT backend_start, application_name FROM pg_stat_activity WHERE pid = pg_backend_pid()";
+    let cluster = start(&[]);
+    let mut session = cluster.writer().after("CREATE SEQUENCE s CACHE 10").after(
+        "SET TimeZone = 'Asia/Tokyo'; PREPARE midnight AS SELECT '2020-01-01'::timestamptz; SET TimeZone = 'UTC';
+         PREPARE moment AS SELECT 'now'::timestamptz; SET application_name = mover; SELECT nextval('s')",
+    );
+    let (before, random) = (session.run(SAME), session.run("SELECT setseed(0.5); SELECT random()"));
+    session.run("SELECT setseed(0.5)");
+    let mut victim = cluster.writer();
+    let pid = victim.run("SELECT pg_backend_pid()");
+    let mut open = cluster.writer().after("BEGIN");
+    switch_over(&cluster, || open.check(&format!("SELECT pg_terminate_backend({pid}); COMMIT"), "t"));
+    assert!(victim.answer().is_err_and(|error| error.starts_with("57P01")));
+    session.check(WHO, "instance-2|f");
+    session.check(SAME, &before);
+    session.check("SELECT random()", random.trim());
+    session.check("SELECT nextval('s')", "2");
+    session.check("SELECT generic_plans FROM pg_prepared_statements WHERE name = 'moment'", "2");
+}
+
+/// A writer that waited for its console's request would outlast the time for which the router holds sessions.
+#[test]
+fn the_writers_console_fails_over_without_waiting_for_itself() {
+    const CONSOLE_OFFSET: u16 = 20;
+    let cluster = Cluster::start_with(1, |port| {
+        let console = format!("-credoubt.console_address=127.0.0.1:{}", port + CONSOLE_OFFSET);
+        vec![console, "--copies=1".into(), "-credoubt.failover_wait_s=9".into()]
+    });
+    let url = format!("http://127.0.0.1:{}", cluster.server.port + CONSOLE_OFFSET);
+    let ask = |ticket: &str, question: Value| {
+        let mut curl = Command::new("curl");
+        curl.args(["-q", "-sS", "--noproxy", "*", "-H", "Content-Type: application/json"]);
+        curl.args(["-H", &format!("Origin: {url}"), "-H", &format!("Authorization: Bearer {ticket}")]);
+        output(curl.args(["-d", &question.to_string(), &format!("{url}/api")]))
+    };
+    let login = json!({ "ask": "log_in", "user": "postgres", "password": "", "database": "postgres" });
+    let ticket: String = serde_json::from_str(&ask("none", login).expect("an answer")).expect("a ticket");
+    let mut session = cluster.writer();
+    let _cut_off = ask(&ticket, json!({ "ask": "failover", "to": 2 }));
+    session.check(WHO, "instance-2|f");
+}
