@@ -31,7 +31,7 @@ help:
 	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (VERSION=18, as for the generators, clients and applications; FILE=int4 shows one file or spec, ACCEPT=1; CONTRIB=1 for the extensions, CORE=1 without them; EXECUTOR=datafusion compares executors, WORK=1 the blocks read)"
 	@echo "make ratchet        all that passed of those suites, on both versions; make test-all has a slice of 18"
 	@echo "make sqlsmith       random queries against PostgreSQL and Redoubt: 5,000 of each of three seeds  (SMITH=\"--queries=100 7\")"
-	@echo "make differential   random work whose answers have to be PostgreSQL's  (ONLY=types,changes, SEEDS=a..b, QUERIES=n, MINUTES= of each)"
+	@echo "make differential   random work whose answers have to be PostgreSQL's  (ONLY=types,changes, SEEDS=a..b, QUERIES=n, SWITCHOVERS=n, MINUTES= of each)"
 	@echo "make durability     every way of learning of a commit, with power failures  (SEED=, MINUTES=)"
 	@echo "make fuzz           damaged input for the parsers of SQL, PL/pgSQL, COPY, messages and values  (SEEDS=a..b)"
 	@echo "make sweep          every function with large arguments, under a memory limit and a cancel  (ONLY=^st_)"
@@ -149,6 +149,7 @@ differential: build
 	    $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS)) $(if $(QUERIES),--queries $(QUERIES)) \
 	    $(if $(EXECUTOR),--executor $(EXECUTOR)) $(if $(ONLY),--only $(ONLY)) \
 	    $(if $(REPLAY),--replay $(REPLAY)) $(if $(DIRECTORY),--directory $(DIRECTORY)) \
+	    $(if $(SWITCHOVERS),--switchovers $(SWITCHOVERS)) \
 	    $(if $(filter-out file,$(origin MINUTES)),--minutes $(MINUTES))
 
 # A process for each seed: the servers that a test kills within its process keep their memory.

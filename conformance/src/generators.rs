@@ -12,6 +12,7 @@ mod replicas;
 mod schemas;
 mod scripted;
 mod session;
+mod session_state;
 mod shapes;
 mod switches;
 mod types;
@@ -49,6 +50,7 @@ pub const ALL: &[Generator] = &[
     scripted::PROTOCOL,
     scripted::ROUTINES,
     scripted::ROW_LOCKS,
+    session_state::GENERATOR,
 ];
 
 /// One kind of random work.
@@ -85,6 +87,8 @@ pub struct Servers<'a> {
     pub their_port: u16,
     /// Where Redoubt's reader and standby do, if it has them.
     pub replicas: Option<ReplicaPorts>,
+    /// Whether `our_port` is that of [`crate::Switchovers`]. Work that would keep a session from moving is left out then.
+    pub has_switchovers: bool,
     /// PostgreSQL's programs.
     pub suite: &'a Suite,
     /// Runs `redoubt ctl check` with these options.

@@ -4,6 +4,7 @@
 //! go on to further seeds for that long. Every seed gets new servers. Every difference is printed with its statements
 //! and fails the run. `--executor datafusion` also asks each query in both of Redoubt's executors.
 //! `--set name=value`, which may be repeated, starts Redoubt with a setting.
+//! `--switchovers n` runs every seed on a cluster that switches over once in about n requests.
 //! `--replay file` plays and shortens a script that `migrations`, `protocol`, `routines` or `row_locks` has printed.
 //!
 //! On version 15, every third seed starts Redoubt on a directory of an earlier release. With `--directory file.tar.zst`,
@@ -13,8 +14,8 @@ use redoubt_conformance::generators::{
     self, Generator, OLD_DIRECTORIES, OUR_SETTINGS, ReplicaPorts, Servers,
 };
 use redoubt_conformance::{
-    BothExecutors, COUNTING_WORK, Suite, Tally, Target, compare_work, old_directory, readable_copy,
-    redoubt_binary, scratch_dir, unused_port, unused_ports,
+    BothExecutors, COUNTING_WORK, Suite, Switchovers, Tally, Target, compare_work, old_directory,
+    readable_copy, redoubt_binary, scratch_dir, unused_port, unused_ports,
 };
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -35,6 +36,8 @@ struct Options {
     script: Option<String>,
     directory: Option<PathBuf>,
     settings: Vec<&'static str>,
+    /// The mean number of requests between two switchovers.
+    switchover_interval: Option<usize>,
 }
 
 /// What Redoubt starts as.
@@ -43,6 +46,25 @@ enum Layout {
     WithReplicas,
     /// On this packed directory.
     Old(PathBuf),
+    WithSwitchovers {
+        seed: u64,
+        interval: usize,
+    },
+}
+
+/// What runs beside Redoubt.
+#[derive(Default)]
+struct Started {
+    standby: Option<(Target, ReplicaPorts)>,
+    switchovers: Option<Switchovers>,
+}
+
+impl Options {
+    /// The layout that the options ask for, if any.
+    fn layout(&self, seed: u64) -> Option<Layout> {
+        let switching = self.switchover_interval.map(|interval| Layout::WithSwitchovers { seed, interval });
+        switching.or_else(|| self.directory.clone().map(Layout::Old))
+    }
 }
 
 fn main() -> ExitCode {
@@ -66,6 +88,7 @@ fn options() -> Result<Options, String> {
         script: None,
         directory: None,
         settings: Vec::new(),
+        switchover_interval: None,
     };
     let mut arguments = std::env::args().skip(1);
     while let Some(option) = arguments.next() {
@@ -83,6 +106,7 @@ fn options() -> Result<Options, String> {
             "--minutes" => options.at_least = Duration::from_secs(number(&value)?.saturating_mul(60)),
             "--directory" => options.directory = Some(value.into()),
             "--set" => options.settings.push(value.leak()),
+            "--switchovers" => options.switchover_interval = Some(number(&value)? as usize),
             "--replay" => {
                 options.script =
                     Some(std::fs::read_to_string(&value).map_err(|error| format!("{value}: {error}"))?)
@@ -90,6 +114,9 @@ fn options() -> Result<Options, String> {
             "--executor" if value == "datafusion" => options.in_both_executors = true,
             _ => return Err(format!("{option} {value} is not an option")),
         }
+    }
+    if options.switchover_interval.is_some() && (options.in_both_executors || options.directory.is_some()) {
+        return Err("--switchovers goes with neither --executor nor --directory".into());
     }
     Ok(options)
 }
@@ -119,30 +146,25 @@ fn run(options: &Options) -> Result<bool, String> {
                               work: &dyn Fn(&Servers) -> Result<Tally, String>| {
         ours.settings = [COUNTING_WORK, OUR_SETTINGS, settings, &options.settings[..]].concat().leak();
         theirs.start_fresh()?;
-        let (_standby, replicas) = start(&mut ours, name, layout)?.unzip();
+        let started = start(&mut ours, name, layout)?;
         proxy.iter().for_each(|proxy| proxy.begin(name));
         let check_integrity = &|options: &[String]| ours.check_integrity(options);
-        let tally =
-            work(&Servers { our_port, their_port: theirs.port, replicas, suite: &suite, check_integrity });
-        tally
+        started
+            .run(our_port, theirs.port, &suite, check_integrity, work)
             .map(|tally| report(name, &tally))
             .and_then(|is_clean| compare_work(&ours, &theirs).map(|work| print!("{work}")).map(|()| is_clean))
             .map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))
     };
     if let Some(script) = &options.script {
-        clean = on_new_servers(
-            "replay",
-            &[],
-            options.directory.clone().map_or(Layout::New, Layout::Old),
-            &|servers| generators::replay(servers, script),
-        )?;
+        let layout = options.layout(options.seeds.start).unwrap_or(Layout::New);
+        clean = on_new_servers("replay", &[], layout, &|servers| generators::replay(servers, script))?;
     } else {
         for generator in &options.generators {
             let (started, cases) = (Instant::now(), options.cases.unwrap_or(generator.cases));
             let is_due = |seed: &u64| *seed < options.seeds.end || started.elapsed() < options.at_least;
             for seed in (options.seeds.start..).take_while(is_due) {
                 let name = format!("{}, seed {seed}", generator.name);
-                let layout = options.directory.clone().map_or_else(|| layout_of(seed, &suite), Layout::Old);
+                let layout = options.layout(seed).unwrap_or_else(|| layout_of(seed, &suite));
                 clean &= on_new_servers(&name, settings_of(seed), layout, &|servers| {
                     Ok(generator.run_and_check(servers, seed, cases))
                 })?;
@@ -176,15 +198,43 @@ fn layout_of(seed: u64, suite: &Suite) -> Layout {
     }
 }
 
-/// Returns the standby, if there is one.
-fn start(ours: &mut Target, name: &str, layout: Layout) -> Result<Option<(Target, ReplicaPorts)>, String> {
+fn start(ours: &mut Target, name: &str, layout: Layout) -> Result<Started, String> {
+    let mut started = Started::default();
     match layout {
-        Layout::New => ours.start_fresh().map(|()| None),
-        Layout::WithReplicas => ours.start_with_replicas().map(Some),
+        Layout::New => ours.start_fresh()?,
+        Layout::WithReplicas => started.standby = Some(ours.start_with_replicas()?),
         Layout::Old(packed) => {
             println!("{name}: on {}", packed.display());
-            ours.start_from(&packed).map(|()| None)
+            ours.start_from(&packed)?;
         }
+        Layout::WithSwitchovers { seed, interval } => {
+            started.switchovers = Some(ours.start_with_switchovers(seed, interval)?);
+        }
+    }
+    Ok(started)
+}
+
+impl Started {
+    fn run(
+        &self,
+        our_port: u16,
+        their_port: u16,
+        suite: &Suite,
+        check_integrity: &dyn Fn(&[String]) -> Result<(), String>,
+        work: &dyn Fn(&Servers) -> Result<Tally, String>,
+    ) -> Result<Tally, String> {
+        let tally = work(&Servers {
+            our_port: self.switchovers.as_ref().map_or(our_port, |proxy| proxy.port),
+            their_port,
+            replicas: self.standby.as_ref().map(|(_, ports)| *ports),
+            has_switchovers: self.switchovers.is_some(),
+            suite,
+            check_integrity,
+        })?;
+        if let Some(switchovers) = &self.switchovers {
+            println!("switchovers: {}", switchovers.count()?);
+        }
+        Ok(tally)
     }
 }
 

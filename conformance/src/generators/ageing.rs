@@ -64,7 +64,8 @@ impl Ageing {
             kinds: kinds.flat_map(|kind| std::iter::repeat_n(kind, kind.weight)).collect(),
             steps: 0,
             subscriber: None,
-            subscription_step: FIRST_SUBSCRIPTION,
+            // A subscription is tied to one instance's port.
+            subscription_step: if servers.has_switchovers { usize::MAX / 2 } else { FIRST_SUBSCRIPTION },
         })
     }
 

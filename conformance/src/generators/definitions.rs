@@ -12,20 +12,24 @@ pub(super) struct Definitions {
     client: RawClient,
     /// The pretty and the plain form of definitions take turns.
     is_pretty: bool,
+    /// Its temporary views would prevent every switchover.
+    is_off: bool,
 }
 
 impl Definitions {
     pub(super) fn new(servers: &Servers) -> Definitions {
         let mut client = RawClient::session(servers.our_port);
         client.query(SETTINGS);
-        Definitions { client, is_pretty: false }
+        Definitions { client, is_pretty: false, is_off: servers.has_switchovers }
     }
 
     /// Checks that the definition returns PostgreSQL's rows, `expected`, with the column types of the view.
     ///
     /// `text` is a query, perhaps after SET commands. Any other text counts as `Same`.
     pub(super) fn check(&mut self, text: &str, expected: &[Message], rows: Rows) -> Result<Answers, String> {
-        let Some((settings, query)) = settings_and_query(text) else { return Ok(Answers::Same) };
+        let Some((settings, query)) = settings_and_query(text).filter(|_| !self.is_off) else {
+            return Ok(Answers::Same);
+        };
         self.is_pretty = !self.is_pretty;
         let answers = self.run_definition(settings, query, expected, rows);
         self.ask("ROLLBACK")?;

@@ -1,6 +1,7 @@
-//! Redoubt with a reader and a standby.
+//! Redoubt with a reader, and with a standby or with switchovers.
 
 use super::{Kind, Target, run};
+use crate::Switchovers;
 use crate::generators::ReplicaPorts;
 use crate::ports::unused_port;
 use std::process::Command;
@@ -12,6 +13,18 @@ const WRITER_ARGUMENTS: &str = "--processes --readers=1 --copies=1 -carchive_mod
 impl Target {
     /// The ports that [`Target::start_with_replicas`] needs: the cluster address, the reader address and two instances.
     pub const PORTS_WITH_READER: u16 = 4;
+
+    /// Starts on a fresh directory, with a reader. Returns a proxy that switches over once in about `interval` requests.
+    pub fn start_with_switchovers(&mut self, seed: u64, interval: usize) -> Result<Switchovers, String> {
+        let Kind::Redoubt(binary) = &self.kind else { return Err("only Redoubt switches over".into()) };
+        let binary = binary.clone();
+        let data = self.remove_data()?;
+        std::fs::create_dir_all(&self.home).map_err(|error| format!("{}: {error}", self.home.display()))?;
+        self.has_members = true;
+        self.start_with(&format!("{WRITER_ARGUMENTS} -credoubt.switchover_wait_ms=60000"))?;
+        Switchovers::start(binary, data, self.port, seed, interval)
+            .map_err(|error| format!("the proxy: {error}"))
+    }
 
     /// Starts on a fresh directory, with a reader. Returns a standby of it too, which ends when it is dropped.
     pub fn start_with_replicas(&mut self) -> Result<(Target, ReplicaPorts), String> {

@@ -85,6 +85,20 @@ fn row_locks() {
 }
 
 #[test]
+fn sessions() {
+    check("sessions");
+}
+
+#[test]
+fn sessions_outlast_switchovers() {
+    let Some(mut pair) = Pair::of(15) else { return };
+    for (name, divisor, interval) in [("sessions", 2, 25), ("protocol", 10, 40), ("queries", 10, 40)] {
+        pair.switchover_interval = Some(interval);
+        pair.check(name, divisor, None);
+    }
+}
+
+#[test]
 fn a_few_scripts() {
     for name in ["protocol", "routines", "row_locks"] {
         check_scripts(name, 25, &["requests"]);
@@ -163,6 +177,8 @@ struct Pair {
     theirs: Target,
     ours: Target,
     has_replicas: bool,
+    /// The mean number of requests between two switchovers, if there are any.
+    switchover_interval: Option<usize>,
 }
 
 impl Pair {
@@ -178,14 +194,17 @@ impl Pair {
             unused_ports(Target::PORTS_WITH_READER),
         );
         ours.settings = OUR_SETTINGS;
-        Some(Pair { suite, theirs, ours, has_replicas: false })
+        Some(Pair { suite, theirs, ours, has_replicas: false, switchover_interval: None })
     }
 
     /// Runs one in `divisor` of the generator's usual cases, in a new directory or a recorded one.
     fn check(&mut self, name: &str, divisor: usize, directory: Option<&str>) -> Tally {
-        let Pair { suite, theirs, ours, has_replicas } = self;
+        let Pair { suite, theirs, ours, has_replicas, switchover_interval } = self;
         theirs.start_fresh().expect("PostgreSQL starts");
+        let switchovers = switchover_interval
+            .map(|interval| ours.start_with_switchovers(SEED, interval).expect("Redoubt starts"));
         let started = match directory {
+            _ if switchovers.is_some() => Ok(None),
             Some(name) => ours.start_from(&old_directory(name)).map(|()| None),
             None if *has_replicas => ours.start_with_replicas().map(Some),
             None => ours.start_fresh().map(|()| None),
@@ -193,8 +212,10 @@ impl Pair {
         let (_standby, replicas) = started.expect("Redoubt starts").unzip();
         let generator = generators::named(name).expect("a generator");
         let check_integrity = &|options: &[String]| ours.check_integrity(options);
+        let (our_port, has_switchovers) =
+            (switchovers.as_ref().map_or(ours.port, |proxy| proxy.port), switchovers.is_some());
         let servers =
-            Servers { our_port: ours.port, their_port: theirs.port, replicas, suite, check_integrity };
+            Servers { our_port, their_port: theirs.port, replicas, has_switchovers, suite, check_integrity };
         let tally = generator.run_and_check(&servers, SEED, generator.cases / divisor);
         let different: Vec<String> =
             tally.different.iter().map(|(case, what)| format!("{what}\n  {case}")).collect();
@@ -209,6 +230,9 @@ impl Pair {
             unanswered <= tally.on_replicas.get("after a commit").map_or(0, |same| same / 4),
             "{tally:?}"
         );
+        if let Some(switchovers) = switchovers {
+            assert!(switchovers.count().expect("every switchover works") > 0, "{name} had no switchover");
+        }
         assert!(!tally.aged.is_empty(), "{name} has aged no table");
         tally
     }

@@ -1,0 +1,110 @@
+//! What sessions keep between transactions: settings and their sources, roles, prepared statements, sequences, the seed of
+//! `random()`, advisory locks and notifications. It is meant to run with switchovers.
+
+use super::{Ageing, Generator, Servers};
+use crate::dice::Dice;
+use crate::raw_client::{Message, RawClient, startup};
+use crate::side_by_side::{SideBySide, Tally, error_of, rows};
+
+pub const GENERATOR: Generator = Generator { name: "sessions", cases: 400, run };
+
+const SET_UP: &str = "
+    CREATE ROLE mover LOGIN SUPERUSER; CREATE ROLE guest; CREATE ROLE visitor;
+    CREATE TABLE visits (id int PRIMARY KEY, n int); INSERT INTO visits VALUES (1, 0), (2, 0);
+    CREATE TABLE counted (n int); CREATE SEQUENCE single; CREATE SEQUENCE cached CACHE 5;
+    GRANT ALL ON counted, single, cached TO PUBLIC;
+    CREATE FUNCTION new_cursor() RETURNS refcursor LANGUAGE plpgsql AS
+        'DECLARE c refcursor; BEGIN c := NULL; OPEN c FOR SELECT 1; RETURN c; END'";
+
+const LOGIN: &str = "SELECT setseed(0.25), nextval('single'), nextval('cached'); SET TimeZone = 'UTC';
+    PREPARE p AS SELECT 1";
+
+/// These apply to later logins only. No value is also one that SET gives.
+const ROLE_CHANGES: &[&str] = &[
+    "ALTER ROLE mover {|IN DATABASE postgres} SET work_mem = '{1|2}MB'",
+    "ALTER ROLE mover SET lock_timeout = '{71|72}s'",
+    "ALTER ROLE mover SET my.a = '{stored|kept}'",
+    "ALTER ROLE mover SET role = {guest|visitor}",
+    "ALTER ROLE mover {|IN DATABASE postgres} RESET ALL",
+];
+
+const STEPS: &[&str] = &[
+    "SET work_mem = '{3|5}MB'",
+    "SET lock_timeout = '73s'",
+    "SET application_name = {one|two}",
+    "SET my.{a|b} = '{x|y}'",
+    "SET TimeZone = '{UTC|Asia/Tokyo|America/Lima}'",
+    "SET synchronous_commit = {on|off}",
+    "RESET {work_mem|lock_timeout|application_name|my.a|my.b|ROLE}",
+    "RESET ALL; SET TimeZone = 'UTC'",
+    "SET ROLE {guest|visitor|NONE}",
+    "DEALLOCATE p; PREPARE p AS SELECT {2|'2020-01-01 00:00'::timestamptz}",
+    "EXECUTE p",
+    "SELECT nextval('{single|cached}')",
+    "SELECT setseed(0.{1|5})",
+    "SELECT random()",
+    "SELECT new_cursor()",
+    "INSERT INTO counted VALUES ({1|2|3})",
+    "SELECT pg_try_advisory_lock{|_shared}({1|2})",
+    "SELECT pg_advisory_unlock{|_shared}({1|2})",
+    "{LISTEN|LISTEN|UNLISTEN} {news|alerts}",
+    "NOTIFY {news|alerts}, '{a|b|c}'",
+    "NOTIFY {news|alerts}, '{d|e}'",
+];
+
+/// It comes before each step, which therefore begins with no notification on its way.
+const STATE: &str = "
+    SELECT name, setting, reset_val, source FROM pg_settings
+        WHERE name IN ('work_mem', 'lock_timeout', 'application_name') ORDER BY 1;
+    SELECT current_user, session_user, current_setting('my.a', true), current_setting('my.b', true),
+        current_setting('TimeZone'), currval('single'), currval('cached'), lastval(), (SELECT sum(n) FROM counted);
+    SELECT pg_listening_channels() ORDER BY 1;
+    SELECT objid, mode FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid() ORDER BY 1, 2";
+
+fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String> {
+    let (mut owner, mut dice) = (SideBySide::new(servers, SET_UP)?, Dice::new(seed));
+    Ageing::new(servers, seed, &[])?.age_each(&["visits"], tally)?;
+    let mut sessions = [log_in(servers)?, log_in(servers)?, log_in(servers)?];
+    for _ in 0..cases {
+        let number = dice.roll(sessions.len());
+        if dice.in_hundred(10) {
+            let change = *dice.pick(ROLE_CHANGES);
+            let change = dice.choose(change);
+            owner.execute(&change)?;
+            tally.past.push(change);
+        }
+        if dice.in_hundred(5) {
+            // The server would release them some time after the connection has closed.
+            sessions[number].execute("SELECT pg_advisory_unlock_all()")?;
+            sessions[number] = log_in(servers)?;
+            tally.past.push(format!("-- session {number} logs in again"));
+        }
+        let step = *dice.pick(STEPS);
+        let step = dice.choose(step);
+        for text in [STATE, step.as_str()] {
+            let answers = sessions[number].ask(text, rows_and_notifications)?;
+            tally.record(&format!("session {number}: {text}"), answers);
+        }
+        tally.past.push(format!("session {number}: {step}"));
+    }
+    Ok(())
+}
+
+fn log_in(servers: &Servers) -> Result<SideBySide, String> {
+    let connect = |port| {
+        let mut client = RawClient::connect(port);
+        client.send_bytes(&startup(b"user\0mover\0database\0postgres\0application_name\0client\0\0"));
+        error_of(&client.until_ready()).map_or(Ok(client), Err)
+    };
+    let mut both = SideBySide { ours: connect(servers.our_port)?, theirs: connect(servers.their_port)? };
+    both.execute(LOGIN)?;
+    Ok(both)
+}
+
+/// Notifications are shown without the sender's process ID.
+fn rows_and_notifications(answer: &[Message]) -> Vec<String> {
+    let notifications = answer.iter().filter(|message| message.kind == b'A');
+    let notifications =
+        notifications.map(|message| String::from_utf8_lossy(&message.body[4..]).replace('\0', " "));
+    rows(answer).into_iter().chain(notifications).collect()
+}

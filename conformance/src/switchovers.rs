@@ -1,0 +1,208 @@
+//! A proxy that has the cluster switch over between its clients' requests, at random. No client may be able to tell.
+//!
+//! It waits for a moment at which every session can move: none is in a request or a transaction, and none has mentioned
+//! temporary objects or a cursor WITH HOLD.
+
+use crate::dice::Dice;
+use crate::target::run;
+use std::collections::BTreeMap;
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+/// How long a switchover is tried again. The writer before has to come back as a reader first.
+const RETRY_LIMIT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The codes of SSLRequest and GSSENCRequest.
+const ENCRYPTION_REQUESTS: [u32; 2] = [80_877_103, 80_877_104];
+/// A session that has sent one of these may be unable to move.
+const TIES: [&[u8]; 2] = [b"TEMP ", b"WITH HOLD"];
+
+/// The proxy. It accepts clients until it is dropped.
+pub struct Switchovers {
+    /// Where it listens.
+    pub port: u16,
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    binary: PathBuf,
+    directory: PathBuf,
+    server_port: u16,
+    /// The mean number of requests between two switchovers.
+    interval: usize,
+    is_closed: AtomicBool,
+    /// Held during a switchover, so that no request passes.
+    state: Mutex<State>,
+}
+
+struct State {
+    dice: Dice,
+    /// Requests until the next switchover is due.
+    countdown: usize,
+    sessions: BTreeMap<usize, Session>,
+    /// How many switchovers there were, or why one has failed.
+    outcome: Result<usize, String>,
+}
+
+#[derive(Default)]
+struct Session {
+    /// How many ReadyForQuery the server owes.
+    unanswered: usize,
+    /// Messages have been sent that await a Sync.
+    is_mid_request: bool,
+    is_in_transaction: bool,
+    is_tied: bool,
+}
+
+impl Switchovers {
+    /// For the cluster in `directory`, which has a reader. It switches over once in about `interval` requests.
+    pub(crate) fn start(
+        binary: PathBuf,
+        directory: PathBuf,
+        server_port: u16,
+        seed: u64,
+        interval: usize,
+    ) -> io::Result<Switchovers> {
+        let listener = TcpListener::bind(("127.0.0.1", 0))?;
+        let (port, interval, mut dice) = (listener.local_addr()?.port(), interval.max(1), Dice::new(seed));
+        let state =
+            State { countdown: dice.roll(2 * interval), dice, sessions: BTreeMap::new(), outcome: Ok(0) };
+        let (is_closed, state) = (AtomicBool::new(false), Mutex::new(state));
+        let shared = Arc::new(Shared { binary, directory, server_port, interval, is_closed, state });
+        let accepting = shared.clone();
+        std::thread::spawn(move || {
+            let clients =
+                listener.incoming().flatten().take_while(|_| !accepting.is_closed.load(Ordering::SeqCst));
+            for (number, client) in clients.enumerate() {
+                let shared = accepting.clone();
+                // The client sees its connection closed if this fails.
+                std::thread::spawn(move || shared.serve(number, &client));
+            }
+        });
+        Ok(Switchovers { port, shared })
+    }
+
+    /// How many switchovers there have been.
+    ///
+    /// # Errors
+    /// What `ctl failover` has printed, if one could not be made.
+    pub fn count(&self) -> Result<usize, String> {
+        self.shared.state().outcome.clone()
+    }
+}
+
+impl Drop for Switchovers {
+    fn drop(&mut self) {
+        self.shared.is_closed.store(true, Ordering::SeqCst);
+        let _wakes_the_listener = TcpStream::connect(("127.0.0.1", self.port));
+    }
+}
+
+impl Shared {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no panic")
+    }
+
+    fn serve(&self, number: usize, mut client: &TcpStream) -> io::Result<()> {
+        client.set_nodelay(true)?;
+        let startup = loop {
+            let packet = read_frame(&mut client, 0)?;
+            if !ENCRYPTION_REQUESTS.iter().any(|code| packet[4..] == code.to_be_bytes()) {
+                break packet;
+            }
+            client.write_all(b"N")?;
+        };
+        let server = TcpStream::connect(("127.0.0.1", self.server_port))?;
+        server.set_nodelay(true)?;
+        self.state().sessions.insert(number, Session { unanswered: 1, ..Session::default() });
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let _closed = (&server)
+                    .write_all(&startup)
+                    .and_then(|()| relay(client, &server, |message| self.before_request(number, message)));
+                let _closed = server.shutdown(Shutdown::Write);
+            });
+            let _closed = relay(&server, client, |message| self.before_answer(number, message));
+            self.state().sessions.remove(&number);
+            client.shutdown(Shutdown::Both)
+        })
+    }
+
+    fn before_request(&self, number: usize, message: &[u8]) {
+        let (mut state, kind) = (self.state(), message[0]);
+        if state.countdown == 0 && kind != b'X' && state.sessions.values().all(Session::can_move) {
+            state.outcome = state.outcome.clone().and_then(|count| self.switch_over().map(|()| count + 1));
+            state.countdown = state.dice.roll(2 * self.interval);
+        }
+        let ends_request = matches!(kind, b'Q' | b'S' | b'F');
+        state.countdown = state.countdown.saturating_sub(usize::from(ends_request));
+        let Some(session) = state.sessions.get_mut(&number) else { return };
+        session.unanswered += usize::from(ends_request);
+        // The data of a COPY belong to the request that has begun it.
+        if !matches!(kind, b'd' | b'c' | b'f') {
+            session.is_mid_request = !ends_request;
+        }
+        session.is_tied |= matches!(kind, b'Q' | b'P')
+            && TIES.iter().any(|tie| message.windows(tie.len()).any(|text| text.eq_ignore_ascii_case(tie)));
+    }
+
+    fn before_answer(&self, number: usize, message: &[u8]) {
+        if let [b'Z', .., status] = message
+            && let Some(session) = self.state().sessions.get_mut(&number)
+        {
+            session.unanswered = session.unanswered.saturating_sub(1);
+            session.is_in_transaction = *status != b'I';
+        }
+    }
+
+    fn switch_over(&self) -> Result<(), String> {
+        let begun = Instant::now();
+        loop {
+            let outcome =
+                run(Command::new(&self.binary).args(["ctl", "failover", "-D"]).arg(&self.directory));
+            if outcome.is_ok() || begun.elapsed() > RETRY_LIMIT {
+                return outcome;
+            }
+            std::thread::park_timeout(RETRY_INTERVAL);
+        }
+    }
+}
+
+impl Session {
+    fn can_move(&self) -> bool {
+        self.unanswered == 0 && !self.is_mid_request && !self.is_in_transaction && !self.is_tied
+    }
+}
+
+/// Passes messages on until either side closes. `inspect` sees each one first.
+fn relay(from: &TcpStream, to: &TcpStream, inspect: impl Fn(&[u8])) -> io::Result<()> {
+    let (mut from, mut to) = (BufReader::new(from), BufWriter::new(to));
+    loop {
+        let message = read_frame(&mut from, 1)?;
+        inspect(&message);
+        to.write_all(&message)?;
+        // Output before a Sync leaves in full pieces, which may end within a message.
+        if !has_message(from.buffer()) {
+            to.flush()?;
+        }
+    }
+}
+
+fn has_message(bytes: &[u8]) -> bool {
+    matches!(*bytes, [_, a, b, c, d, ..] if bytes.len() > u32::from_be_bytes([a, b, c, d]) as usize)
+}
+
+/// A message, or a packet of the startup, which has no byte for its type.
+fn read_frame(from: &mut impl Read, type_bytes: usize) -> io::Result<Vec<u8>> {
+    let mut frame = vec![0; type_bytes + 4];
+    from.read_exact(&mut frame)?;
+    let length = u32::from_be_bytes(frame[type_bytes..].try_into().expect("four bytes")) as usize;
+    frame.resize(type_bytes + length.max(4), 0);
+    from.read_exact(&mut frame[type_bytes + 4..])?;
+    Ok(frame)
+}
