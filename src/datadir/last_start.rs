@@ -8,7 +8,7 @@ use crate::datadir::directory::write_durably;
 use crate::datadir::options::Start;
 use crate::datadir::settings;
 use crate::program::{self, quoted};
-use redoubt_session::settings::{Parameter, Settings, Source};
+use redoubt_session::settings::Parameter;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::net::SocketAddr;
@@ -55,7 +55,7 @@ impl LastStart {
         let drain = "--drain-seconds";
         options.extend(start.drain.map(|limit| StartOption::new(drain, drain, limit.as_secs())));
         options.extend(start.settings.iter().filter_map(|argument| StartOption::of_setting(argument)));
-        Self::record(&start.directory, options, || settings::load_settings(start, true).ok());
+        Self::record(&start.directory, options);
     }
 
     /// For a storage node that has a directory of its own.
@@ -63,10 +63,10 @@ impl LastStart {
         let mut options =
             Vec::from_iter(listen.map(|address| StartOption::new("--listen", "--listen", address)));
         options.extend(arguments.iter().filter_map(|argument| StartOption::of_setting(argument)));
-        Self::record(dir, options, || settings::load_for_node(dir, arguments).ok());
+        Self::record(dir, options);
     }
 
-    fn record(dir: &Path, options: Vec<StartOption>, load_settings: impl FnOnce() -> Option<Settings>) {
+    fn record(dir: &Path, options: Vec<StartOption>) {
         let before = Self::read(dir);
         // An upgrade or a backtrack repeats the command line, which settles nothing.
         if program::is_restarted() && before.is_some() {
@@ -74,11 +74,7 @@ impl LastStart {
         }
         let mut dropped = before.as_ref().map(|before| before.options.clone()).unwrap_or_default();
         dropped.retain(|old| old.text != "--readers 0" && options.iter().all(|new| new.name != old.name));
-        if !dropped.is_empty()
-            && let Some(settings) = load_settings()
-        {
-            dropped.retain(|old| !is_set_by_file(&settings, &old.name));
-        }
+        dropped.retain(|old| !settings::is_in_files(dir, &old.name));
         if !dropped.is_empty() {
             tracing::warn!("this start lacks options of the one before: {}", join(&dropped));
         }
@@ -132,13 +128,6 @@ fn may_be_secret(name: &str, value: &str) -> bool {
         || name.ends_with("_command")
         || name.ends_with("conninfo")
         || value.contains("://") && has_login()
-}
-
-fn is_set_by_file(settings: &Settings, name: &str) -> bool {
-    match Parameter::by_name(name) {
-        Some(parameter) => settings.row(parameter).2 == Source::ConfigurationFile,
-        None => settings.custom_names().any(|custom| custom.eq_ignore_ascii_case(name)),
-    }
 }
 
 #[cfg(test)]

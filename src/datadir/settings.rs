@@ -189,6 +189,13 @@ fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
         .chain(optional.into_iter().filter(|path| path.exists()))
 }
 
+/// Whether one of the directory's own files sets a parameter.
+pub(super) fn is_in_files(directory: &Path, name: &str) -> bool {
+    let mut assignments =
+        files(directory).filter_map(|path| config::parse(&read(&path).ok()?).ok()).flatten();
+    assignments.any(|assignment| assignment.name.eq_ignore_ascii_case(name))
+}
+
 fn load_file(settings: &mut Settings, directory: &Path) -> Result<()> {
     for (name, value) in shared_config::archive_arguments(directory)? {
         set(settings, &name, &value, Source::ConfigurationFile, "another instance's command line: ")?;
