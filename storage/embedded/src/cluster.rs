@@ -1,6 +1,6 @@
 //! Starting and stopping an embedded cluster.
 
-use std::io;
+use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -182,7 +182,8 @@ fn fail(error: &ShardError, on_failure: OnFailure, receiver: &Receiver) {
     match on_failure {
         OnFailure::FailVolume => receiver.fail(error.to_string()),
         OnFailure::StopProcess => {
-            eprintln!("redoubt: storage failed, stopping: {error}");
+            // `eprintln!` would panic before the exit if the log is on the disk that has failed.
+            let _may_fail = writeln!(io::stderr(), "redoubt: storage failed, stopping: {error}");
             std::process::exit(1);
         }
     }
