@@ -130,16 +130,23 @@ fn state_moves_and_a_terminated_session_does_not() {
     );
     let (before, random) = (session.run(SAME), session.run("SELECT setseed(0.5); SELECT random()"));
     session.run("SELECT setseed(0.5)");
+    session.run("PREPARE unused AS SELECT '2020-01-01'::timestamptz");
+    let mut stale = cluster.writer().after("CREATE TABLE dropped ()");
+    stale.run("PREPARE p AS SELECT 'now'::timestamptz FROM dropped");
     let mut victim = cluster.writer();
     let pid = victim.run("SELECT pg_backend_pid()");
     let mut open = cluster.writer().after("BEGIN");
-    switch_over(&cluster, || open.check(&format!("SELECT pg_terminate_backend({pid}); COMMIT"), "t"));
+    switch_over(&cluster, || {
+        open.check(&format!("SELECT pg_terminate_backend({pid}); DROP TABLE dropped; COMMIT"), "t")
+    });
     assert!(victim.answer().is_err_and(|error| error.starts_with("57P01")));
     session.check(WHO, "instance-2|f");
     session.check(SAME, &before);
     session.check("SELECT random()", random.trim());
     session.check("SELECT nextval('s')", "2");
     session.check("SELECT generic_plans FROM pg_prepared_statements WHERE name = 'moment'", "2");
+    session.check("SET TimeZone = 'Asia/Tokyo'; EXECUTE unused", "2020-01-01 09:00:00+09");
+    stale.check("EXECUTE p", "42P01 relation \"dropped\" does not exist");
 }
 
 /// A writer that waited for its console's request would outlast the time for which the router holds sessions.

@@ -25,7 +25,11 @@ use std::sync::{Arc, OnceLock};
 
 /// The last analysis of one statement.
 #[derive(Default)]
-pub struct KeptAnalysis(Mutex<Option<Arc<Analyzed>>>);
+pub struct KeptAnalysis {
+    last: Mutex<Option<Arc<Analyzed>>>,
+    /// The formats for the first analysis of a statement that has moved here. The session's may have changed by then.
+    moved_formats: Option<Arc<FormatSettings>>,
+}
 
 struct Analyzed {
     catalogs: Option<Dependencies>,
@@ -55,13 +59,15 @@ pub struct ConstantContext {
     date_order: DateOrder,
     interval_style: IntervalStyle,
     array_nulls: bool,
+    /// Whether it stays good after SET ROLE.
+    serves_all_roles: bool,
 }
 
 impl ConstantContext {
     fn new(formats: &FormatSettings, dated_us: Option<i64>) -> Self {
         let FormatSettings { date_order, interval_style, array_nulls, .. } = *formats;
         let timezone = formats.timezone.name().to_string();
-        Self { dated_us, timezone, date_order, interval_style, array_nulls }
+        Self { dated_us, timezone, date_order, interval_style, array_nulls, serves_all_roles: false }
     }
 }
 
@@ -91,12 +97,12 @@ impl KeptAnalysis {
 
     /// Whether the next plan would be made from the last analysis.
     pub fn is_good(&self, scope: &StatementScope<'_>) -> bool {
-        self.0.lock().as_ref().is_some_and(|kept| kept.is_good(scope))
+        self.last.lock().as_ref().is_some_and(|kept| kept.is_good(scope))
     }
 
     /// Drops the query tree, if it can be made again.
     pub fn evict(&mut self) {
-        let Some(kept) = self.0.get_mut().as_mut().and_then(Arc::get_mut) else { return };
+        let Some(kept) = self.last.get_mut().as_mut().and_then(Arc::get_mut) else { return };
         if kept.params.is_some() && kept.query.take().is_some() {
             kept.catalogs.iter_mut().for_each(Dependencies::intern);
         }
@@ -104,9 +110,25 @@ impl KeptAnalysis {
 
     /// The context of the last analysis, unless a new one under these formats would read the constants alike.
     pub fn describe_for_move(&self, current: &FormatSettings) -> Option<ConstantContext> {
-        let kept = self.0.lock().clone()?;
-        let context = ConstantContext::new(&kept.formats, kept.dated_us);
-        (context != ConstantContext::new(current, None)).then_some(context)
+        let KeptAnalysis { last, moved_formats } = self;
+        let last = last.lock().clone();
+        let context = match &last {
+            Some(kept) => ConstantContext::new(&kept.formats, kept.dated_us),
+            None => ConstantContext::new(moved_formats.as_ref()?, None),
+        };
+        let serves_all_roles = last.is_some_and(|kept| !kept.is_for_one_role.load(Ordering::Relaxed));
+        (context != ConstantContext::new(current, None))
+            .then_some(ConstantContext { serves_all_roles, ..context })
+    }
+
+    /// Whether there is an analysis that the next plan would not use.
+    pub fn is_outdated(&self, scope: &StatementScope<'_>) -> bool {
+        self.last.lock().as_ref().is_some_and(|kept| !kept.is_good(scope))
+    }
+
+    /// For a statement that has moved here. It is analyzed when it is first used, under these formats.
+    pub fn moved(formats: Arc<FormatSettings>) -> Self {
+        Self { last: Mutex::default(), moved_formats: Some(formats) }
     }
 
     /// Analyzes a statement that has moved here, as it was analyzed before.
@@ -120,7 +142,8 @@ impl KeptAnalysis {
         params: &Params,
         context: ConstantContext,
     ) -> PgResult<()> {
-        let ConstantContext { dated_us, timezone, date_order, interval_style, array_nulls } = context;
+        let ConstantContext { dated_us, timezone, date_order, interval_style, array_nulls, serves_all_roles } =
+            context;
         let timezone = zone_by_name(&timezone).ok_or_else(|| {
             PgError::unsupported(format!("moving a statement with time zone \"{timezone}\""))
         })?;
@@ -132,7 +155,8 @@ impl KeptAnalysis {
         let env = StatementEnv { formats: Some(formats.clone()), ..scope.env() };
         let analyzed = scope.tx.without_notices(|| self.analyze_in(scope, &env, formats, statement, params));
         clock.set(now_us);
-        analyzed.map(drop)
+        analyzed?.is_for_one_role.store(!serves_all_roles, Ordering::Relaxed);
+        Ok(())
     }
 
     fn analyze(
@@ -141,8 +165,12 @@ impl KeptAnalysis {
         statement: &DmlStatement,
         params: &Params,
     ) -> PgResult<Arc<Analyzed>> {
-        if let Some(kept) = self.0.lock().as_ref().filter(|kept| kept.is_good(scope)) {
+        if let Some(kept) = self.last.lock().as_ref().filter(|kept| kept.is_good(scope)) {
             return Ok(kept.clone());
+        }
+        if let Some(formats) = self.moved_formats.as_ref().filter(|_| self.last.lock().is_none()) {
+            let env = StatementEnv { formats: Some(formats.clone()), ..scope.env() };
+            return self.analyze_in(scope, &env, formats.clone(), statement, params);
         }
         self.analyze_in(scope, &scope.env(), scope.tx.settings.formats(), statement, params)
     }
@@ -177,7 +205,7 @@ impl KeptAnalysis {
             formats,
             dated_us: is_dated.then(|| scope.tx.facts.transaction_timestamp_us.get()),
         };
-        Ok(self.0.lock().insert(Arc::new(analyzed)).clone())
+        Ok(self.last.lock().insert(Arc::new(analyzed)).clone())
     }
 }
 

@@ -4,9 +4,9 @@ use crate::eviction::find_statement;
 use crate::extended::Prepared;
 use crate::session::Session;
 use redoubt_analyze::Params;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, Settings as FormatSettings};
-use redoubt_statement::analyzed::ConstantContext;
+use redoubt_statement::analyzed::{ConstantContext, KeptAnalysis};
 use redoubt_statement::client::{Format, OutputColumn};
 use redoubt_statement::scope::StatementScope;
 use serde::{Deserialize, Serialize};
@@ -101,16 +101,27 @@ impl MovedStatement {
             custom_plans: self.custom_plans.into(),
             ..Prepared::new(&self.name, &self.text, statement, true)
         };
+        if let Some(analysis) = &mut prepared.analysis {
+            *analysis = KeptAnalysis::moved(scope.tx.settings.formats());
+        }
         if let (Some(constants), Some(analysis), Some(_)) =
             (self.constants, &prepared.analysis, &prepared.dml)
         {
             let params = Params::fixed(prepared.param_types.to_vec());
-            analysis.restore_moved(scope, prepared.syntax_tree()?, &params, constants)?;
+            let restored = analysis.restore_moved(scope, prepared.syntax_tree()?, &params, constants);
+            restored.or_else(|error| if is_from_ddl(&error) { Ok(()) } else { Err(error) })?;
         }
         // All sessions of a pool arrive at once, and their syntax trees may not fit.
         prepared.evict();
         Ok((self.name, Arc::new(prepared)))
     }
+}
+
+/// Whether a statement that was valid no longer fits the catalogs. It fails when it is used, as it would without a move.
+fn is_from_ddl(error: &PgError) -> bool {
+    let state = error.code();
+    state == code::INVALID_SCHEMA_NAME
+        || (state.as_str().starts_with("42") && state != code::INSUFFICIENT_PRIVILEGE)
 }
 
 impl Session {
@@ -137,7 +148,7 @@ impl Session {
         let (scope, all) = (StatementScope::current(self.tx())?, self.prepared.borrow());
         for statement in moved {
             let analysis = all.get(&statement.name).and_then(|prepared| prepared.analysis.as_ref());
-            statement.constants.take_if(|_| !analysis.is_some_and(|analysis| analysis.is_good(&scope)));
+            statement.constants.take_if(|_| analysis.is_none_or(|analysis| analysis.is_outdated(&scope)));
         }
         Ok(())
     }
