@@ -31,6 +31,9 @@ pub(crate) struct StartOption {
     name: String,
     /// As a shell takes it, but without a value that may be a secret.
     text: String,
+    /// The files had another value for the setting, which returns if the option is dropped.
+    #[serde(default)]
+    overrides_file: bool,
 }
 
 impl LastStart {
@@ -66,7 +69,7 @@ impl LastStart {
         Self::record(dir, options);
     }
 
-    fn record(dir: &Path, options: Vec<StartOption>) {
+    fn record(dir: &Path, mut options: Vec<StartOption>) {
         let before = Self::read(dir);
         // An upgrade or a backtrack repeats the command line, which settles nothing.
         if program::is_restarted() && before.is_some() {
@@ -74,7 +77,14 @@ impl LastStart {
         }
         let mut dropped = before.as_ref().map(|before| before.options.clone()).unwrap_or_default();
         dropped.retain(|old| old.text != "--readers 0" && options.iter().all(|new| new.name != old.name));
-        dropped.retain(|old| !settings::is_in_files(dir, &old.name));
+        let files = settings::assignments_in_files(dir);
+        let file_value = |name: &str| {
+            files.iter().rfind(|line| line.name.eq_ignore_ascii_case(name)).map(|line| line.value.as_str())
+        };
+        dropped.retain(|old| file_value(&old.name).is_none_or(|value| old.overrides_file && !old.has_value(value)));
+        for option in &mut options {
+            option.overrides_file = file_value(&option.name).is_some_and(|value| !option.has_value(value));
+        }
         if !dropped.is_empty() {
             tracing::warn!("this start lacks options of the one before: {}", join(&dropped));
         }
@@ -101,7 +111,13 @@ impl StartOption {
     }
 
     fn new(name: &str, flag: &str, value: impl ToString) -> Self {
-        Self { name: name.into(), text: format!("{flag} {}", quoted(&value.to_string())) }
+        Self { name: name.into(), text: format!("{flag} {}", quoted(&value.to_string())), overrides_file: false }
+    }
+
+    /// False for a hidden value.
+    fn has_value(&self, value: &str) -> bool {
+        let given = self.text.split_once(' ').map(|(_flag, given)| given);
+        given.is_some_and(|given| given == quoted(value) || given == quoted(&format!("{}={value}", self.name)))
     }
 
     fn of_setting(argument: &str) -> Option<Self> {
@@ -109,7 +125,7 @@ impl StartOption {
         let name = name.to_lowercase();
         if may_be_secret(&name, &value) {
             // Unquoted, so that a shell refuses the command until the value is filled in.
-            return Some(Self { text: format!("-c {}=<hidden>", quoted(&name)), name });
+            return Some(Self { text: format!("-c {}=<hidden>", quoted(&name)), name, overrides_file: false });
         }
         Some(Self::new(&name, "-c", format!("{name}={value}")))
     }
@@ -133,6 +149,25 @@ fn may_be_secret(name: &str, value: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_option_that_overrode_a_file_is_missed() -> std::io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let start = |file: &str, arguments: &[&str]| {
+            fs::write(dir.path().join("postgresql.conf"), file).expect("it is written");
+            let options = arguments.iter().filter_map(|argument| StartOption::of_setting(argument));
+            LastStart::record(dir.path(), options.collect());
+            join(&LastStart::read(dir.path()).expect("a record").dropped)
+        };
+        let (on, off) = ("archive_mode = on\n", "archive_mode = off\n");
+        for (before, after, dropped) in
+            [(off, off, "-c archive_mode=on"), (off, on, ""), (on, on, ""), ("", off, ""), (on, "", "-c archive_mode=on")]
+        {
+            assert_eq!(start(before, &["archive_mode=on"]), "");
+            assert_eq!(start(after, &[]), dropped, "{before:?} {after:?}");
+        }
+        Ok(())
+    }
 
     #[test]
     fn secrets_are_hidden() {

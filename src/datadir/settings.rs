@@ -189,11 +189,9 @@ fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
         .chain(optional.into_iter().filter(|path| path.exists()))
 }
 
-/// Whether one of the directory's own files sets a parameter.
-pub(super) fn is_in_files(directory: &Path, name: &str) -> bool {
-    let mut assignments =
-        files(directory).filter_map(|path| config::parse(&read(&path).ok()?).ok()).flatten();
-    assignments.any(|assignment| assignment.name.eq_ignore_ascii_case(name))
+/// What the directory's own files assign, the weakest first. A file that cannot be read is left out.
+pub(super) fn assignments_in_files(directory: &Path) -> Vec<config::Assignment> {
+    files(directory).filter_map(|path| config::parse(&read(&path).ok()?).ok()).flatten().collect()
 }
 
 fn load_file(settings: &mut Settings, directory: &Path) -> Result<()> {
