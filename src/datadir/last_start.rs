@@ -81,7 +81,9 @@ impl LastStart {
         let file_value = |name: &str| {
             files.iter().rfind(|line| line.name.eq_ignore_ascii_case(name)).map(|line| line.value.as_str())
         };
-        dropped.retain(|old| file_value(&old.name).is_none_or(|value| old.overrides_file && !old.has_value(value)));
+        dropped.retain(|old| {
+            file_value(&old.name).is_none_or(|value| old.overrides_file && !old.has_value(value))
+        });
         for option in &mut options {
             option.overrides_file = file_value(&option.name).is_some_and(|value| !option.has_value(value));
         }
@@ -111,13 +113,18 @@ impl StartOption {
     }
 
     fn new(name: &str, flag: &str, value: impl ToString) -> Self {
-        Self { name: name.into(), text: format!("{flag} {}", quoted(&value.to_string())), overrides_file: false }
+        Self {
+            name: name.into(),
+            text: format!("{flag} {}", quoted(&value.to_string())),
+            overrides_file: false,
+        }
     }
 
     /// False for a hidden value.
     fn has_value(&self, value: &str) -> bool {
         let given = self.text.split_once(' ').map(|(_flag, given)| given);
-        given.is_some_and(|given| given == quoted(value) || given == quoted(&format!("{}={value}", self.name)))
+        given
+            .is_some_and(|given| given == quoted(value) || given == quoted(&format!("{}={value}", self.name)))
     }
 
     fn of_setting(argument: &str) -> Option<Self> {
@@ -125,7 +132,11 @@ impl StartOption {
         let name = name.to_lowercase();
         if may_be_secret(&name, &value) {
             // Unquoted, so that a shell refuses the command until the value is filled in.
-            return Some(Self { text: format!("-c {}=<hidden>", quoted(&name)), name, overrides_file: false });
+            return Some(Self {
+                text: format!("-c {}=<hidden>", quoted(&name)),
+                name,
+                overrides_file: false,
+            });
         }
         Some(Self::new(&name, "-c", format!("{name}={value}")))
     }
@@ -160,9 +171,13 @@ mod tests {
             join(&LastStart::read(dir.path()).expect("a record").dropped)
         };
         let (on, off) = ("archive_mode = on\n", "archive_mode = off\n");
-        for (before, after, dropped) in
-            [(off, off, "-c archive_mode=on"), (off, on, ""), (on, on, ""), ("", off, ""), (on, "", "-c archive_mode=on")]
-        {
+        for (before, after, dropped) in [
+            (off, off, "-c archive_mode=on"),
+            (off, on, ""),
+            (on, on, ""),
+            ("", off, ""),
+            (on, "", "-c archive_mode=on"),
+        ] {
             assert_eq!(start(before, &["archive_mode=on"]), "");
             assert_eq!(start(after, &[]), dropped, "{before:?} {after:?}");
         }
