@@ -19,6 +19,8 @@ const SCRATCH: &str = "drill.tmp";
 const LOOK: Duration = Duration::from_secs(1);
 /// A writer begins no scheduled drill in its first minutes, while its caches are cold.
 const WARM_UP: Duration = Duration::from_secs(300);
+/// While sessions wait for the write throttle, a scheduled drill pauses so many times as long as it works.
+const PAUSE_MULTIPLE_UNDER_THROTTLE: u32 = 10;
 /// One that has failed is repeated after this time at the latest.
 const RETRY_AFTER: Duration = Duration::from_secs(3600);
 
@@ -132,7 +134,9 @@ impl Drills {
         let mut rested = Instant::now();
         Ok(drill.run(lsn, &mut |_, _| {
             if is_paced {
-                thread::park_timeout(rested.elapsed().min(LOOK));
+                let is_throttled = self.volume.throttle_status().cause.is_some();
+                let multiple = if is_throttled { PAUSE_MULTIPLE_UNDER_THROTTLE } else { 1 };
+                thread::park_timeout(rested.elapsed().min(LOOK) * multiple);
                 rested = Instant::now();
             }
         })?)
