@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 from count import HERE, Counts, Load, count_load
-from servers import Redoubt, run
+from servers import Redoubt, run, wait_until
 
 TABLES_PER_SCHEMA = 100
 SCHEMAS = (1, 1000)
@@ -39,9 +39,12 @@ def count_jobs(binary: Path, schemas: int, reports: Path) -> Counts:
     reports.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as home:
         server = Redoubt(Path(home), Path(run(HERE / "../../tools/fetch-postgresql")), binary)
+        # Coalescing a long log under callgrind would take longer than all the jobs.
+        server.command += ["-c", "redoubt.log_lazy_size=16MB"]
         with server.running(is_counted=False):
             server.psql("-c", CREATE_SCHEMAS.format(schemas=schemas, tables=TABLES_PER_SCHEMA))
             server.psql("-c", "CREATE SEQUENCE created; CREATE SEQUENCE dropped")
+            wait_until("the end of coalescing", server.is_idle)
         counts: Counts = {}
         with server.running(is_counted=True):
             for name, text in JOBS.items():
