@@ -198,7 +198,7 @@ impl Session {
         }
     }
 
-    /// A change of the catalogs is always synchronous: logins and background workers must see it too.
+    /// A change of a cached catalog is always synchronous: logins and background workers must see it too.
     fn synchronous_commit(&self, changes_catalogs: bool) -> SynchronousCommit {
         let suspended_until_us = &self.instance.asynchronous_commits.suspended_until_us;
         let is_suspended = || self.facts.statement_timestamp_us < suspended_until_us.load(Ordering::Relaxed);

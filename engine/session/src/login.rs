@@ -106,6 +106,11 @@ pub(crate) fn find(
         check_reserved(instance, &txn, role.oid)?;
         check_limits(instance, &txn, &row, role.oid, user, role.rolconnlimit)?;
     }
+    // `pg_db_role_setting` has no cache, so a change of it may have been committed asynchronously.
+    let last_commit = instance.last_asynchronous_commit();
+    if last_commit > instance.durable_end() {
+        backend.depend_on(last_commit);
+    }
     let kept = with_catalog(instance, &txn, |catalog| kept_settings(catalog, row.oid, role.oid))?;
     let locale = (row.datcollate.to_string(), row.datctype.to_string(), row.collation()?);
     Ok(Found {
