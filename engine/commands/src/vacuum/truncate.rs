@@ -2,7 +2,7 @@
 //!
 //! That needs an exclusive lock, so it is done in batches, and other sessions may use the table between them.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use redoubt_access::{Heap, VacuumStats};
 use redoubt_catalog::Relation;
@@ -65,6 +65,7 @@ fn try_lock(tx: Transaction<'_>, tag: LockTag, mut retries: u32) -> PgResult<Loc
             return Ok(outcome);
         }
         retries -= 1;
-        redoubt_buffer::blocking(|| std::thread::sleep(RETRY_INTERVAL));
+        let until = Instant::now() + RETRY_INTERVAL;
+        redoubt_buffer::blocking(|| tx.facts.backend.interrupts().wait(Some(until), || false));
     }
 }
