@@ -39,8 +39,8 @@ def count_jobs(binary: Path, schemas: int, reports: Path) -> Counts:
     reports.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as home:
         server = Redoubt(Path(home), Path(run(HERE / "../../tools/fetch-postgresql")), binary)
-        # Coalescing a long log under callgrind would take longer than all the jobs.
-        server.command += ["-c", "redoubt.log_lazy_size=16MB"]
+        # Coalescing a long log and saving the file cache's index would count too, and depend on bytes, not on tables.
+        server.command += ["-c", "redoubt.log_lazy_size=16MB", "-c", "redoubt.file_cache_size=0"]
         with server.running(is_counted=False):
             server.psql("-c", CREATE_SCHEMAS.format(schemas=schemas, tables=TABLES_PER_SCHEMA))
             server.psql("-c", "CREATE SEQUENCE created; CREATE SEQUENCE dropped")
