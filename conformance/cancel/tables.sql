@@ -16,6 +16,15 @@ CREATE TABLE written (a int);
 CREATE VIEW endless AS SELECT w.a, w.b FROM t w JOIN t x USING (b) JOIN t y USING (b) JOIN t z USING (b);
 CREATE VIEW crossed AS SELECT w.a, x.b FROM t w, t x, t y, t z;
 
+CREATE EXTENSION postgres_fdw;
+DO $$
+BEGIN
+    EXECUTE format('CREATE SERVER own FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host %L, port %L, dbname %L)',
+        '127.0.0.1', current_setting('port'), current_database());
+END $$;
+CREATE USER MAPPING FOR CURRENT_USER SERVER own;
+CREATE FOREIGN TABLE remote_endless (a int) SERVER own OPTIONS (table_name 'crossed');
+
 CREATE FUNCTION rows_of(query text) RETURNS SETOF bigint LANGUAGE plpgsql AS $$
 BEGIN
     RETURN QUERY EXECUTE format(CASE WHEN query ~ 'RETURNING' THEN '%s' ELSE 'SELECT a::bigint FROM (%s) s' END, query);
