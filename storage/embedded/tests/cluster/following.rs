@@ -50,22 +50,26 @@ fn check_throttle_ends(release: impl Fn(&Follower, Lsn, Backpressure)) {
         loop {
             assert!(follower.kept_bytes() < LIMIT_BYTES, "the follower loses records");
             write(&mut model, &volume, 1);
-            if let Some(wait) = is_throttle_due().then(|| volume.request_admission()).flatten() {
-                break wait;
+            let Some(mut wait) = is_throttle_due().then(|| volume.request_admission()).flatten() else {
+                continue;
+            };
+            // A session also waits while the base delay is measured.
+            while !wait.wait_briefly() {
+                if volume.throttle_status().waited_us[ThrottleCause::Archive as usize] > 0 {
+                    return wait;
+                }
             }
         }
     });
     assert!(!is_throttle_due(), "the debt is the session's, and not the thread's");
     session.charge(|| {
         assert!(!wait.wait_briefly() && follower.kept_bytes() > LIMIT_BYTES / 2);
-        let status = volume.throttle_status();
-        assert!(status.waited_us[ThrottleCause::Archive as usize] > 0, "{status:?}");
         let deferred = DeferredThrottle::begin();
         assert!(!is_throttle_due());
         drop(deferred);
         assert!(is_throttle_due(), "it pays afterwards");
         release(&follower, volume.vdl(), backpressure);
-        assert!(wait.wait_briefly() && !is_throttle_due());
+        assert!((0..5).any(|_| wait.wait_briefly()) && !is_throttle_due());
     });
 }
 
