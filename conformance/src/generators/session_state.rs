@@ -13,8 +13,10 @@ const SET_UP: &str = "
     CREATE TABLE visits (id int PRIMARY KEY, n int); INSERT INTO visits VALUES (1, 0), (2, 0);
     CREATE TABLE counted (n int); CREATE SEQUENCE single; CREATE SEQUENCE cached CACHE 5;
     GRANT ALL ON counted, single, cached TO PUBLIC;
-    CREATE FUNCTION new_cursor() RETURNS refcursor LANGUAGE plpgsql AS
-        'DECLARE c refcursor; BEGIN c := NULL; OPEN c FOR SELECT 1; RETURN c; END'";
+    -- PostgreSQL also numbers the portals of EXECUTE, so the names themselves differ.
+    CREATE FUNCTION has_new_cursor_name() RETURNS boolean LANGUAGE plpgsql AS $$
+        DECLARE c refcursor; previous text := current_setting('my.cursor', true);
+        BEGIN c := NULL; OPEN c FOR SELECT 1; RETURN set_config('my.cursor', c::text, false) IS DISTINCT FROM previous; END $$";
 
 const LOGIN: &str = "SELECT setseed(0.25), nextval('single'), nextval('cached'); SET TimeZone = 'UTC';
     PREPARE p AS SELECT 1";
@@ -43,7 +45,7 @@ const STEPS: &[&str] = &[
     "SELECT nextval('{single|cached}')",
     "SELECT setseed(0.{1|5})",
     "SELECT random()",
-    "SELECT new_cursor()",
+    "SELECT has_new_cursor_name()",
     "INSERT INTO counted VALUES ({1|2|3})",
     "SELECT pg_try_advisory_lock{|_shared}({1|2})",
     "SELECT pg_advisory_unlock{|_shared}({1|2})",
