@@ -1,18 +1,16 @@
 //! Sets of range-table entries.
 
-use smallvec::{SmallVec, smallvec};
 use std::fmt;
 
-/// A set of statement-wide range-table numbers. Words beyond the last member are not kept, so
-/// equal sets are equal values.
-#[derive(PartialEq, Eq, Hash, Default, PartialOrd, Ord)]
-pub(crate) struct RelSet(SmallVec<[u64; 2]>);
+/// Numbers below this need no allocation.
+const INLINE: usize = u128::BITS as usize;
 
-/// A copy of the bytes: the derived one collects word by word, and the join search does little else.
-impl Clone for RelSet {
-    fn clone(&self) -> Self {
-        RelSet(SmallVec::from_slice(&self.0))
-    }
+/// A set of statement-wide range-table numbers. Equal sets are equal values.
+#[derive(Clone, PartialEq, Eq, Hash, Default, PartialOrd, Ord)]
+pub(crate) struct RelSet {
+    low: u128,
+    /// The members from `INLINE` on, if there are any. The last word is not zero.
+    high: Option<Box<[u64]>>,
 }
 
 impl RelSet {
@@ -27,80 +25,118 @@ impl RelSet {
     }
 
     pub(crate) fn insert(&mut self, rel: usize) {
-        let word = rel / 64;
-        if self.0.len() <= word {
-            self.0.resize(word + 1, 0);
+        match rel.checked_sub(INLINE) {
+            None => self.low |= 1 << rel,
+            Some(bit) => self.grow(bit / 64 + 1)[bit / 64] |= 1 << (bit % 64),
         }
-        self.0[word] |= 1 << (rel % 64);
     }
 
+    #[inline]
     pub(crate) fn contains(&self, rel: usize) -> bool {
-        self.0.get(rel / 64).is_some_and(|word| word & (1 << (rel % 64)) != 0)
+        match rel.checked_sub(INLINE) {
+            None => self.low & (1 << rel) != 0,
+            Some(bit) => self.word(bit / 64) & (1 << (bit % 64)) != 0,
+        }
     }
 
+    #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.low == 0 && self.high.is_none()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.0.iter().map(|word| word.count_ones() as usize).sum()
+        self.words().iter().fold(self.low.count_ones(), |sum, word| sum + word.count_ones()) as usize
     }
 
+    #[inline]
     pub(crate) fn union(&self, other: &RelSet) -> RelSet {
-        let mut result = self.clone();
-        result.add(other);
-        result
+        let is_small = self.high.is_none() && other.high.is_none();
+        let high = if is_small { None } else { self.combine(other, |a, b| a | b) };
+        RelSet { low: self.low | other.low, high }
     }
 
+    #[inline]
     pub(crate) fn add(&mut self, other: &RelSet) {
-        if self.0.len() < other.0.len() {
-            self.0.resize(other.0.len(), 0);
-        }
-        for (mine, theirs) in self.0.iter_mut().zip(&other.0) {
-            *mine |= theirs;
+        self.low |= other.low;
+        if let Some(words) = &other.high {
+            self.grow(words.len()).iter_mut().zip(words.iter()).for_each(|(mine, theirs)| *mine |= theirs);
         }
     }
 
+    #[inline]
     pub(crate) fn intersection(&self, other: &RelSet) -> RelSet {
-        RelSet(self.0.iter().zip(&other.0).map(|(a, b)| a & b).collect()).trimmed()
+        let high = if self.high.is_none() { None } else { self.combine(other, |a, b| a & b) };
+        RelSet { low: self.low & other.low, high }
     }
 
+    #[inline]
     pub(crate) fn difference(&self, other: &RelSet) -> RelSet {
-        let word = |at: usize| other.0.get(at).copied().unwrap_or(0);
-        RelSet(self.0.iter().enumerate().map(|(at, mine)| mine & !word(at)).collect()).trimmed()
+        let high = if self.high.is_none() { None } else { self.combine(other, |a, b| a & !b) };
+        RelSet { low: self.low & !other.low, high }
     }
 
+    #[inline]
     pub(crate) fn overlaps(&self, other: &RelSet) -> bool {
-        self.0.iter().zip(&other.0).any(|(a, b)| a & b != 0)
+        self.low & other.low != 0
+            || self.high.is_some() && self.words().iter().zip(other.words()).any(|(a, b)| a & b != 0)
     }
 
+    #[inline]
     pub(crate) fn is_subset_of(&self, other: &RelSet) -> bool {
-        self.0.iter().enumerate().all(|(at, mine)| mine & !other.0.get(at).copied().unwrap_or(0) == 0)
+        self.low & !other.low == 0
+            && self.words().iter().enumerate().all(|(at, mine)| mine & !other.word(at) == 0)
     }
 
     /// The only member, if there is exactly one.
     pub(crate) fn singleton(&self) -> Option<usize> {
-        if self.len() == 1 { self.iter().next() } else { None }
+        let mut members = self.iter();
+        members.next().filter(|_| members.next().is_none())
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = usize> + '_ {
-        self.0.iter().enumerate().flat_map(|(at, &word)| {
-            let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
-            rests.take_while(|rest| *rest != 0).map(move |rest| at * 64 + rest.trailing_zeros() as usize)
+        let (mut bits, mut start, mut next_word) = (self.low, 0, 0);
+        std::iter::from_fn(move || {
+            while bits == 0 {
+                bits = u128::from(*self.words().get(next_word)?);
+                start = INLINE + 64 * next_word;
+                next_word += 1;
+            }
+            let member = start + bits.trailing_zeros() as usize;
+            bits &= bits - 1;
+            Some(member)
         })
     }
 
-    fn trimmed(mut self) -> RelSet {
-        while self.0.last() == Some(&0) {
-            self.0.pop();
+    #[inline]
+    fn words(&self) -> &[u64] {
+        self.high.as_deref().unwrap_or(&[])
+    }
+
+    #[inline]
+    fn word(&self, at: usize) -> u64 {
+        self.words().get(at).copied().unwrap_or(0)
+    }
+
+    /// The high words, at least `count` of them. The caller sets a bit in the last of those.
+    fn grow(&mut self, count: usize) -> &mut [u64] {
+        if self.words().len() < count {
+            self.high = Some((0..count).map(|at| self.word(at)).collect());
         }
-        self
+        self.high.as_deref_mut().unwrap_or_default()
+    }
+
+    /// The high words of two sets, combined one by one.
+    #[inline(never)]
+    fn combine(&self, other: &RelSet, operation: impl Fn(u64, u64) -> u64) -> Option<Box<[u64]>> {
+        let word = |at: usize| operation(self.word(at), other.word(at));
+        let last = (0..self.words().len().max(other.words().len())).rfind(|at| word(*at) != 0)?;
+        Some((0..=last).map(word).collect())
     }
 }
 
 impl FromIterator<usize> for RelSet {
     fn from_iter<I: IntoIterator<Item = usize>>(rels: I) -> Self {
-        let mut set = RelSet(smallvec![]);
+        let mut set = RelSet::new();
         rels.into_iter().for_each(|rel| set.insert(rel));
         set
     }
@@ -126,5 +162,25 @@ mod tests {
         assert_eq!(rest.difference(&rest), RelSet::new());
         assert_eq!(RelSet::single(70).singleton(), Some(70));
         assert_eq!(rest.singleton(), None);
+    }
+
+    #[test]
+    fn sets_agree_with_the_standard_ones_across_words() {
+        use std::collections::BTreeSet;
+        let members = [0, 64, 127, 128, 192, 700];
+        let subset = |mask: usize| -> BTreeSet<usize> {
+            (0..members.len()).filter(|at| (mask >> at) & 1 == 1).map(|at| members[at]).collect()
+        };
+        for (a, b) in (0..64).flat_map(|a| (0..64).map(move |b| (subset(a), subset(b)))) {
+            let (x, y) = (RelSet::from_iter(a.iter().copied()), RelSet::from_iter(b.iter().copied()));
+            assert_eq!(x.union(&y), RelSet::from_iter(&a | &b));
+            assert_eq!(x.intersection(&y), RelSet::from_iter(&a & &b));
+            assert_eq!(x.difference(&y), RelSet::from_iter(&a - &b));
+            assert_eq!((x.overlaps(&y), x.is_subset_of(&y)), (!a.is_disjoint(&b), a.is_subset(&b)));
+            assert_eq!((x.len(), x.is_empty()), (a.len(), a.is_empty()));
+            assert_eq!(x.singleton(), a.first().copied().filter(|_| a.len() == 1));
+            assert!(x.iter().eq(a.iter().copied()));
+            assert!(members.iter().all(|member| x.contains(*member) == a.contains(member)));
+        }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! PostgreSQL's `RestrictInfo` (src/include/nodes/pathnodes.h).
 
+use crate::planner::estimate::cost::Cost;
 use crate::planner::relset::RelSet;
 use redoubt_analyze::query::{Call, CallForm, Expr};
 use redoubt_functions::Oid;
@@ -34,6 +35,8 @@ pub(crate) struct Clause {
     pub class: Option<usize>,
     /// Selectivity as an inner join's or a restriction's condition, once estimated.
     pub selectivity: Cell<f64>,
+    /// What testing it costs, once estimated.
+    pub cost: Cell<Option<Cost>>,
     /// A number that tells it from all others of the level.
     pub serial: usize,
 }
@@ -59,6 +62,11 @@ impl Equality {
 }
 
 impl Clause {
+    /// A clause that tests another expression in this one's place.
+    pub(crate) fn with_expr(&self, expr: Expr) -> Clause {
+        Clause { expr, cost: Cell::new(None), ..self.clone() }
+    }
+
     /// The collation that its operator is called under.
     pub(crate) fn collation(&self) -> redoubt_functions::Oid {
         self.operator().map_or(0, |(call, _)| call.input_collation)

@@ -456,6 +456,7 @@ impl LevelPlanner<'_, '_> {
             equality,
             class: None,
             selectivity: Cell::new(-1.0),
+            cost: Cell::new(None),
             serial: self.clause_count,
             expr,
         })

@@ -3,12 +3,14 @@
 
 use crate::builder::Builder;
 use crate::facts::{PlannerSettings, RelationSize};
+use crate::planner::conditions::clause::Clause;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::Path;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, builtin_type, types};
+use std::rc::Rc;
 
 /// Bytes of a page, and of its header, line pointer and tuple header as PostgreSQL counts them.
 pub(crate) const PAGE_BYTES: f64 = 8192.0;
@@ -295,6 +297,24 @@ impl LevelPlanner<'_, '_> {
     /// As [`Builder::expr_cost`].
     pub(crate) fn expr_cost(&self, expr: &Expr) -> PgResult<Cost> {
         self.builder.expr_cost(expr)
+    }
+
+    /// The cost of a list of clauses. Each one's is remembered.
+    pub(crate) fn clauses_cost<'c>(
+        &self,
+        clauses: impl IntoIterator<Item = &'c Rc<Clause>>,
+    ) -> PgResult<Cost> {
+        let mut sum = Cost::default();
+        for clause in clauses {
+            let cost = match clause.cost.get() {
+                Some(known) => known,
+                None => self.expr_cost(&clause.expr)?,
+            };
+            clause.cost.set(Some(cost));
+            sum.startup += cost.startup;
+            sum.total += cost.total;
+        }
+        Ok(sum)
     }
 
     /// The cost of a list of conditions.

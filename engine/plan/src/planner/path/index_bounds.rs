@@ -64,7 +64,7 @@ impl LevelPlanner<'_, '_> {
             };
             let bound = self.operator_expr(operator, call.args[side].clone(), value, column.collation)?;
             found.extend(
-                bound.map(|expr| Rc::new(Clause { expr, selectivity: Cell::new(-1.0), ..clause.clone() })),
+                bound.map(|expr| Rc::new(Clause { selectivity: Cell::new(-1.0), ..clause.with_expr(expr) })),
             );
         }
         Ok(found)

@@ -4,6 +4,7 @@
 
 mod memoize;
 mod merge;
+mod nested_loop;
 
 use super::joining::LegalJoin;
 use super::order::DISABLE_COST;
@@ -19,16 +20,16 @@ use redoubt_analyze::query::Expr;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
-/// Below this many rows a nested loop looks cheaper than a hash join.
-const FEW_ROWS: f64 = 5.0;
-
 /// One ordered pair of inputs to be joined.
 struct Pair<'s> {
     join: JoinType,
     outer: &'s RelSet,
     inner: &'s RelSet,
+    joined: &'s RelSet,
     outer_paths: Vec<Rc<Path>>,
     inner_paths: Vec<Rc<Path>>,
+    /// What the two refer to laterally, outside of the join.
+    outside: RelSet,
     /// What the inputs of a full join refer to laterally. It has no nested loop, so it hashes or merges for each row of those.
     lateral: RelSet,
     /// Conditions tested while matching.
@@ -216,13 +217,16 @@ impl LevelPlanner<'_, '_> {
         } else {
             None
         };
+        let outside = self.lateral_of(&joined);
         let pair = Pair {
             join,
             outer,
             inner,
+            joined: &joined,
             outer_paths,
             inner_paths,
-            lateral: if join == JoinType::Full { self.lateral_of(&joined) } else { RelSet::new() },
+            lateral: if join == JoinType::Full { outside.clone() } else { RelSet::new() },
+            outside,
             clauses: own,
             filter,
             rows,
@@ -291,131 +295,9 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    fn nested_loops(&self, pair: &Pair<'_>, found: &mut Vec<Rc<Path>>) -> PgResult<()> {
-        if matches!(pair.join, JoinType::Right | JoinType::Full) {
-            return Ok(());
-        }
-        let settings = self.builder.ctx.settings;
-        let material = path::cheapest_total(&pair.inner_paths)
-            .filter(|inner| settings.enable_material && !keeps_rows(inner))
-            .map(|inner| materialised(settings, inner));
-        let can_hash =
-            settings.enable_hashjoin && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
-        for outer in pair.outer_paths.iter().filter(|outer| !outer.outer.overlaps(pair.inner)) {
-            for inner in pair.inner_paths.iter().chain(&material) {
-                // A single row is what every underestimate ends as. Hashing or keeping the inner side costs next to
-                // nothing if the estimate is right, and saves a quadratic join if it is not.
-                let is_independent = outer.outer.is_empty() && inner.outer.is_empty();
-                let is_doubtful = self.is_doubtful(outer)
-                    || self.is_doubtful(inner)
-                    || outer.rows < FEW_ROWS && !self.is_table(inner);
-                if is_independent
-                    && is_doubtful
-                    && (can_hash
-                        || material.is_some()
-                            && !keeps_rows(inner)
-                            && !matches!(inner.kind, PathKind::Values { .. }))
-                {
-                    continue;
-                }
-                self.nested_loop(
-                    pair,
-                    outer,
-                    self.memoized(pair, outer, inner)?.as_ref().unwrap_or(inner),
-                    found,
-                )?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether a join that needs the rows of further relations is of any use. Mostly those can as well be joined first,
-    /// and keeping every such path makes planning take many times as long.
-    fn is_worth_keeping(&self, pair: &Pair<'_>, inner: &Path, needed: &RelSet) -> bool {
-        if needed.is_empty() {
-            return true;
-        }
-        let joined = pair.outer.union(pair.inner);
-        let needed = needed.difference(&self.lateral_of(&joined));
-        let is_partly_met = inner.outer.overlaps(pair.outer);
-        if needed.is_empty() || inner.outer.overlaps(&needed) {
-            return needed.is_empty() || is_partly_met;
-        }
-        let comes_later = |join: &SpecialJoin| {
-            joined.overlaps(&join.min_right)
-                && !joined.overlaps(&join.min_left)
-                && !needed.overlaps(&join.min_right)
-        };
-        !needed.overlaps(&self.searched) || self.special.iter().any(comes_later)
-    }
-
     fn is_table(&self, path: &Path) -> bool {
         let base = path.relids.singleton().and_then(|range| self.bases.get(&range));
         base.is_some_and(|base| matches!(base.kind, BaseKind::Table { .. } | BaseKind::Tree { .. }))
-    }
-
-    /// Whether few rows are expected of something whose estimate is a product of guesses.
-    fn is_doubtful(&self, path: &Path) -> bool {
-        let is_one_value =
-            matches!(path.kind, PathKind::Function { range, .. } if self.lone_value(range).is_some());
-        path.rows < FEW_ROWS && !self.is_table(path) && !is_one_value
-    }
-
-    fn nested_loop(
-        &self,
-        pair: &Pair<'_>,
-        outer: &Rc<Path>,
-        inner: &Rc<Path>,
-        found: &mut Vec<Rc<Path>>,
-    ) -> PgResult<()> {
-        let needed = outer.outer.union(&inner.outer.difference(pair.outer));
-        if !self.is_worth_keeping(pair, inner, &needed) {
-            return Ok(());
-        }
-        let tested = tested_inside(inner);
-        let clauses: Vec<Rc<Clause>> = pair
-            .clauses
-            .iter()
-            .filter(|clause| !tested.iter().any(|inside| Rc::ptr_eq(inside, clause)))
-            .cloned()
-            .collect();
-        let quals = self.exprs_cost(clauses.iter().chain(&pair.filter).map(|clause| &clause.expr))?;
-        let settings = self.builder.ctx.settings;
-        let indexed =
-            clauses.is_empty() && !inner.outer.is_empty() && !matches!(inner.kind, PathKind::Memoize { .. });
-        let costing = JoinCosting { settings, quals, single: pair.factors, indexed };
-        let mut cost = join_cost::nested_loop(&costing, outer, inner);
-        if !settings.enable_nestloop {
-            cost.startup += DISABLE_COST;
-            cost.total += DISABLE_COST;
-        }
-        let order = if pair.join == JoinType::Full { Vec::new() } else { outer.order.clone() };
-        let rows = if needed.is_empty() { pair.rows } else { self.rows_under(pair, outer, inner)? };
-        found.push(Rc::new(Path {
-            relids: pair.outer.union(pair.inner),
-            outer: needed,
-            rows,
-            startup: cost.startup,
-            total: cost.total,
-            width: pair.width,
-            order,
-            kind: PathKind::NestLoop(self.join_path(pair, outer, inner, clauses)),
-        }));
-        Ok(())
-    }
-
-    /// Rows of a join whose inputs are narrowed by outer relations.
-    fn rows_under(&self, pair: &Pair<'_>, outer: &Path, inner: &Path) -> PgResult<f64> {
-        let rows = (outer.rows, inner.rows);
-        let tested = tested_inside(inner);
-        let clauses: Vec<Rc<Clause>> = pair
-            .clauses
-            .iter()
-            .chain(&pair.filter)
-            .filter(|clause| !tested.iter().any(|inside| Rc::ptr_eq(inside, clause)))
-            .cloned()
-            .collect();
-        Ok(self.join_rows(pair.join, rows, (pair.outer, pair.inner), &clauses)?.min(pair.rows))
     }
 
     fn hash_joins(&self, pair: &Pair<'_>, found: &mut Vec<Rc<Path>>) -> PgResult<()> {
@@ -447,9 +329,9 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<()> {
         let settings = self.builder.ctx.settings;
         let rest = without(&pair.clauses, keys);
-        let quals = self.exprs_cost(rest.iter().chain(&pair.filter).map(|clause| &clause.expr))?;
+        let quals = self.clauses_cost(rest.iter().chain(&pair.filter))?;
         let charged = if settings.filters_probes { &keys[..1] } else { keys };
-        let key_cost = self.exprs_cost(charged.iter().map(|clause| &clause.expr))?.total;
+        let key_cost = self.clauses_cost(charged)?.total;
         let hash = HashCosting {
             keys: charged.len() as f64,
             key_cost,
@@ -470,7 +352,7 @@ impl LevelPlanner<'_, '_> {
             cost.total += DISABLE_COST;
         }
         found.push(Rc::new(Path {
-            relids: pair.outer.union(pair.inner),
+            relids: pair.joined.clone(),
             outer: outer.outer.union(&inner.outer),
             rows: pair.rows,
             startup: cost.startup,
@@ -499,7 +381,12 @@ impl LevelPlanner<'_, '_> {
         Ok(best)
     }
 
-    fn key_matches(&self, outer: &Path, inner: &Path, keys: &[Rc<Clause>]) -> PgResult<f64> {
+    fn key_matches<'c>(
+        &self,
+        outer: &Path,
+        inner: &Path,
+        keys: impl IntoIterator<Item = &'c Rc<Clause>>,
+    ) -> PgResult<f64> {
         let mut matches = outer.rows * inner.rows;
         for clause in keys {
             matches *= self.clause_selectivity(clause)?;
@@ -535,19 +422,6 @@ fn tested_inside(path: &Path) -> Vec<Rc<Clause>> {
         PathKind::Material(sub) | PathKind::Memoize { sub, .. } => tested_inside(sub),
         _ => Vec::new(),
     }
-}
-
-/// Whether reading the path again costs no more than reading kept rows.
-fn keeps_rows(path: &Path) -> bool {
-    matches!(
-        path.kind,
-        PathKind::Material(_) | PathKind::Cte { .. } | PathKind::Sort { .. } | PathKind::Function { .. }
-    )
-}
-
-fn materialised(settings: &crate::facts::PlannerSettings, sub: &Rc<Path>) -> Rc<Path> {
-    let cost = cost::material_cost(settings, sub);
-    super::finish::over(sub, cost.startup, cost.total, sub.rows, sub.order.clone(), PathKind::Material)
 }
 
 fn is_hash_key(pair: &Pair<'_>, clause: &Clause) -> bool {

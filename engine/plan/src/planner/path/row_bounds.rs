@@ -48,7 +48,7 @@ impl LevelPlanner<'_, '_> {
             values.push(call.args[1 - side].clone());
         }
         let derived = values.len() < calls.len();
-        let narrowed = |expr| Rc::new(Clause { expr, ..Clause::clone(clause) });
+        let narrowed = |expr| Rc::new(clause.with_expr(expr));
         let clause = match values.len() {
             0 => return Ok(None),
             _ if !derived => clause.clone(),

@@ -27,7 +27,7 @@ impl LevelPlanner<'_, '_> {
         {
             for expr in self.builder.ctx.catalog.implied_conditions(call, side)? {
                 let selectivity = self.clause_selectivity(clause)?.into();
-                found.push(Rc::new(Clause { expr, selectivity, ..clause.clone() }));
+                found.push(Rc::new(Clause { selectivity, ..clause.with_expr(expr) }));
             }
         }
         Ok(found)

@@ -53,11 +53,8 @@ impl LevelPlanner<'_, '_> {
         }
         for clause in clauses.iter().chain(&joins) {
             let Some((tids, expr)) = self.tids_of(range, &clause.expr) else { continue };
-            let condition = if expr == clause.expr {
-                clause.clone()
-            } else {
-                Rc::new(Clause { expr, ..Clause::clone(clause) })
-            };
+            let condition =
+                if expr == clause.expr { clause.clone() } else { Rc::new(clause.with_expr(expr)) };
             let path = self.tid_path(range, tids, vec![condition], clauses)?;
             if clause.expr.current_of().is_some() {
                 // Only this scan asks the cursor even of an empty table, and follows a row that is being updated.

@@ -12,38 +12,65 @@ const MAX_MISS_RATIO: f64 = 0.5;
 /// What a cached row or key takes besides its values.
 const ENTRY_BYTES: f64 = 64.0;
 
+/// What a cache over one inner path is keyed by.
+#[derive(Default)]
+pub(super) struct CacheKeys {
+    /// None if the path cannot be cached.
+    exprs: Vec<Expr>,
+    /// Their distinct values among any number of outer rows.
+    distinct: f64,
+    /// What the result for one value takes; 0 if the results need not fit in the cache.
+    result_bytes: f64,
+    first_row_only: bool,
+}
+
 impl LevelPlanner<'_, '_> {
-    /// The inner path under a cache, at the cost of an average scan.
+    /// The inner path under a cache, at the cost of an average scan. `keys` remembers them for the pair's other outer paths.
     pub(super) fn memoized(
         &self,
         pair: &Pair<'_>,
         outer: &Path,
         inner: &Rc<Path>,
+        keys: &mut Option<CacheKeys>,
     ) -> PgResult<Option<Rc<Path>>> {
         let settings = self.builder.ctx.settings;
         let may_recheck = self.builder.rechecks || !self.query.row_marks.is_empty();
         if !settings.enable_memoize || may_recheck || !inner.outer.overlaps(pair.outer) || outer.rows < 2.0 {
             return Ok(None);
         }
-        let (keys, first_row_only) = match inner.kind {
-            PathKind::Subquery { range, .. } => (self.bases[&range].cache_keys.clone(), false),
-            _ => (self.scan_cache_keys(pair, outer, inner)?, pair.single_match),
-        };
-        if keys.is_empty() {
+        if keys.is_none() {
+            *keys = Some(self.cache_keys(pair, inner)?);
+        }
+        let Some(keys) = keys.as_ref().filter(|keys| !keys.exprs.is_empty()) else { return Ok(None) };
+        let distinct = clamp_rows(keys.distinct.min(outer.rows));
+        let misses = distinct / outer.rows;
+        if misses > MAX_MISS_RATIO || distinct * keys.result_bytes > settings.work_mem_kb as f64 * 1024.0 {
             return Ok(None);
         }
-        let misses = self.estimate_groups(&keys, outer.rows)? / outer.rows;
         let startup = inner.startup * misses + settings.cpu_tuple_cost;
         let total = inner.total * misses + settings.cpu_tuple_cost + settings.cpu_operator_cost * inner.rows;
-        let kind = |sub| PathKind::Memoize { sub, keys, first_row_only };
-        Ok((misses <= MAX_MISS_RATIO)
-            .then(|| finish::over(inner, startup, total, inner.rows, Vec::new(), kind)))
+        let kind =
+            |sub| PathKind::Memoize { sub, keys: keys.exprs.clone(), first_row_only: keys.first_row_only };
+        Ok(Some(finish::over(inner, startup, total, inner.rows, Vec::new(), kind)))
     }
 
-    /// The outer columns that a table's scan reads; none unless statistics say that all its results fit in the cache.
-    fn scan_cache_keys(&self, pair: &Pair<'_>, outer: &Path, inner: &Path) -> PgResult<Vec<Expr>> {
+    fn cache_keys(&self, pair: &Pair<'_>, inner: &Path) -> PgResult<CacheKeys> {
+        let mut keys = match inner.kind {
+            PathKind::Subquery { range, .. } => {
+                CacheKeys { exprs: self.bases[&range].cache_keys.clone(), ..CacheKeys::default() }
+            }
+            _ => self.scan_cache_keys(pair, inner)?,
+        };
+        if !keys.exprs.is_empty() {
+            keys.distinct = self.estimate_groups(&keys.exprs, f64::INFINITY)?;
+        }
+        Ok(keys)
+    }
+
+    /// The outer columns that a table's scan reads, if they have statistics.
+    fn scan_cache_keys(&self, pair: &Pair<'_>, inner: &Path) -> PgResult<CacheKeys> {
         let (true, Some(range)) = (self.is_table(inner), inner.relids.singleton()) else {
-            return Ok(Vec::new());
+            return Ok(CacheKeys::default());
         };
         let (base, tested) = (&self.bases[&range], tested_inside(inner));
         // Only complete results are kept, and these joins leave a scan at some row.
@@ -54,7 +81,7 @@ impl LevelPlanner<'_, '_> {
             || !base.lateral.is_empty()
             || tested.iter().chain(&base.restrictions).any(|clause| properties::is_volatile(&clause.expr))
         {
-            return Ok(Vec::new());
+            return Ok(CacheKeys::default());
         }
         let mut keys = Vec::new();
         for clause in &tested {
@@ -69,13 +96,13 @@ impl LevelPlanner<'_, '_> {
                 .column_facts(key)?
                 .is_none_or(|facts| facts.stats.is_none_or(|stats| stats.distinct == 0.0))
             {
-                return Ok(Vec::new());
+                return Ok(CacheKeys::default());
             }
         }
         let row_bytes = ENTRY_BYTES
             + f64::from(inner.width)
             + (self.builder.used_columns(range).len() * size_of::<redoubt_functions::Datum>()) as f64;
-        let bytes = self.estimate_groups(&keys, outer.rows)? * (2.0 * ENTRY_BYTES + inner.rows * row_bytes);
-        Ok(if bytes <= self.builder.ctx.settings.work_mem_kb as f64 * 1024.0 { keys } else { Vec::new() })
+        let result_bytes = 2.0 * ENTRY_BYTES + inner.rows * row_bytes;
+        Ok(CacheKeys { exprs: keys, distinct: 0.0, result_bytes, first_row_only: pair.single_match })
     }
 }

@@ -5,6 +5,7 @@ use crate::planner::conditions::equivalence::key::{EQUAL, LESS, have_one_order};
 use crate::planner::conditions::equivalence::strip_relabel;
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
+use smallvec::SmallVec;
 
 impl LevelPlanner<'_, '_> {
     /// An outer join's equalities are in no class. Where a merge of ordered scans has no good rival, each side gets one, for which
@@ -68,8 +69,7 @@ impl LevelPlanner<'_, '_> {
         if keys.is_empty() {
             return Ok(());
         }
-        let first = keys.clone();
-        self.merge_join(pair, &outer, &inner, &first, found)?;
+        self.merge_join(pair, &outer, &inner, &keys, found)?;
         for leading in 1..keys.len() {
             let mut rotated = keys.clone();
             let key = rotated.remove(leading);
@@ -77,21 +77,15 @@ impl LevelPlanner<'_, '_> {
             self.merge_join(pair, &outer, &inner, &rotated, found)?;
         }
         // Inputs that are in a useful order already.
-        for outer in
-            pair.outer_paths.clone().iter().filter(|path| path.outer.is_empty() && !path.order.is_empty())
-        {
+        for outer in pair.outer_paths.iter().filter(|path| path.outer.is_empty() && !path.order.is_empty()) {
             let usable = keys_in_order(&keys, &outer.order);
             if !usable.is_empty() {
-                let inners: Vec<Rc<Path>> =
-                    pair.inner_paths.iter().filter(|path| path.outer.is_empty()).cloned().collect();
-                for inner in &inners {
+                for inner in pair.inner_paths.iter().filter(|path| path.outer.is_empty()) {
                     self.merge_join(pair, outer, inner, &usable, found)?;
                 }
             }
         }
-        for inner in
-            pair.inner_paths.clone().iter().filter(|path| path.outer.is_empty() && !path.order.is_empty())
-        {
+        for inner in pair.inner_paths.iter().filter(|path| path.outer.is_empty() && !path.order.is_empty()) {
             let usable = keys_in_order(&keys, &inner.order);
             if !usable.is_empty() {
                 self.merge_join(pair, &outer, inner, &usable, found)?;
@@ -150,29 +144,30 @@ impl LevelPlanner<'_, '_> {
         found: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
         let settings = self.builder.ctx.settings;
-        let clauses: Vec<Rc<Clause>> = keys.iter().map(|(_, clause)| clause.clone()).collect();
-        let mut order: Vec<PathKey> = Vec::new();
+        let clauses = || keys.iter().map(|(_, clause)| clause);
+        let mut order: SmallVec<[PathKey; 4]> = SmallVec::new();
         for (key, _) in keys {
             if !order.iter().any(|known| known.class == key.class) {
                 order.push(*key);
             }
         }
-        let rest = without(&pair.clauses, &clauses);
-        let constant = rest.iter().all(|clause| clause.relids.is_empty());
-        if matches!(pair.join, JoinType::Right | JoinType::Full) && !constant {
+        let rest = || pair.clauses.iter().filter(|clause| !clauses().any(|key| Rc::ptr_eq(key, clause)));
+        if matches!(pair.join, JoinType::Right | JoinType::Full)
+            && rest().any(|clause| !clause.relids.is_empty())
+        {
             return Ok(());
         }
         let sort_outer = !path::order_satisfies(&outer.order, &order);
         let sort_inner = !self.has_inner_order(pair, inner, keys);
-        let quals = self.exprs_cost(rest.iter().chain(&pair.filter).map(|clause| &clause.expr))?;
-        let key_cost = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?.total;
+        let quals = self.clauses_cost(rest().chain(&pair.filter))?;
+        let key_cost = self.clauses_cost(clauses())?.total;
         let merge = MergeCosting {
             sort_outer,
             sort_inner,
             key_cost,
-            key_matches: self.key_matches(outer, inner, &clauses)?,
+            key_matches: self.key_matches(outer, inner, clauses())?,
             skip_mark_restore: (pair.single_match || matches!(pair.join, JoinType::Semi | JoinType::Anti))
-                && rest.is_empty(),
+                && rest().next().is_none(),
         };
         let costing = JoinCosting { settings, quals, single: pair.factors, indexed: false };
         let (mut cost, materialize) = join_cost::merge_join(&costing, &merge, outer, inner);
@@ -187,11 +182,11 @@ impl LevelPlanner<'_, '_> {
         }
         let delivered = match pair.join {
             JoinType::Full | JoinType::Right => Vec::new(),
-            _ if sort_outer => order.clone(),
+            _ if sort_outer => order.to_vec(),
             _ => outer.order.clone(),
         };
         found.push(Rc::new(Path {
-            relids: pair.outer.union(pair.inner),
+            relids: pair.joined.clone(),
             outer: outer.outer.union(&inner.outer),
             rows: pair.rows,
             startup: cost.startup,
@@ -199,8 +194,8 @@ impl LevelPlanner<'_, '_> {
             width: pair.width,
             order: delivered,
             kind: PathKind::Merge {
-                join: self.join_path(pair, outer, inner, rest),
-                keys: clauses,
+                join: self.join_path(pair, outer, inner, rest().cloned().collect()),
+                keys: clauses().cloned().collect(),
                 order: keys.iter().map(|(key, _)| *key).collect(),
                 sort_outer,
                 sort_inner,
@@ -213,7 +208,7 @@ impl LevelPlanner<'_, '_> {
     /// Whether the inner rows are in the order of the keys. A clause that is in no class, such as an outer join's, has a
     /// key of its outer side only.
     fn has_inner_order(&self, pair: &Pair<'_>, inner: &Path, keys: &[(PathKey, Rc<Clause>)]) -> bool {
-        let mut order: Vec<PathKey> = Vec::new();
+        let mut order: SmallVec<[PathKey; 4]> = SmallVec::new();
         for (key, clause) in keys {
             let Some((left, right)) = clause.sides() else { return false };
             let side =
@@ -237,12 +232,12 @@ impl LevelPlanner<'_, '_> {
 fn keys_in_order(keys: &[(PathKey, Rc<Clause>)], order: &[PathKey]) -> Vec<(PathKey, Rc<Clause>)> {
     let mut result = Vec::new();
     for have in order {
-        let matching: Vec<_> =
-            keys.iter().filter(|(key, _)| key.class == have.class && key.family == have.family).collect();
-        if matching.is_empty() {
+        let known = result.len();
+        let matching = keys.iter().filter(|(key, _)| key.class == have.class && key.family == have.family);
+        result.extend(matching.map(|(_, clause)| (*have, clause.clone())));
+        if result.len() == known {
             break;
         }
-        result.extend(matching.into_iter().map(|(_, clause)| (*have, clause.clone())));
     }
     result
 }

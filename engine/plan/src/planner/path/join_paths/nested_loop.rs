@@ -1,0 +1,146 @@
+//! Nested loops: each outer path with each inner one.
+
+use super::memoize::CacheKeys;
+use super::*;
+
+/// Below this many rows a nested loop looks cheaper than a hash join.
+const FEW_ROWS: f64 = 5.0;
+
+/// An inner path, with what is the same under all outer paths. That is computed when it is first needed.
+struct InnerSide<'p> {
+    path: &'p Rc<Path>,
+    /// The pair's clauses that the path does not test itself.
+    untested: Option<Vec<Rc<Clause>>>,
+    cache_keys: Option<CacheKeys>,
+}
+
+impl LevelPlanner<'_, '_> {
+    pub(super) fn nested_loops(&self, pair: &Pair<'_>, found: &mut Vec<Rc<Path>>) -> PgResult<()> {
+        if matches!(pair.join, JoinType::Right | JoinType::Full) {
+            return Ok(());
+        }
+        let settings = self.builder.ctx.settings;
+        let material = path::cheapest_total(&pair.inner_paths)
+            .filter(|inner| settings.enable_material && !keeps_rows(inner))
+            .map(|inner| materialised(settings, inner));
+        let can_hash =
+            settings.enable_hashjoin && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
+        let inners = pair.inner_paths.iter().chain(&material);
+        let mut sides =
+            Vec::from_iter(inners.map(|path| InnerSide { path, untested: None, cache_keys: None }));
+        for outer in pair.outer_paths.iter().filter(|outer| !outer.outer.overlaps(pair.inner)) {
+            for side in &mut sides {
+                let inner = side.path;
+                // A single row is what every underestimate ends as. Hashing or keeping the inner side costs next to
+                // nothing if the estimate is right, and saves a quadratic join if it is not.
+                let is_risky = outer.outer.is_empty()
+                    && inner.outer.is_empty()
+                    && (self.is_doubtful(outer)
+                        || self.is_doubtful(inner)
+                        || outer.rows < FEW_ROWS && !self.is_table(inner));
+                if is_risky
+                    && (can_hash
+                        || material.is_some()
+                            && !keeps_rows(inner)
+                            && !matches!(inner.kind, PathKind::Values { .. }))
+                {
+                    continue;
+                }
+                self.nested_loop(pair, outer, side, found)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a join that needs the rows of further relations is of any use. Mostly those can as well be joined first,
+    /// and keeping every such path makes planning take many times as long.
+    fn is_worth_keeping(&self, pair: &Pair<'_>, inner: &Path, needed: &RelSet) -> bool {
+        if needed.is_empty() {
+            return true;
+        }
+        let (joined, needed) = (pair.joined, needed.difference(&pair.outside));
+        let is_partly_met = inner.outer.overlaps(pair.outer);
+        if needed.is_empty() || inner.outer.overlaps(&needed) {
+            return needed.is_empty() || is_partly_met;
+        }
+        let comes_later = |join: &SpecialJoin| {
+            joined.overlaps(&join.min_right)
+                && !joined.overlaps(&join.min_left)
+                && !needed.overlaps(&join.min_right)
+        };
+        !needed.overlaps(&self.searched) || self.special.iter().any(comes_later)
+    }
+
+    /// Whether few rows are expected of something whose estimate is a product of guesses.
+    fn is_doubtful(&self, path: &Path) -> bool {
+        path.rows < FEW_ROWS
+            && !self.is_table(path)
+            && !matches!(path.kind, PathKind::Function { range, .. } if self.lone_value(range).is_some())
+    }
+
+    fn nested_loop(
+        &self,
+        pair: &Pair<'_>,
+        outer: &Rc<Path>,
+        side: &mut InnerSide<'_>,
+        found: &mut Vec<Rc<Path>>,
+    ) -> PgResult<()> {
+        let plain = side.path;
+        let memoized = self.memoized(pair, outer, plain, &mut side.cache_keys)?;
+        let needed = outer.outer.union(&plain.outer.difference(pair.outer));
+        if !self.is_worth_keeping(pair, plain, &needed) {
+            return Ok(());
+        }
+        let inner = memoized.as_ref().unwrap_or(plain);
+        let clauses = &*side.untested.get_or_insert_with(|| without(&pair.clauses, &tested_inside(plain)));
+        let quals = self.clauses_cost(clauses.iter().chain(&pair.filter))?;
+        let settings = self.builder.ctx.settings;
+        let indexed =
+            clauses.is_empty() && !inner.outer.is_empty() && !matches!(inner.kind, PathKind::Memoize { .. });
+        let costing = JoinCosting { settings, quals, single: pair.factors, indexed };
+        let mut cost = join_cost::nested_loop(&costing, outer, inner);
+        if !settings.enable_nestloop {
+            cost.startup += DISABLE_COST;
+            cost.total += DISABLE_COST;
+        }
+        let rows = if needed.is_empty() { pair.rows } else { self.rows_under(pair, outer, inner)? };
+        found.push(Rc::new(Path {
+            relids: pair.joined.clone(),
+            outer: needed,
+            rows,
+            startup: cost.startup,
+            total: cost.total,
+            width: pair.width,
+            order: outer.order.clone(),
+            kind: PathKind::NestLoop(self.join_path(pair, outer, inner, clauses.clone())),
+        }));
+        Ok(())
+    }
+
+    /// Rows of a join whose inputs are narrowed by outer relations.
+    fn rows_under(&self, pair: &Pair<'_>, outer: &Path, inner: &Path) -> PgResult<f64> {
+        let rows = (outer.rows, inner.rows);
+        let tested = tested_inside(inner);
+        let clauses: Vec<Rc<Clause>> = pair
+            .clauses
+            .iter()
+            .chain(&pair.filter)
+            .filter(|clause| !tested.iter().any(|inside| Rc::ptr_eq(inside, clause)))
+            .cloned()
+            .collect();
+        Ok(self.join_rows(pair.join, rows, (pair.outer, pair.inner), &clauses)?.min(pair.rows))
+    }
+}
+
+/// Whether reading the path again costs no more than reading kept rows.
+fn keeps_rows(path: &Path) -> bool {
+    matches!(
+        path.kind,
+        PathKind::Material(_) | PathKind::Cte { .. } | PathKind::Sort { .. } | PathKind::Function { .. }
+    )
+}
+
+fn materialised(settings: &crate::facts::PlannerSettings, sub: &Rc<Path>) -> Rc<Path> {
+    let cost = cost::material_cost(settings, sub);
+    path::finish::over(sub, cost.startup, cost.total, sub.rows, sub.order.clone(), PathKind::Material)
+}
