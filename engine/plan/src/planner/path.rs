@@ -421,7 +421,24 @@ pub(crate) fn order_satisfies(have: &[PathKey], want: &[PathKey]) -> bool {
     matches!(compare_orders(want, have), KeyOrder::Equal | KeyOrder::SecondContains)
 }
 
-fn compare_costs(a: &Path, b: &Path, fuzz: f64, startup_counts: bool) -> CostOrder {
+/// All that paths are compared by. It is known before a path is built.
+#[derive(Clone, Copy)]
+pub(crate) struct PathSummary<'p> {
+    pub startup: f64,
+    pub total: f64,
+    pub rows: f64,
+    pub outer: &'p RelSet,
+    pub order: &'p [PathKey],
+}
+
+impl Path {
+    fn summary(&self) -> PathSummary<'_> {
+        let (startup, total, rows) = (self.startup, self.total, self.rows);
+        PathSummary { startup, total, rows, outer: &self.outer, order: &self.order }
+    }
+}
+
+fn compare_costs(a: &PathSummary<'_>, b: &PathSummary<'_>, fuzz: f64, startup_counts: bool) -> CostOrder {
     if a.total > b.total * fuzz {
         let trade = startup_counts && b.startup > a.startup * fuzz;
         if trade { CostOrder::Different } else { CostOrder::Worse }
@@ -446,7 +463,7 @@ pub(crate) fn add_path(paths: &mut Vec<Rc<Path>>, new: Rc<Path>, startup_counts:
     let mut index = 0;
     while index < paths.len() {
         let old = &paths[index];
-        let (keep_old, keep_new) = match_paths(&new, old, startup_counts);
+        let (keep_old, keep_new) = match_paths(&new.summary(), &old.summary(), startup_counts);
         if !keep_old {
             paths.remove(index);
         } else {
@@ -466,20 +483,19 @@ pub(crate) fn add_path(paths: &mut Vec<Rc<Path>>, new: Rc<Path>, startup_counts:
 }
 
 /// Decides between a new path and an old one: (keep the old one, keep the new one).
-fn match_paths(new: &Path, old: &Path, startup_counts: bool) -> (bool, bool) {
+fn match_paths(new: &PathSummary<'_>, old: &PathSummary<'_>, startup_counts: bool) -> (bool, bool) {
     let costs = compare_costs(new, old, FUZZ, startup_counts);
     if costs == CostOrder::Different {
         return (true, true);
     }
     // A parameterised path has no useful order.
-    let [new_order, old_order] =
-        [new, old].map(|path| if path.outer.is_empty() { &path.order[..] } else { &[] });
+    let [new_order, old_order] = [new, old].map(|path| if path.outer.is_empty() { path.order } else { &[] });
     let orders = compare_orders(new_order, old_order);
     if orders == KeyOrder::Different {
         return (true, true);
     }
-    let new_needs_less = new.outer.is_subset_of(&old.outer);
-    let old_needs_less = old.outer.is_subset_of(&new.outer);
+    let new_needs_less = new.outer.is_subset_of(old.outer);
+    let old_needs_less = old.outer.is_subset_of(new.outer);
     match costs {
         CostOrder::Equal => match_equal_costs(new, old, orders, new_needs_less, old_needs_less),
         CostOrder::Better if orders != KeyOrder::SecondContains => {
@@ -493,8 +509,8 @@ fn match_paths(new: &Path, old: &Path, startup_counts: bool) -> (bool, bool) {
 }
 
 fn match_equal_costs(
-    new: &Path,
-    old: &Path,
+    new: &PathSummary<'_>,
+    old: &PathSummary<'_>,
     orders: KeyOrder,
     new_needs_less: bool,
     old_needs_less: bool,

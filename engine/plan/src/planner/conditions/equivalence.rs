@@ -363,6 +363,7 @@ impl LevelPlanner<'_, '_> {
         outers: &[usize],
         inners: &[usize],
     ) -> PgResult<Option<(usize, usize)>> {
+        const BEST_SCORE: usize = 3;
         let members = &self.classes[class].members;
         let mut best: Option<(usize, (usize, usize))> = None;
         for &left in outers {
@@ -371,6 +372,9 @@ impl LevelPlanner<'_, '_> {
                 let plain = |at: usize| usize::from(matches!(strip_relabel(&members[at].expr), Expr::Var(_)));
                 let hashable = self.builder.ctx.catalog.operator(operator)?.is_some_and(|op| op.can_hash);
                 let score = plain(left) + plain(right) + usize::from(hashable);
+                if score == BEST_SCORE {
+                    return Ok(Some((left, right)));
+                }
                 if best.is_none_or(|(other, _)| score > other) {
                     best = Some((score, (left, right)));
                 }

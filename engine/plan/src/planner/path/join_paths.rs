@@ -2,10 +2,12 @@
 //!
 //! After `add_paths_to_joinrel` (PostgreSQL's src/backend/optimizer/path/joinpath.c).
 
+mod candidates;
 mod memoize;
 mod merge;
 mod nested_loop;
 
+use self::candidates::Candidates;
 use super::joining::LegalJoin;
 use super::order::DISABLE_COST;
 use crate::join::JoinType;
@@ -14,7 +16,7 @@ use crate::planner::estimate::cost::{self, Cost, clamp_rows};
 use crate::planner::estimate::join_cost::{self, HashCosting, JoinCosting, MergeCosting};
 use crate::planner::estimate::join_size::MatchFactors;
 use crate::planner::level::{BaseKind, JoinRel, LevelPlanner, SpecialJoin};
-use crate::planner::path::{self, JoinPath, Path, PathKey, PathKind, SortItem};
+use crate::planner::path::{self, JoinPath, Path, PathKey, PathKind, PathSummary, SortItem};
 use crate::planner::relset::RelSet;
 use redoubt_analyze::query::Expr;
 use redoubt_error::PgResult;
@@ -234,15 +236,13 @@ impl LevelPlanner<'_, '_> {
             single_match,
             factors,
         };
-        let mut found = Vec::new();
+        let paths =
+            std::mem::take(&mut self.join_rels.get_mut(&joined).expect("made before its paths").paths);
+        let mut found = Candidates { paths, startup_counts: self.fraction > 0.0 };
         self.merge_with_sorts(&pair, &mut found)?;
         self.nested_loops(&pair, &mut found)?;
         self.hash_joins(&pair, &mut found)?;
-        let startup_counts = self.fraction > 0.0;
-        let rel = self.join_rels.get_mut(&joined).expect("made before its paths");
-        for path in found {
-            path::add_path(&mut rel.paths, path, startup_counts);
-        }
+        self.join_rels.get_mut(&joined).expect("made before its paths").paths = found.paths;
         Ok(())
     }
 
@@ -300,7 +300,7 @@ impl LevelPlanner<'_, '_> {
         base.is_some_and(|base| matches!(base.kind, BaseKind::Table { .. } | BaseKind::Tree { .. }))
     }
 
-    fn hash_joins(&self, pair: &Pair<'_>, found: &mut Vec<Rc<Path>>) -> PgResult<()> {
+    fn hash_joins(&self, pair: &Pair<'_>, found: &mut Candidates) -> PgResult<()> {
         let keys: Vec<Rc<Clause>> =
             pair.clauses.iter().filter(|clause| is_hash_key(pair, clause)).cloned().collect();
         if keys.is_empty() {
@@ -325,9 +325,20 @@ impl LevelPlanner<'_, '_> {
         outer: &Rc<Path>,
         inner: &Rc<Path>,
         keys: &[Rc<Clause>],
-        found: &mut Vec<Rc<Path>>,
+        found: &mut Candidates,
     ) -> PgResult<()> {
         let settings = self.builder.ctx.settings;
+        let needed = outer.outer.union(&inner.outer);
+        let least = PathSummary {
+            startup: outer.startup + inner.total,
+            total: outer.total + inner.total,
+            rows: pair.rows,
+            outer: &needed,
+            order: &[],
+        };
+        if found.rules_out(&least) {
+            return Ok(());
+        }
         let rest = without(&pair.clauses, keys);
         let quals = self.clauses_cost(rest.iter().chain(&pair.filter))?;
         let charged = if settings.filters_probes { &keys[..1] } else { keys };
@@ -351,16 +362,9 @@ impl LevelPlanner<'_, '_> {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
-        found.push(Rc::new(Path {
-            relids: pair.joined.clone(),
-            outer: outer.outer.union(&inner.outer),
-            rows: pair.rows,
-            startup: cost.startup,
-            total: cost.total,
-            width: pair.width,
-            order: Vec::new(),
-            kind: PathKind::Hash { join: self.join_path(pair, outer, inner, rest), keys: keys.to_vec() },
-        }));
+        found.offer(pair, &PathSummary { startup: cost.startup, total: cost.total, ..least }, || {
+            PathKind::Hash { join: self.join_path(pair, outer, inner, rest), keys: keys.to_vec() }
+        });
         Ok(())
     }
 

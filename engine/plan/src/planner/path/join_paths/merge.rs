@@ -31,7 +31,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Merge joins of the cheapest inputs, sorted as far as they are not.
-    pub(super) fn merge_with_sorts(&mut self, pair: &Pair<'_>, found: &mut Vec<Rc<Path>>) -> PgResult<()> {
+    pub(super) fn merge_with_sorts(&mut self, pair: &Pair<'_>, found: &mut Candidates) -> PgResult<()> {
         let mergeable: Vec<Rc<Clause>> = pair
             .clauses
             .iter()
@@ -141,7 +141,7 @@ impl LevelPlanner<'_, '_> {
         outer: &Rc<Path>,
         inner: &Rc<Path>,
         keys: &[(PathKey, Rc<Clause>)],
-        found: &mut Vec<Rc<Path>>,
+        found: &mut Candidates,
     ) -> PgResult<()> {
         let settings = self.builder.ctx.settings;
         let clauses = || keys.iter().map(|(_, clause)| clause);
@@ -158,6 +158,22 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let sort_outer = !path::order_satisfies(&outer.order, &order);
+        let needed = outer.outer.union(&inner.outer);
+        let key_matches = self.key_matches(outer, inner, clauses())?;
+        let least = PathSummary {
+            startup: inner.startup + if sort_outer { outer.total } else { outer.startup },
+            total: outer.total + inner.total + settings.cpu_tuple_cost * key_matches,
+            rows: pair.rows,
+            outer: &needed,
+            order: match pair.join {
+                JoinType::Full | JoinType::Right => &[],
+                _ if sort_outer => order.as_slice(),
+                _ => outer.order.as_slice(),
+            },
+        };
+        if found.rules_out(&least) {
+            return Ok(());
+        }
         let sort_inner = !self.has_inner_order(pair, inner, keys);
         let quals = self.clauses_cost(rest().chain(&pair.filter))?;
         let key_cost = self.clauses_cost(clauses())?.total;
@@ -165,7 +181,7 @@ impl LevelPlanner<'_, '_> {
             sort_outer,
             sort_inner,
             key_cost,
-            key_matches: self.key_matches(outer, inner, clauses())?,
+            key_matches,
             skip_mark_restore: (pair.single_match || matches!(pair.join, JoinType::Semi | JoinType::Anti))
                 && rest().next().is_none(),
         };
@@ -180,28 +196,16 @@ impl LevelPlanner<'_, '_> {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
-        let delivered = match pair.join {
-            JoinType::Full | JoinType::Right => Vec::new(),
-            _ if sort_outer => order.to_vec(),
-            _ => outer.order.clone(),
-        };
-        found.push(Rc::new(Path {
-            relids: pair.joined.clone(),
-            outer: outer.outer.union(&inner.outer),
-            rows: pair.rows,
-            startup: cost.startup,
-            total: cost.total,
-            width: pair.width,
-            order: delivered,
-            kind: PathKind::Merge {
+        found.offer(pair, &PathSummary { startup: cost.startup, total: cost.total, ..least }, || {
+            PathKind::Merge {
                 join: self.join_path(pair, outer, inner, rest().cloned().collect()),
                 keys: clauses().cloned().collect(),
                 order: keys.iter().map(|(key, _)| *key).collect(),
                 sort_outer,
                 sort_inner,
                 materialize,
-            },
-        }));
+            }
+        });
         Ok(())
     }
 

@@ -15,7 +15,7 @@ struct InnerSide<'p> {
 }
 
 impl LevelPlanner<'_, '_> {
-    pub(super) fn nested_loops(&self, pair: &Pair<'_>, found: &mut Vec<Rc<Path>>) -> PgResult<()> {
+    pub(super) fn nested_loops(&self, pair: &Pair<'_>, found: &mut Candidates) -> PgResult<()> {
         if matches!(pair.join, JoinType::Right | JoinType::Full) {
             return Ok(());
         }
@@ -83,18 +83,31 @@ impl LevelPlanner<'_, '_> {
         pair: &Pair<'_>,
         outer: &Rc<Path>,
         side: &mut InnerSide<'_>,
-        found: &mut Vec<Rc<Path>>,
+        found: &mut Candidates,
     ) -> PgResult<()> {
         let plain = side.path;
-        let memoized = self.memoized(pair, outer, plain, &mut side.cache_keys)?;
         let needed = outer.outer.union(&plain.outer.difference(pair.outer));
         if !self.is_worth_keeping(pair, plain, &needed) {
             return Ok(());
         }
+        let rows = if needed.is_empty() { pair.rows } else { self.rows_under(pair, outer, plain)? };
+        let settings = self.builder.ctx.settings;
+        // Whatever the inner side is, and with a cache too, each outer row after the first costs this much.
+        let per_row = settings.cpu_tuple_cost.min(cost::rescan_cost(settings, plain).startup);
+        let least = PathSummary {
+            startup: outer.startup,
+            total: outer.total + per_row * (outer.rows - 1.0).max(0.0),
+            rows,
+            outer: &needed,
+            order: &outer.order,
+        };
+        if found.rules_out(&least) {
+            return Ok(());
+        }
+        let memoized = self.memoized(pair, outer, plain, &mut side.cache_keys)?;
         let inner = memoized.as_ref().unwrap_or(plain);
         let clauses = &*side.untested.get_or_insert_with(|| without(&pair.clauses, &tested_inside(plain)));
         let quals = self.clauses_cost(clauses.iter().chain(&pair.filter))?;
-        let settings = self.builder.ctx.settings;
         let indexed =
             clauses.is_empty() && !inner.outer.is_empty() && !matches!(inner.kind, PathKind::Memoize { .. });
         let costing = JoinCosting { settings, quals, single: pair.factors, indexed };
@@ -103,17 +116,9 @@ impl LevelPlanner<'_, '_> {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
-        let rows = if needed.is_empty() { pair.rows } else { self.rows_under(pair, outer, inner)? };
-        found.push(Rc::new(Path {
-            relids: pair.joined.clone(),
-            outer: needed,
-            rows,
-            startup: cost.startup,
-            total: cost.total,
-            width: pair.width,
-            order: outer.order.clone(),
-            kind: PathKind::NestLoop(self.join_path(pair, outer, inner, clauses.clone())),
-        }));
+        found.offer(pair, &PathSummary { startup: cost.startup, total: cost.total, ..least }, || {
+            PathKind::NestLoop(self.join_path(pair, outer, inner, clauses.clone()))
+        });
         Ok(())
     }
 
