@@ -1,10 +1,12 @@
 //! The history of active sessions: a sample of each, once a second, and the plans that they were seen to run.
 
 pub(crate) mod calls;
+mod latencies;
 mod observing;
 mod redact;
 mod shape;
 
+pub use latencies::Latencies;
 pub use observing::{Observation, ObservedPlan, ObservedSession, ObservedStatement, Observer};
 
 use crate::activity::Activity;
@@ -127,7 +129,11 @@ impl Instance {
         let Some(observe) = observer else { return };
         self.calls.is_on.store(most > 0, Ordering::Relaxed);
         // Taking the totals publishes each session's calls.
-        observation.commits = std::mem::take(&mut self.totals().unobserved_commits);
+        let mut totals = self.totals();
+        observation.commits = std::mem::take(&mut totals.unobserved_commits);
+        observation.latencies = std::mem::take(&mut totals.unobserved_latencies);
+        drop(totals);
+        observation.connections = self.client_count() as u64;
         self.calls.drain(&mut observation);
         if most > 0 {
             observe(self, observation);

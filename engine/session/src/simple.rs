@@ -91,6 +91,7 @@ impl Session {
         let Err(error) = result else { return Ok(()) };
         redoubt_buffer::Count::Deadlocks
             .note((error.code() == redoubt_error::code::T_R_DEADLOCK_DETECTED).into());
+        self.count_error(&error);
         crate::damage::note(&error, Some(&*self.facts.database_name));
         let is_fatal =
             error.fields().severity >= Severity::Fatal || self.settings.bool(Parameter::ExitOnError);

@@ -3,11 +3,13 @@
 //! Each session counts for itself, and the sampler adds it up. A session recognizes a statement by its plan or by its
 //! shape, so it lexes each only once for this. The text is the one that samples see, so both agree on what a statement is.
 
+use super::latencies::SessionLatencies;
 use super::observing::{Observation, ObservedPlan};
 use super::{Statement, redact, shape};
 use crate::Session;
 use crate::activity::Activity;
 use parking_lot::Mutex;
+use redoubt_error::{PgError, code};
 use redoubt_functions::{memory, timestamp};
 use redoubt_plan::Plan;
 use rustc_hash::{FxHashMap, FxHasher};
@@ -27,6 +29,9 @@ const MAX_NEW_PLANS: usize = 16;
 pub(crate) struct Calls {
     pub(super) is_on: AtomicBool,
     table: Mutex<Table>,
+    /// Since the last sample.
+    errors: AtomicU64,
+    deadlocks: AtomicU64,
 }
 
 #[derive(Default)]
@@ -57,6 +62,7 @@ pub(crate) struct SessionCalls {
     by_shape: FxHashMap<u64, usize>,
     last: usize,
     has_unpublished: bool,
+    pub(crate) latencies: SessionLatencies,
 }
 
 struct Known {
@@ -80,6 +86,7 @@ impl Calls {
 
     /// Moves what was counted into an observation.
     pub(super) fn drain(&self, into: &mut Observation) {
+        (into.errors, into.deadlocks) = (self.errors.swap(0, Relaxed), self.deadlocks.swap(0, Relaxed));
         let mut table = self.table.lock();
         table.new = 0;
         table.counters.retain(|statement, counters| {
@@ -117,7 +124,9 @@ impl Calls {
 impl SessionCalls {
     /// The last statement's answer was held for so long, until a write quorum had the commit.
     pub(crate) fn count_commit_wait(&mut self, wait: Duration) {
-        self.count_for_last([0, 0, 0, 1, wait.as_micros() as u64]);
+        let wait_us = wait.as_micros() as u64;
+        self.count_for_last([0, 0, 0, 1, wait_us]);
+        self.latencies.extend_last(wait_us);
     }
 
     /// Adds the session's counts to the instance's.
@@ -160,7 +169,7 @@ impl SessionCalls {
     fn add(&mut self, shape: u64, running: &Activity, all: &Calls) -> usize {
         if self.known.len() >= MAX_PER_SESSION {
             self.publish();
-            *self = Self::default();
+            *self = Self { latencies: std::mem::take(&mut self.latencies), ..Self::default() };
         }
         let (at, (shared, is_own)) = (self.known.len(), memory::uncharged(|| all.counters_of(running)));
         self.known.push(Known { shared, unpublished: [0; 5], plan: Weak::new() });
@@ -184,7 +193,18 @@ impl Session {
             counters.wants_plan.store(false, Relaxed);
             counters.plan.lock().clone_from(&running.plan);
         }
-        let time_us = timestamp::now_us() - running.statement_start_us();
-        known.count_for_last([is_complete.into(), time_us.max(0).cast_unsigned(), rows, 0, 0]);
+        let time_us = (timestamp::now_us() - running.statement_start_us()).max(0).cast_unsigned();
+        known.count_for_last([is_complete.into(), time_us, rows, 0, 0]);
+        known.latencies.count(time_us);
+    }
+
+    /// Counts an error that the client is told of.
+    #[cold]
+    pub(crate) fn count_error(&self, error: &PgError) {
+        let calls = &self.instance.calls;
+        if calls.is_on() && !self.registration.activity.lock().is_observer {
+            calls.errors.fetch_add(1, Relaxed);
+            calls.deadlocks.fetch_add((error.code() == code::T_R_DEADLOCK_DETECTED).into(), Relaxed);
+        }
     }
 }

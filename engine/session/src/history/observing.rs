@@ -1,6 +1,6 @@
 //! What the sampler hands on each second, for the console's history. No text here has constants.
 
-use super::{Statement, plan_lines, redact};
+use super::{Latencies, Statement, plan_lines, redact};
 use crate::activity::Activity;
 use crate::autovacuum::USER;
 use crate::{Instance, Session};
@@ -29,6 +29,14 @@ pub struct Observation {
     pub commit_waits: u64,
     /// How long they waited.
     pub commit_wait_us: u64,
+    /// The times of the statements that have succeeded.
+    pub latencies: Latencies,
+    /// Statements that have failed.
+    pub errors: u64,
+    /// Those of them that were ended by a deadlock.
+    pub deadlocks: u64,
+    /// Clients' sessions, also idle ones.
+    pub connections: u64,
 }
 
 /// An active session.

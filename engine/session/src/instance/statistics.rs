@@ -3,6 +3,7 @@
 use super::Instance;
 use crate::Lifeline;
 use crate::activity::{Activity, Doing, SharedActivity};
+use crate::history::Latencies;
 use parking_lot::MutexGuard;
 use redoubt_buffer::{Count, Usage};
 use redoubt_functions::Oid;
@@ -28,6 +29,7 @@ pub(crate) struct Totals {
     pub checkpointer: Total,
     /// Since the history last took them.
     pub unobserved_commits: u64,
+    pub unobserved_latencies: Latencies,
 }
 
 /// The kinds of sessions that `pg_stat_io` tells apart.
@@ -50,7 +52,11 @@ impl Total {
 
 impl Totals {
     pub(super) fn collect(&mut self, activity: &SharedActivity, lifeline: &Lifeline) {
-        lifeline.calls().lock().publish();
+        let mut calls = lifeline.calls().lock();
+        calls.publish();
+        let waits_for_commit = || matches!(lifeline.wait_sign().get(), Some(crate::Wait::QuorumCommit));
+        calls.latencies.publish(&mut self.unobserved_latencies, waits_for_commit);
+        drop(calls);
         let used = lifeline.take_usage();
         if used != Usage::default() {
             self.databases.entry(activity.lock().database).or_default().used += used;
@@ -72,6 +78,12 @@ impl Instance {
         let mut totals = self.totals.lock();
         sessions.values().for_each(|session| totals.collect(&session.activity, &session.lifeline));
         totals
+    }
+
+    /// Clients' sessions, without the console's.
+    pub(crate) fn client_count(&self) -> usize {
+        let sessions = self.sessions.lock();
+        sessions.values().filter(|session| !session.is_worker && !session.activity.lock().is_observer).count()
     }
 
     /// One session, with its own total brought up to its last message.

@@ -1,0 +1,94 @@
+//! A histogram of the times of statements, with four buckets for each power of two.
+
+/// Counts by bucket. It is only as long as its last used bucket needs.
+#[derive(Default)]
+pub struct Latencies(Vec<u64>);
+
+/// One session's. A statement's time includes the wait for its commit, so the last statement is held back.
+#[derive(Default)]
+pub(crate) struct SessionLatencies {
+    counted: Latencies,
+    last_us: Option<u64>,
+}
+
+impl Latencies {
+    /// Each used bucket's middle in microseconds, and its count. A time is within an eighth of that middle.
+    pub fn buckets(&self) -> impl Iterator<Item = (u64, u64)> {
+        (0_u64..).zip(&self.0).filter(|(_, count)| **count > 0).map(|(bucket, count)| {
+            let shift = (bucket / 4).saturating_sub(1);
+            (((bucket - 4 * shift) << shift) + (1 << shift) / 2, *count)
+        })
+    }
+
+    #[inline]
+    fn count(&mut self, time_us: u64) {
+        let shift = (time_us | 4).ilog2() - 2;
+        self.add(4 * shift as usize + (time_us >> shift) as usize, 1);
+    }
+
+    #[inline]
+    fn add(&mut self, bucket: usize, count: u64) {
+        match self.0.get_mut(bucket) {
+            Some(sum) => *sum += count,
+            None => self.add_beyond_end(bucket, count),
+        }
+    }
+
+    #[cold]
+    fn add_beyond_end(&mut self, bucket: usize, count: u64) {
+        self.0.resize(bucket, 0);
+        self.0.push(count);
+    }
+}
+
+impl SessionLatencies {
+    #[inline]
+    pub(super) fn count(&mut self, time_us: u64) {
+        if let Some(before_us) = self.last_us.replace(time_us) {
+            self.counted.count(before_us);
+        }
+    }
+
+    #[inline]
+    pub(super) fn extend_last(&mut self, wait_us: u64) {
+        if let Some(last_us) = &mut self.last_us {
+            *last_us += wait_us;
+        }
+    }
+
+    /// Moves the counts to the instance's. The last statement stays while it waits for its commit.
+    pub(crate) fn publish(&mut self, into: &mut Latencies, waits_for_commit: impl FnOnce() -> bool) {
+        if let Some(last_us) = self.last_us.filter(|_| !waits_for_commit()) {
+            self.last_us = None;
+            into.count(last_us);
+        }
+        self.counted.0.drain(..).enumerate().for_each(|(bucket, count)| into.add(bucket, count));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_near_the_middle_of_its_bucket() {
+        for time_us in (0..5000).chain([1 << 40, u64::MAX]) {
+            let mut latencies = Latencies::default();
+            latencies.count(time_us);
+            let (middle_us, count) = latencies.buckets().next().expect("one bucket");
+            assert!(count == 1 && middle_us.abs_diff(time_us) <= time_us / 8, "{time_us} is in {middle_us}");
+        }
+    }
+
+    #[test]
+    fn a_commit_that_waits_across_a_sample_counts_once_and_in_full() {
+        let (mut session, mut all) = (SessionLatencies::default(), Latencies::default());
+        session.count(3);
+        session.count(5);
+        session.publish(&mut all, || true);
+        session.extend_last(1147);
+        session.publish(&mut all, || false);
+        session.publish(&mut all, || false);
+        assert_eq!(Vec::from_iter(all.buckets()), [(3, 1), (1152, 1)]);
+    }
+}
