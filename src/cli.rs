@@ -32,6 +32,8 @@ use clap::{Args, Parser, Subcommand};
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
 /// A PostgreSQL-compatible database whose log is the database.
 #[derive(Parser)]
@@ -121,6 +123,8 @@ pub(crate) fn run(hangups: BlockedHangups) -> ExitCode {
         .with_target(false)
         // It would report a failed write with `eprintln!`, which panics when the terminal has closed or the log's disk is full.
         .log_internal_errors(false)
+        .finish()
+        .with(crate::instance::events::EventLayer)
         .init();
     program::heed_mapping_limits();
     let is_member = matches!(

@@ -5,6 +5,7 @@ pub(crate) mod capacity;
 pub(crate) mod catalog_copy;
 pub(crate) mod checks;
 pub(crate) mod damage;
+pub(crate) mod events;
 pub(crate) mod group_commit;
 pub(crate) mod health;
 mod history;

@@ -4,13 +4,15 @@
 //! writer. The writer adds them to summaries in the volume, which all instances read. So the next writer saves what the
 //! last one had not. Times are seconds since 1970.
 
+mod events;
 mod report;
 mod store;
 mod summary;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use report::{Period, Viewer};
+pub use events::{EventKind, EventLevel, EventLog, LastWriter, RecentEvents};
+pub(crate) use report::{Period, TopSql, Viewer};
 pub use store::{PAGE_BYTES, Pages, SLOTS};
 pub(crate) use summary::Dimension;
 pub use summary::{Figures, Measure, StatementKey, Summary};
@@ -53,12 +55,20 @@ pub struct News {
     known: Vec<(Source, u64)>,
     /// Each is a [`Second`] in JSON. One that the recipient cannot read is left out.
     seconds: Vec<String>,
+    /// Of the sender's recent events. Release 0.5.0 has none.
+    #[serde(default)]
+    events_digest: Option<u64>,
+    /// All of those in JSON, if the recipient's digest was another.
+    #[serde(default)]
+    events: Vec<String>,
 }
 
 /// One instance's access to the history.
 pub struct History {
     recent: Mutex<BTreeMap<(u64, Source), Arc<Second>>>,
     pages: Box<dyn Pages>,
+    /// They travel with the seconds, and have pages of their own.
+    pub events: EventLog,
 }
 
 /// The clock, in seconds since 1970.
@@ -68,8 +78,8 @@ pub fn now_s() -> u64 {
 
 impl History {
     /// Reads and writes nothing yet.
-    pub fn new(pages: Box<dyn Pages>) -> Self {
-        Self { recent: Mutex::default(), pages }
+    pub fn new(pages: Box<dyn Pages>, events: EventLog) -> Self {
+        Self { recent: Mutex::default(), pages, events }
     }
 
     /// Adds this instance's newest second. Forgets old ones, and those of a clock that was set back since.
@@ -81,6 +91,7 @@ impl History {
 
     /// Takes in what another instance has sent.
     pub fn receive(&self, news: &News, now_s: u64) {
+        self.events.receive(&news.events);
         let seconds = news.seconds.iter().flat_map(|json| serde_json::from_str::<Second>(json));
         let seconds = Vec::from_iter(seconds.map(|one| ((one.at_s, one.source.clone()), Arc::new(one))));
         let mut recent = self.recent.lock();
@@ -90,6 +101,9 @@ impl History {
 
     /// What the sender of `theirs` lacks, oldest first.
     pub fn news_for(&self, theirs: &News) -> News {
+        let digest = self.events.digest();
+        let lacks_events = theirs.events_digest.is_some_and(|theirs| theirs != digest);
+        let events = if lacks_events { self.events.encode_recent() } else { Vec::new() };
         let theirs = BTreeMap::from_iter(theirs.known.iter().cloned());
         let (recent, mut known, mut seconds, mut bytes) = (self.recent(), BTreeMap::new(), Vec::new(), 0);
         for second in &recent {
@@ -100,7 +114,8 @@ impl History {
                 seconds.push(json);
             }
         }
-        News { known: known.into_iter().map(|(source, at_s)| (source.clone(), at_s)).collect(), seconds }
+        let known = known.into_iter().map(|(source, at_s)| (source.clone(), at_s)).collect();
+        News { known, seconds, events_digest: Some(digest), events }
     }
 
     /// Oldest first.

@@ -19,6 +19,10 @@ use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
 
+/// What the router answers at the writer's console while there is no writer.
+pub const UNAVAILABLE: &str = "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-type: text/plain\r\n\
+                               content-length: 19\r\n\r\nThere is no writer.";
+
 const MAX_REQUEST_BYTES: usize = 8 << 10;
 /// Questions that are answered at once, each with a thread and a connection slot.
 const MAX_SESSIONS: usize = 4;
@@ -31,6 +35,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/units.js", "text/javascript", include_str!("../web/units.js")),
     ("/charts.js", "text/javascript", include_str!("../web/charts.js")),
     ("/load.js", "text/javascript", include_str!("../web/load.js")),
+    ("/events.js", "text/javascript", include_str!("../web/events.js")),
     ("/sessions.js", "text/javascript", include_str!("../web/sessions.js")),
     ("/sizes.js", "text/javascript", include_str!("../web/sizes.js")),
     ("/cluster.js", "text/javascript", include_str!("../web/cluster.js")),

@@ -1,6 +1,6 @@
 //! What the pages ask, and the SQL that answers.
 
-use crate::history::{Dimension, Period, StatementKey, Viewer, now_s};
+use crate::history::{Dimension, Period, StatementKey, TopSql, Viewer, now_s};
 use crate::logins::Login;
 use crate::{Answer, Console, Operation, Refusal};
 use axum::http::StatusCode;
@@ -22,6 +22,11 @@ const ABOUT: &str = "
     SELECT current_user AS role, current_setting('redoubt.instance') AS instance, pg_is_in_recovery() AS is_reader,
         current_setting('is_superuser')::bool AS may_operate, pg_has_role('pg_monitor', 'USAGE') AS may_monitor,
         current_setting('archive_mode') <> 'off' AS archives, current_database() AS database";
+
+/// A column of [`ABOUT`], and who has that right.
+type Right = (&'static str, &'static str);
+const MONITOR: Right = ("may_monitor", "a member of pg_monitor");
+const OPERATOR: Right = ("may_operate", "a superuser");
 
 /// The rule is that of `pg_stat_activity`.
 const VIEWER: &str = "
@@ -69,7 +74,10 @@ pub(crate) enum Question {
         #[serde(flatten)]
         period: Period,
         by: Option<Dimension>,
+        #[serde(flatten)]
+        top: TopSql,
     },
+    Events,
     Plan {
         usesysid: u32,
         datid: u32,
@@ -117,9 +125,15 @@ impl Console {
             }
             Question::LogOut => Ok(self.logins.remove(ticket).into()),
             Question::About => about(&mut session(None)?),
-            Question::Load { period, by } => {
+            Question::Load { period, by, top } => {
                 let viewer = viewer(session(None)?)?;
-                self.history.report(&viewer, &period, by.unwrap_or(Dimension::Wait), now_s()).map_err(refusal)
+                self.history
+                    .report(&viewer, &period, by.unwrap_or(Dimension::Wait), &top, now_s())
+                    .map_err(refusal)
+            }
+            Question::Events => {
+                require(&about(&mut session(None)?)?, MONITOR)?;
+                Ok(self.history.events.list())
             }
             Question::Plan { usesysid, datid, query_id, plan } => {
                 let viewer = viewer(session(None)?)?;
@@ -148,14 +162,7 @@ impl Console {
             Question::Operate(operation) => {
                 let about = about(&mut session(None)?)?;
                 let only_reads = matches!(operation, Operation::Status | Operation::Backups);
-                let (right, who) = if only_reads {
-                    ("may_monitor", "a member of pg_monitor")
-                } else {
-                    ("may_operate", "a superuser")
-                };
-                if about[right] != true {
-                    return Err((StatusCode::FORBIDDEN, format!("must be {who}")));
-                }
+                require(&about, if only_reads { MONITOR } else { OPERATOR })?;
                 if !only_reads {
                     tracing::info!(role = about["role"].as_str(), ?operation, "asked for in the console");
                 }
@@ -187,6 +194,10 @@ impl Console {
 
 fn about(session: &mut DirectSession) -> Result<Value, Refusal> {
     Ok(select(session, ABOUT, &[])?[0].take())
+}
+
+fn require(about: &Value, (right, who): Right) -> Result<(), Refusal> {
+    if about[right] == true { Ok(()) } else { Err((StatusCode::FORBIDDEN, format!("must be {who}"))) }
 }
 
 fn viewer(mut session: DirectSession) -> Result<Viewer, Refusal> {

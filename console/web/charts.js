@@ -5,6 +5,7 @@ import { bytes, clock, count, day, moment, percent } from './units.js';
 const AXIS = { stroke: '#7a8794', font: '11px system-ui, sans-serif', grid: { stroke: '#8882', width: 1 }, ticks: { show: false }, gap: 4 };
 const POWERS_OF_TWO = Array.from({ length: 60 }, (_, power) => 2 ** power);
 const LEGEND_WIDTH = 320;
+const MARK_COLOUR = '#d64545';
 const plots = new Set();
 
 export const sum = values => values.reduce((total, value) => total + value, 0);
@@ -20,8 +21,22 @@ export function releaseRemovedCharts() {
   for (const plot of plots) if (!plot.root.isConnected && plots.delete(plot)) plot.destroy();
 }
 
+// A dotted line at each of these times.
+function drawMarks(plot, marks_s) {
+  const { ctx, bbox } = plot;
+  ctx.save();
+  Object.assign(ctx, { strokeStyle: MARK_COLOUR, lineWidth: devicePixelRatio }).setLineDash([2, 3].map(length => length * devicePixelRatio));
+  ctx.beginPath();
+  for (const x of marks_s.map(at_s => plot.valToPos(at_s, 'x', true)).filter(x => x >= bbox.left && x <= bbox.left + bbox.width)) {
+    ctx.moveTo(x, bbox.top);
+    ctx.lineTo(x, bbox.top + bbox.height);
+  }
+  ctx.stroke();
+  ctx.restore();
+}
+
 // `onCursor` is told the bar under the cursor, or null.
-function chart({ from_s, bar_s, bars, narrow }, { width, height, top, yAxis, series, values, onCursor }) {
+function chart({ from_s, bar_s, bars, marks_s, narrow }, { width, height, top, yAxis, series, values, onCursor }) {
   const tick = (at_s, step_s) => step_s >= 3600 && clock(at_s) === '00:00:00' ? day(at_s) : clock(at_s, step_s);
   function onSelect({ select, posToVal }) {
     const [left_s, right_s] = [select.left, select.left + select.width].map(x => posToVal(x, 'x'));
@@ -38,7 +53,7 @@ function chart({ from_s, bar_s, bars, narrow }, { width, height, top, yAxis, ser
       y: false, points: { show: false }, drag: { setScale: false, dist: 4 },
       sync: { key: 'period', filters: { pub: type => type !== 'mouseup' && type !== 'mousedown' } },
     },
-    hooks: { setSelect: [onSelect], setCursor: [({ cursor }) => onCursor(cursor.idx)] },
+    hooks: { setSelect: [onSelect], setCursor: [({ cursor }) => onCursor(cursor.idx)], draw: [plot => drawMarks(plot, marks_s)] },
     series: [{}, ...series],
   }, [Array.from({ length: bars }, (_, bar) => from_s + (bar + 0.5) * bar_s), ...values]);
   plots.add(plot);
@@ -70,9 +85,9 @@ export function stackedChart(period, layers, cores, width) {
 // Beside the title are the values at the cursor, or else each line's last.
 export function lineChart(period, title, unit, lines, width) {
   const readings = element('div.readings');
-  const onCursor = bar => readings.replaceChildren(...lines.map(({ name, colour, values }) => {
+  const onCursor = bar => readings.replaceChildren(...lines.map(({ name, label, colour, values }) => {
     const value = bar == null ? values.at(-1) ?? values.at(-2) : values[bar];
-    return element('b', { title: name }, swatch(colour), value == null ? '–' : unit(value));
+    return element('b', { title: name }, swatch(colour), label && `${label} `, value == null ? '–' : unit(value));
   }));
   // A value between two gaps has no line.
   const lonely = values => [...values.keys()].filter(bar => values[bar] != null && values[bar - 1] == null && values[bar + 1] == null);

@@ -50,7 +50,7 @@ function segmentChip(status, group, segment) {
 
 function failOver(to) {
   // The writer that steps down starts again, and its console with it.
-  const cutOff = error => error.status ? Promise.reject(error) : 'This instance is starting again. Log in to see the roles.';
+  const cutOff = error => error.status ? Promise.reject(error) : 'The old writer is starting again. Log in to see the roles.';
   dialog(`Make instance-${to} the writer?`, 'Transactions that do not end in time are rolled back.', () =>
     ask('failover', { to }).then(() => `instance-${to} is the writer.`, cutOff));
 }

@@ -1,22 +1,29 @@
 // What pages are made of. Strings only ever become text nodes.
 
+// A writer that hangs never answers, while the same address soon leads to the next one.
+const TIMEOUT_MS = 40_000;
+const MAY_TAKE_LONG = ['failover', 'snapshot', 'clone', 'backups'];
+
 export async function ask(question, members = {}) {
   const response = await fetch('/api', {
     method: 'POST',
     headers: { 'Content-Type': 'application/json', Authorization: `Bearer ${sessionStorage.ticket}` },
     body: JSON.stringify({ ...members, ask: question }),
+    signal: MAY_TAKE_LONG.includes(question) ? null : AbortSignal.timeout(TIMEOUT_MS),
   }).catch(() => Promise.reject(new Error('This instance does not answer.')));
   if (response.ok) return response.json();
   throw Object.assign(new Error(await response.text()), { status: response.status });
 }
 
-let last = {};
+const lastAnswers = new Map();
 
-// For dear questions: the last one's answer serves again while it is fresh.
+// For expensive questions: the last answer is used again while it is fresh.
 export async function askSeldom(fresh_s, question, members) {
-  const key = JSON.stringify([sessionStorage.ticket, question, members]);
-  if (key !== last.key || Date.now() >= last.at_ms + fresh_s * 1000) last = { key, answer: await ask(question, members), at_ms: Date.now() };
-  return last.answer;
+  const [key, last] = [JSON.stringify([sessionStorage.ticket, members]), lastAnswers.get(question)];
+  if (key === last?.key && Date.now() < last.at_ms + fresh_s * 1000) return last.answer;
+  const answer = await ask(question, members);
+  lastAnswers.set(question, { key, answer, at_ms: Date.now() });
+  return answer;
 }
 
 export function element(tagAndClasses, properties, ...children) {
@@ -50,12 +57,16 @@ export function section(title, content, ...controls) {
 // Marks a column that is aligned to the right.
 export const numeric = show => Object.assign(show, { className: 'numeric' });
 
+// Marks a column whose heading is a button that sorts by it, highest first.
+export const sortable = (show, isSorted, sort) => Object.assign(show, { isSorted, sort });
+
 // `columns` maps each heading to what it shows of a row.
 export function table(rows, ifNone, columns) {
   if (!rows.length) return empty(ifNone);
-  const line = (tag, content) => element('tr', {}, Object.entries(columns).map(([heading, show]) =>
-    element(tag, { className: show.className ?? '' }, content(heading, show))));
-  return element('table.rows', {}, line('th', heading => heading), rows.map(row => line('td', (_, show) => show(row))));
+  const head = Object.entries(columns).map(([heading, { className = '', isSorted, sort }]) =>
+    element('th', { className, ariaSort: isSorted ? 'descending' : null }, sort ? button(heading, sort) : heading));
+  const cells = row => Object.values(columns).map(show => element('td', { className: show.className ?? '' }, show(row)));
+  return element('table.rows', {}, element('tr', {}, head), rows.map(row => element('tr', {}, cells(row))));
 }
 
 // Shows `content`. With `act`, asks first: it runs on confirmation and returns what to tell the user.

@@ -1,13 +1,18 @@
 // The page Load: the history of a period.
 import { lineChart, painted, releaseRemovedCharts, stackedChart, swatch } from './charts.js';
-import { ask, askSeldom, button, choices, code, counted, dialog, element, empty, formatted, numeric, section, table } from './elements.js';
+import { ask, askSeldom, button, choices, code, counted, dialog, element, empty, formatted, numeric, section, sortable, table } from './elements.js';
+import { eventsOfPeriod, eventsSection } from './events.js';
 import { bytes, clock, count, day, milliseconds, moment, percent } from './units.js';
 
 const WINDOWS_S = { '1 min': 60, '5 min': 300, '1 hour': 3600, '6 hours': 21600, '1 day': 86400, '7 days': 604800 };
 const DIMENSIONS = { Wait: 'wait', Statement: 'statement', Role: 'role', Application: 'application', Client: 'client', Instance: 'instance' };
 const CHARTS = {
   commits_per_s: ['Commits per second', count],
+  connections: ['Connections', count],
+  errors_per_s: ['Errors per second', count],
+  deadlocks_per_s: ['Deadlocks per second', count],
   statement_ms: ['Statement latency', milliseconds],
+  percentiles_ms: ['Latency percentiles', milliseconds],
   commit_ms: ['Commit latency', milliseconds],
   processor_percent: ['Processor', percent],
   memory_bytes: ['Memory', bytes],
@@ -21,7 +26,11 @@ const CHARTS = {
   throttled_by_reader: ['Sessions throttled by a reader', count],
   throttled_by_archive: ['Sessions throttled by the archive', count],
 };
+const PERCENTILE_COLOURS = { p50: '#8b97a3', p95: '#8d79d6', p99: '#c265b5' };
 const CHART_WIDTH = 340;
+const TYPING_MS = 250;
+// What is shown before and after an event.
+const AROUND_EVENT_S = 150;
 const PALETTE = ['#3b7dd8', '#e8833a', '#3fa66b', '#8d79d6', '#e9b949', '#39b8cf', '#d64545', '#c265b5', '#27508c'];
 const GREY = '#a9b3bd';
 // By event, or else by its type.
@@ -36,7 +45,16 @@ const instanceColour = name => PALETTE[(Number(name.match(/\d+$/) ?? 1) - 1) % P
 // The first period ends now; each further one was dragged over in the one before.
 let periods = [{ window_s: 300 }];
 let by = 'wait';
+let sort = 'load';
+let search = '';
+let searchTimer;
 let lastColours = new Map();
+
+// Opens this page at the time of an event.
+export function showLoad(from_s, to_s) {
+  periods = [periods[0], { window_s: Math.ceil(to_s - from_s) + 2 * AROUND_EVENT_S, to_s: Math.ceil(to_s) + AROUND_EVENT_S }];
+  location.hash = '#load';
+}
 
 // A layer keeps its colour for as long as it is shown.
 function coloured(layers) {
@@ -46,9 +64,10 @@ function coloured(layers) {
   return layers.map(({ name, samples }) => ({ samples, colour: lastColours.get(name), label: (name ?? 'Others') || '(no name)' }));
 }
 
-function metricsSection(period, charts, width) {
+function metricsSection(period, { charts, percentiles_ms }, width) {
   if (!charts) return section('Instances', empty('These charts are for members of pg_read_all_stats.'));
-  const linesOf = key => Object.entries(charts[key]).filter(([, values]) => values.some(value => value != null))
+  const percentiles = Object.entries(percentiles_ms).map(([name, values]) => ({ name, label: name, values, colour: PERCENTILE_COLOURS[name] }));
+  const linesOf = key => key === 'percentiles_ms' ? percentiles : Object.entries(charts[key]).filter(([, values]) => values.some(value => value != null))
     .map(([name, values]) => ({ name, values, colour: instanceColour(name) }));
   const isQuiet = key => /^(backlog|throttled)_/.test(key) && !linesOf(key).some(({ values }) => values.some(value => value > 0));
   const shown = Object.keys(CHARTS).filter(key => key === 'lag_ms' ? linesOf(key).length : !isQuiet(key));
@@ -72,29 +91,51 @@ async function showPlans({ query, usesysid, datid, query_id, plans }, bar_s) {
   dialog(`${counted(all.length, 'plan')} in this period`, [await formatted(query), ...shown.flat()]);
 }
 
-function statementsSection({ statements, from_s, to_s, bar_s }) {
-  return section('Top SQL', table(statements, 'No statement ran in this period.', {
-    'Load by wait': row => waitBar(row.waits, statements[0].samples),
-    'Sessions': numeric(row => (row.samples / (to_s - from_s)).toFixed(2)),
+function searchField(refresh) {
+  function oninput({ target }) {
+    search = target.value;
+    clearTimeout(searchTimer);
+    searchTimer = setTimeout(refresh, TYPING_MS);
+  }
+  const label = 'Search statements';
+  return element('input', { id: 'search', type: 'search', placeholder: label, ariaLabel: label, maxLength: 200, value: search, oninput });
+}
+
+// The server sorts and searches, since it sends only the first statements.
+function statementsSection({ statements, from_s, to_s, bar_s }, asked, refresh) {
+  const figure = (order, show) => sortable(numeric(show), order === asked.sort, () => {
+    sort = order;
+    refresh();
+  });
+  const mostSamples = Math.max(...statements.map(row => row.samples));
+  const ifNone = asked.search.trim() ? 'No statement of this period matches.' : 'No statement ran in this period.';
+  return section('Top SQL', table(statements, ifNone, {
+    'Load by wait': row => waitBar(row.waits, mostSamples),
+    'Sessions': figure('load', row => (row.samples / (to_s - from_s)).toFixed(2)),
     'Statement': row => code(row.query),
-    'Calls': numeric(row => row.calls.toLocaleString('en')),
-    'Mean time': numeric(row => row.calls ? milliseconds(row.time_us / row.calls / 1000) : '–'),
-    'Rows/call': numeric(row => row.calls ? count(row.rows / row.calls) : '–'),
+    'Calls': figure('calls', row => row.calls.toLocaleString('en')),
+    'Total time': figure('total_time', row => row.calls ? milliseconds(row.time_us / 1000) : '–'),
+    'Mean time': figure('mean_time', row => row.calls ? milliseconds(row.time_us / row.calls / 1000) : '–'),
+    'Rows/call': figure('rows_per_call', row => row.calls ? count(row.rows / row.calls) : '–'),
     'Role': row => row.role,
     'Database': row => row.database,
     '': row => Object.keys(row.plans).length > 0 && button('Plan', () => showPlans(row, bar_s)),
-  }));
+  }), searchField(refresh));
 }
 
-export async function loadPage({ refresh }) {
+export async function loadPage({ about, refresh }) {
   const show = (newPeriods, newBy = by) => {
     [periods, by] = [newPeriods, newBy];
     refresh();
   };
-  const { window_s } = periods.at(-1);
-  const load = await askSeldom(window_s < 3600 ? 0 : Math.min(60, window_s / 360), 'load', { ...periods.at(-1), by });
+  const asked = { ...periods.at(-1), by, sort, search };
+  const { window_s } = asked;
+  const fresh_s = window_s < 3600 ? 0 : Math.min(60, window_s / 360);
+  const load = await askSeldom(fresh_s, 'load', asked);
   const { from_s, to_s, bar_s } = load;
-  const period = { ...load, narrow: (left_s, right_s) => show([...periods, { window_s: right_s - left_s, to_s: right_s }]) };
+  const events = about.may_monitor ? await eventsOfPeriod(fresh_s, from_s, asked.to_s && to_s) : [];
+  const marks_s = events.filter(event => event.kind === 'failover' || event.level !== 'info').map(event => event.first_ms / 1000);
+  const period = { ...load, marks_s, narrow: (left_s, right_s) => show([...periods, { window_s: right_s - left_s, to_s: right_s }]) };
   const width = document.getElementById('page').clientWidth - 40;
   const isNarrowed = periods.length > 1;
   releaseRemovedCharts();
@@ -105,7 +146,8 @@ export async function loadPage({ refresh }) {
       choices('Period', WINDOWS_S, !isNarrowed && window_s, chosen_s => show([{ window_s: chosen_s }]))),
     section('Active sessions', stackedChart(period, coloured(load.layers), load.cores, width),
       choices('Divide by', DIMENSIONS, by, chosen => show(periods, chosen))),
-    metricsSection(period, load.charts, width),
-    statementsSection(load),
+    metricsSection(period, load, width),
+    statementsSection(load, asked, refresh),
+    ...about.may_monitor ? [eventsSection(events)] : [],
   ];
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// Settings that other fields give, that the pods depend on, or that would read other files.
 const RESERVED_SETTINGS: &str = "archive_mode redoubt.archive_location ssl ssl_cert_file ssl_key_file port listen_addresses \
     unix_socket_directories hba_file ident_file redoubt.metrics_address redoubt.console_address redoubt.max_readers \
-    redoubt.pause_after_s include include_dir include_if_exists";
+    redoubt.writer_console_port redoubt.pause_after_s include include_dir include_if_exists";
 
 pub fn check_spec(spec: &ClusterSpec) -> Result {
     for (name, value) in &spec.settings {

@@ -131,6 +131,8 @@ pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<Position> {
     let lsn = ask(place, &Request::Flush)?;
     check_current(place)?;
     archiving::open(place, CatalogSource::Store)?.create_snapshot(name, lsn)?;
+    let taken = Question::SnapshotTaken { name: name.into(), lsn: lsn.get() };
+    let _only_for_the_console = Recipient::Archiver.ask::<()>(Path::new(place), &taken, Some(FLUSH_LIMIT));
     Ok(Position(lsn))
 }
 

@@ -59,6 +59,11 @@ pub(crate) enum Question {
         instance: String,
         problem: Option<String>,
     },
+    /// A command has made a snapshot, which the console is to list.
+    SnapshotTaken {
+        name: String,
+        lsn: u64,
+    },
     #[serde(untagged)]
     Archiver(Request),
 }
@@ -84,6 +89,10 @@ impl Running {
                     None => Ok(drilled),
                 }))
             }
+            Question::SnapshotTaken { name, lsn } => {
+                log_snapshot(&name, Lsn::new(lsn));
+                call.answer(Ok(()));
+            }
             Question::NewestObject => {
                 call.answer(Ok(self.archiver.status().last_archived.map(|(name, _)| name)))
             }
@@ -102,6 +111,10 @@ impl Running {
         unshared.retain(|_, (_, said)| said.elapsed() < VIEW_LIFETIME);
         unshared.iter().map(|(instance, (problem, _))| format!("on {instance}, {problem}")).collect()
     }
+}
+
+fn log_snapshot(name: &str, lsn: Lsn) {
+    tracing::info!(target: "event::backup", lsn = %Position(lsn), "the snapshot {name:?} is taken");
 }
 
 /// The archive that a user means: that of a data directory, or one by its own path.
@@ -396,7 +409,9 @@ impl Archiving for ForSessions {
         archive.create_snapshot(name, lsn).map_err(|error| match error {
             ArchiveError::Refused(reason) => PgError::new(code::INVALID_PARAMETER_VALUE, reason),
             other => failed(&other),
-        })
+        })?;
+        log_snapshot(name, lsn);
+        Ok(())
     }
 
     fn statistics(&self) -> ArchiverStatistics {

@@ -113,9 +113,9 @@ impl Drills {
             tracing::warn!(%error, "the next writer will not know of this drill");
         }
         *self.record.lock() = record;
-        let Proof { at, pages, warnings } =
-            proof.inspect_err(|error| tracing::error!(%error, "a drill has failed"))?;
-        tracing::info!(%at, pages, "a drill has proven the archive");
+        let Proof { at, pages, warnings } = proof
+            .inspect_err(|error| tracing::error!(target: "event::backup", %error, "a drill has failed"))?;
+        tracing::info!(target: "event::backup", %at, pages, "a drill has proven the archive");
         Ok(Drilled { proven: at.into(), pages, warnings })
     }
 

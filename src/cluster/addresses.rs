@@ -9,6 +9,7 @@ use redoubt_session::settings::{Parameter, Settings};
 use redoubt_wire::{SocketFile, bind_sockets};
 use rustix::net::{RecvFlags, SendFlags, SocketFlags};
 use std::collections::VecDeque;
+use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 
 /// Beyond so many at one address, clients wait in the kernel's backlog.
@@ -16,6 +17,7 @@ const MAX_WAITING: usize = 256;
 /// The reader address passes over a reader that is further behind.
 pub(super) const MAX_LAG_US: u64 = 5_000_000;
 const DATA_API: &str = "Data API";
+const WRITER_CONSOLE: &str = "writer's console";
 
 /// Where an address leads.
 enum Target {
@@ -71,17 +73,7 @@ impl Address {
             Self::bind("reader", port + 1, Target::Readers, settings)?,
         ];
         if let Some(port) = web::data_api_port(settings) {
-            let (tcp, _) =
-                bind_sockets(&server::listen_addresses(settings)?, &[], port).context("Data API")?;
-            let (name, listeners) = (DATA_API.into(), tcp.into_iter().map(OwnedFd::from).collect());
-            addresses.push(Self {
-                name,
-                target: Target::Writer,
-                listeners,
-                _files: Vec::new(),
-                waiting: VecDeque::new(),
-                turn: 0,
-            });
+            addresses.push(Self::bind_http(DATA_API, &server::listen_addresses(settings)?, port)?);
         }
         for custom in &start.endpoint {
             if (port..=last).contains(&custom.port) {
@@ -96,7 +88,24 @@ impl Address {
                 settings,
             )?);
         }
+        // Last, since a router of release 0.5.0 hands its waiting clients over by the position of their address.
+        if let Some(console) = web::writer_console(settings)? {
+            if (port..=last).contains(&console.port()) {
+                return Err(format!(
+                    "redoubt.writer_console_port: ports {port} to {last} are the cluster's own"
+                )
+                .into());
+            }
+            addresses.push(Self::bind_http(WRITER_CONSOLE, &[console.ip()], console.port())?);
+        }
         Ok(addresses)
+    }
+
+    fn bind_http(name: &'static str, hosts: &[IpAddr], port: u16) -> Result<Self> {
+        let listeners =
+            bind_sockets(hosts, &[], port).context(name)?.0.into_iter().map(OwnedFd::from).collect();
+        let (_files, waiting, turn) = Default::default();
+        Ok(Self { name: name.into(), target: Target::Writer, listeners, _files, waiting, turn })
     }
 
     fn bind(name: &str, port: u16, target: Target, settings: &Settings) -> Result<Self> {
@@ -178,6 +187,7 @@ impl Address {
     pub(super) fn refuse(&self, socket: &OwnedFd) {
         let refusal = match self.name.as_str() {
             DATA_API => redoubt_data_api::UNAVAILABLE.into(),
+            WRITER_CONSOLE => redoubt_console::UNAVAILABLE.into(),
             _ => redoubt_wire::unavailable(&format!("no instance is available at the {} address", self.name)),
         };
         // Closing a socket with unread bytes would reset it. A client that cannot be told has gone.

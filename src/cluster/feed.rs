@@ -382,7 +382,7 @@ impl Feed {
         let pressure = self.roster.pressure(self.state.now_ms());
         self.log.follower.set_backpressure(pressure.map(Backpressure::Measured), 5 * IDLE);
         for reader in self.roster.overdue(self.state.now_ms()) {
-            tracing::warn!("a reader is silent or too far behind, and is dropped");
+            tracing::warn!(target: "event::restart", "a reader is silent or too far behind, and is dropped");
             self.evict(reader);
         }
         Ok(())

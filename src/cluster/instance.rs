@@ -241,7 +241,7 @@ impl Run {
         server::prepare_catalogs(&self.start, &Found::Cluster, Mode::Processes, &replay.engine)?;
         replay.catalog.invalidate(self.state.vdl());
         self.write(storage, &replay.engine, instance)?;
-        tracing::info!(after_ms = self.state.now_ms() - begun_ms, "promoted");
+        tracing::info!(target: "event::failover", after_ms = self.state.now_ms() - begun_ms, "promoted");
         Ok(())
     }
 
@@ -282,7 +282,7 @@ impl Run {
             match &end {
                 None => tracing::info!("stopping"),
                 Some(End::Failed(reason)) => {
-                    tracing::warn!(reason, "starting again");
+                    tracing::warn!(target: "event::restart", reason, "starting again");
                     instance.expire_snapshots();
                 }
                 Some(End::StepDown) => {
@@ -292,7 +292,11 @@ impl Run {
                         .flat_map(|(socket, session)| orders::give_client(&self.state, socket, &session));
                     let sessions_moved = moved.count();
                     manifests::leave(&self.start.directory, &self.state, manifest);
-                    tracing::info!(sessions_moved, "stepping down");
+                    if self.state.written.get().is_some() {
+                        tracing::info!(target: "event::failover", sessions_moved, "stepping down");
+                    } else {
+                        tracing::info!(target: "event::restart", sessions_moved, "stepping down");
+                    }
                 }
             }
         });

@@ -108,7 +108,7 @@ fn note(damage: impl FnOnce() -> Damage) {
         damage.clone().add_to(&mut UNSAVED.lock());
         let is_new = damage.clone().add_to(&mut KNOWN.lock());
         if is_new {
-            tracing::error!(problem = %damage.problem, "data are damaged; see redoubt status");
+            tracing::error!(target: "event::repair", problem = %damage.problem, "data are damaged; see redoubt status");
             WATCHER.get().into_iter().for_each(Thread::unpark);
         }
     });

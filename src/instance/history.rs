@@ -5,18 +5,26 @@
 
 mod pages;
 mod recorder;
+mod watcher;
 
 use crate::datadir::requests::{self, Call};
 use crate::error::Result;
+use crate::instance::events;
+use pages::VolumePages;
 use redoubt_access::Engine;
-use redoubt_console::history::{History, News, SETTLED_S, now_s};
+use redoubt_buffer::{EVENTS_NODE, HISTORY_NODE};
+use redoubt_client::Volume;
+use redoubt_console::history::{
+    EventKind, EventLevel, EventLog, History, LastWriter, News, SETTLED_S, now_s,
+};
+use redoubt_error::PgResult;
 use redoubt_session::Instance;
 use redoubt_session::settings::Parameter;
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 const SOCKET: &str = "history";
@@ -35,12 +43,17 @@ pub(crate) struct Recording {
     keeper: Keeper,
 }
 
-/// The keeper's thread, which drops what it is sent when it ends.
-pub(crate) struct Keeping(mpsc::Sender<mpsc::Sender<()>>);
+/// The threads that run while the instance serves clients.
+pub(crate) struct Keeping {
+    /// The keeper drops what it is sent when it ends.
+    keeper: mpsc::Sender<mpsc::Sender<()>>,
+    _watcher: Option<mpsc::Sender<()>>,
+}
 
 struct Keeper {
     history: Arc<History>,
     instance: Weak<Instance>,
+    name: String,
     directory: PathBuf,
     dial: DialWriter,
     /// The writer's last answer.
@@ -48,6 +61,10 @@ struct Keeper {
     /// Once this is the writer.
     saved: Option<Instant>,
     is_failing: bool,
+    /// It has started as a reader.
+    was_reader: bool,
+    /// The volume names it as the last writer.
+    is_on_record: bool,
 }
 
 impl Recording {
@@ -58,29 +75,45 @@ impl Recording {
         directory: &Path,
         dial: DialWriter,
     ) -> io::Result<Self> {
-        let history = Arc::new(History::new(Box::new(pages::VolumePages(engine.clone()))));
+        let name = recorder::instance_name(instance, directory);
+        events::RECENT.set_instance(&name);
+        let log = EventLog::new(events::RECENT.clone(), Box::new(VolumePages::new(engine, EVENTS_NODE)));
+        let history = Arc::new(History::new(Box::new(VolumePages::new(engine, HISTORY_NODE)), log));
         instance.start_sampling(Some(recorder::start(
             instance,
             engine.pool(),
             directory,
+            &name,
             history.clone(),
         )?))?;
         let keeper = Keeper {
             history: history.clone(),
             instance: Arc::downgrade(instance),
+            name,
             directory: directory.into(),
             dial,
             answer: News::default(),
             saved: None,
             is_failing: false,
+            was_reader: false,
+            is_on_record: false,
         };
         Ok(Self { history, keeper })
     }
 
     /// Begins to save or exchange it. The instance must have taken its first role.
-    pub(crate) fn keep(self) -> Keeping {
+    pub(crate) fn keep(self, volume: &Arc<OnceLock<Volume>>) -> Keeping {
         let (mut keeper, (stop, stopping)) = (self.keeper, mpsc::channel());
+        keeper.was_reader = volume.get().is_none();
+        let message = if keeper.was_reader { "started as a reader" } else { "started as the writer" };
+        let version = format!("version={}", crate::program::version());
+        events::record(EventKind::Restart, EventLevel::Info, message, &version);
+        let _watcher = watcher::start(keeper.instance.clone(), Arc::downgrade(volume))
+            .inspect_err(|error| tracing::warn!(%error, "the console will list no events of storage nodes or throttling"))
+            .ok();
         let run = move || {
+            // An instance that crashes again and again may not live for a whole interval.
+            keeper.round(false);
             loop {
                 let told = stopping.recv_timeout(EXCHANGE_INTERVAL);
                 let is_last = !matches!(told, Err(RecvTimeoutError::Timeout));
@@ -93,7 +126,7 @@ impl Recording {
         if let Err(error) = std::thread::Builder::new().name("redoubt-history".into()).spawn(run) {
             tracing::warn!(%error, "the console's history will not be saved");
         }
-        Keeping(stop)
+        Keeping { keeper: stop, _watcher }
     }
 }
 
@@ -101,7 +134,8 @@ impl Keeping {
     /// Begins the last save. The result waits for it.
     pub(crate) fn stop(self) -> impl FnOnce() {
         let (begun, (running, ended)) = (Instant::now(), mpsc::channel());
-        drop(self.0.send(running));
+        events::record(EventKind::Restart, EventLevel::Info, "stopped", "");
+        drop(self.keeper.send(running));
         move || {
             let _ended_or_stuck = ended.recv_timeout(STOP_TIMEOUT.saturating_sub(begun.elapsed()));
         }
@@ -120,15 +154,47 @@ impl Keeper {
             self.serve_readers();
         }
         let is_due = self.saved.get_or_insert_with(Instant::now).elapsed() >= SAVE_INTERVAL;
-        if (is_due || is_last) && instance.may_answer() {
-            let outcome =
-                self.history.save(if is_last { now_s() + 1 } else { now_s().saturating_sub(SETTLED_S) });
-            instance.hasten(redoubt_buffer::last_appended());
-            if let (Err(error), false) = (&outcome, self.is_failing) {
-                tracing::warn!(error = error.message(), "the console's history was not saved");
-            }
-            (self.saved, self.is_failing) = (Some(Instant::now()), outcome.is_err());
+        if !instance.may_answer() {
+            return;
         }
+        // After a failure, events too wait for the next interval.
+        let mut outcome =
+            if !self.is_failing || is_due || is_last { self.save_events(is_last) } else { Ok(false) };
+        if is_due || is_last {
+            let before_s = if is_last { now_s() + 1 } else { now_s().saturating_sub(SETTLED_S) };
+            outcome = self.history.save(before_s).and(outcome).map(|_| true);
+            self.saved = Some(Instant::now());
+        }
+        if matches!(outcome, Ok(false)) {
+            return;
+        }
+        instance.hasten(redoubt_buffer::last_appended());
+        if let (Err(error), false) = (&outcome, self.is_failing) {
+            tracing::warn!(error = error.message(), "the console's history was not saved");
+        }
+        self.is_failing = outcome.is_err();
+    }
+
+    /// Returns whether it has written anything. A writer that crashes cannot say so; the next one does.
+    fn save_events(&mut self, is_last: bool) -> PgResult<bool> {
+        let (log, is_first) = (&self.history.events, !self.is_on_record);
+        if is_first && let Some(before) = log.last_writer()?.filter(|before| !before.has_stopped) {
+            let is_failover = self.was_reader || before.instance != self.name;
+            events::record(
+                if is_failover { EventKind::Failover } else { EventKind::Restart },
+                EventLevel::Warning,
+                "the previous writer ended without a clean stop",
+                &format!(
+                    "\"{}\" crashed, hung or was cut off, or this volume is a restored copy",
+                    before.instance
+                ),
+            );
+        }
+        if is_first || is_last {
+            log.set_last_writer(&LastWriter { instance: self.name.clone(), has_stopped: is_last })?;
+            self.is_on_record = true;
+        }
+        Ok(log.save()? || is_first || is_last)
     }
 
     fn exchange(&mut self) -> Result<()> {

@@ -7,7 +7,7 @@ use crate::datadir::options::Start;
 use crate::datadir::topology::Topology;
 use crate::datadir::{encryption, settings};
 use crate::error::{Context, Result};
-use crate::instance::server;
+use crate::instance::{server, web};
 use crate::program;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_version::PostgresVersion;
@@ -87,5 +87,6 @@ fn sockets(settings: &Settings) -> Result<Vec<SocketAddr>> {
                 .push(text.parse().map_err(|_| format!("{name}: \"{text}\" is not an address with a port"))?);
         }
     }
+    sockets.extend(web::writer_console(settings)?);
     Ok(sockets)
 }

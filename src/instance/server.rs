@@ -195,7 +195,7 @@ impl Server {
         let Front { settings, started, runtime, listeners, metrics, .. } = self.front;
         let (port, ready_after_ms) = (settings.int(Parameter::Port), started.elapsed().as_millis() as u64);
         tracing::info!(port, ready_after_ms, "ready to accept connections");
-        let keeping = self.recording.map(Recording::keep);
+        let keeping = self.recording.map(|recording| recording.keep(&volume));
         let serving = runtime.enter();
         let metrics = metrics
             .map(|metrics| metrics.serve(volume, self.read_only, nodes, self.engine, self.instance.clone()));

@@ -13,6 +13,7 @@ use std::sync::Arc;
 /// The ports that are set.
 pub(crate) struct Ports {
     console: Option<SocketAddr>,
+    writer_console: Option<SocketAddr>,
     data_api: Option<u16>,
 }
 
@@ -20,27 +21,51 @@ pub(crate) fn data_api_port(settings: &Settings) -> Option<u16> {
     Some(settings.int(Parameter::DataApiPort) as u16).filter(|port| *port > 0)
 }
 
+/// The address of the console that follows the writer.
+pub(crate) fn writer_console(settings: &Settings) -> Result<Option<SocketAddr>> {
+    let port = settings.int(Parameter::WriterConsolePort) as u16;
+    if port == 0 {
+        return Ok(None);
+    }
+    let own =
+        console_address(settings)?.ok_or("redoubt.writer_console_port needs redoubt.console_address")?;
+    if [own.port(), settings.int(Parameter::Port) as u16].contains(&port)
+        || data_api_port(settings) == Some(port)
+    {
+        return Err("redoubt.writer_console_port needs a port of its own".into());
+    }
+    Ok(Some(SocketAddr::new(own.ip(), port)))
+}
+
+fn console_address(settings: &Settings) -> Result<Option<SocketAddr>> {
+    let text = settings.text(Parameter::ConsoleAddress);
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let address = text.parse().ok().filter(|address: &SocketAddr| address.port() > 0);
+    Ok(Some(address.ok_or(format!("redoubt.console_address: \"{text}\" is not an address with a port"))?))
+}
+
 impl Ports {
-    /// Each instance has a console, `offset` ports on. The Data API's port is the router's, if there is one.
+    /// Each instance has a console, `offset` ports on. The other two ports are the router's, if there is one.
     pub(crate) fn bind(listeners: &mut Listeners, settings: &Settings, offset: u16) -> Result<Self> {
-        let (mut console, data_api) = (None, data_api_port(settings));
-        let text = settings.text(Parameter::ConsoleAddress);
-        if !text.is_empty() {
-            let address = text.parse().ok().filter(|address: &SocketAddr| address.port() > 0);
-            let address = console.insert(
-                address
-                    .ok_or(format!("redoubt.console_address: \"{text}\" is not an address with a port"))?,
-            );
+        let (mut console, data_api) = (console_address(settings)?, data_api_port(settings));
+        let (writer_console, has_router) =
+            (writer_console(settings)?, !settings.text(Parameter::InstanceName).is_empty());
+        if let Some(address) = &mut console {
             address.set_port(address.port().saturating_add(offset));
             if [data_api, Some(settings.int(Parameter::Port) as u16)].contains(&Some(address.port())) {
                 return Err("redoubt.console_address needs a port of its own".into());
             }
             listeners.bind_also(&[address.ip()], address.port()).context("console")?;
         }
-        if let Some(port) = data_api.filter(|_| settings.text(Parameter::InstanceName).is_empty()) {
+        if let Some(address) = writer_console.filter(|_| !has_router) {
+            listeners.bind_also(&[address.ip()], address.port()).context("redoubt.writer_console_port")?;
+        }
+        if let Some(port) = data_api.filter(|_| !has_router) {
             listeners.bind_also(&server::listen_addresses(settings)?, port).context("Data API")?;
         }
-        Ok(Ports { console, data_api })
+        Ok(Ports { console, writer_console, data_api })
     }
 
     pub(crate) fn has_console(&self) -> bool {
@@ -60,6 +85,11 @@ impl Ports {
             let routes = redoubt_console::routes(plain.clone(), history, move |operation| {
                 (services.operate)(&directory, operation).map_err(|reason| reason.to_string())
             });
+            if let Some(address) = self.writer_console {
+                // The router chooses the instance for each connection, so each request needs a new one.
+                host.serve_http(address.port(), routes.clone(), false);
+                tracing::info!("the writer's console is at http://{address}/");
+            }
             host.serve_http(address.port(), routes, true);
             tracing::info!("the console is at http://{address}/");
         }

@@ -1,11 +1,12 @@
 //! A period of the history as one role may see it.
 
-use super::store::{Step, TIERS, WEEK_S};
+use super::store::{Step, TIERS, TextPages, WEEK_S};
 use super::summary::{Dimension, Figures, Measure, StatementKey, Summary, increase};
 use super::{History, SETTLED_S, Second, TextKey, texts_of};
 use redoubt_error::PgResult;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,9 +16,13 @@ const BARS_S: [u64; 11] = [1, 2, 5, 10, 30, 60, 180, 600, 1200, 3600, 7200];
 const MAX_BARS: u64 = 120;
 const MAX_LAYERS: usize = 9;
 const MAX_STATEMENTS: usize = 25;
+const PERCENTILES: [u8; 3] = [50, 95, 99];
 
 /// Each chart is one measure over another, times a factor.
-const CHARTS: [(&str, Measure, Measure, f64); 14] = [
+const CHARTS: [(&str, Measure, Measure, f64); 17] = [
+    ("connections", Measure::Connections, Measure::ClientSeconds, 1.0),
+    ("errors_per_s", Measure::Errors, Measure::ClientSeconds, 1.0),
+    ("deadlocks_per_s", Measure::Deadlocks, Measure::ClientSeconds, 1.0),
     ("commits_per_s", Measure::Commits, Measure::ElapsedMs, 1e3),
     ("statement_ms", Measure::CallUs, Measure::Calls, 1e-3),
     ("commit_ms", Measure::CommitWaitUs, Measure::CommitWaits, 1e-3),
@@ -39,6 +44,27 @@ pub(crate) struct Period {
     pub window_s: u64,
     /// None for now.
     pub to_s: Option<u64>,
+}
+
+/// Which statements are listed.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct TopSql {
+    pub sort: Order,
+    /// Words that must each occur in the text, the role or the database, in any case.
+    pub search: String,
+}
+
+/// What statements are sorted by, highest first.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Order {
+    #[default]
+    Load,
+    Calls,
+    TotalTime,
+    MeanTime,
+    RowsPerCall,
 }
 
 /// Who asks.
@@ -69,6 +95,20 @@ enum Layer {
 
 type TextOf<'a> = &'a dyn Fn(TextKey) -> PgResult<Option<String>>;
 
+impl Order {
+    fn key(self, figures: &Figures) -> (u128, u64) {
+        let per_call = |sum: u64| (u128::from(sum) << 32).checked_div(figures.calls.into()).unwrap_or(0);
+        let first = match self {
+            Self::Load => figures.samples().into(),
+            Self::Calls => figures.calls.into(),
+            Self::TotalTime => figures.time_us.into(),
+            Self::MeanTime => per_call(figures.time_us),
+            Self::RowsPerCall => per_call(figures.rows),
+        };
+        (first, figures.time_us)
+    }
+}
+
 impl Viewer {
     fn sees(&self, role: u32) -> bool {
         self.sees_all || self.roles.contains_key(&role)
@@ -81,6 +121,7 @@ impl History {
         viewer: &Viewer,
         period: &Period,
         by: Dimension,
+        top: &TopSql,
         now_s: u64,
     ) -> PgResult<Value> {
         let recent = self.recent();
@@ -89,23 +130,33 @@ impl History {
             summary.statements.retain(|key, _| viewer.sees(key.0));
             summary.load.retain(|key, _| key.0 == by && viewer.sees(key.1));
         }
-        let texts = texts_of(&recent);
-        let text_of = |key| self.text(&texts, key);
+        let (texts, read) = (texts_of(&recent), RefCell::new(TextPages::new()));
+        let text_of = |key| self.text(&texts, &mut read.borrow_mut(), key);
         Ok(json!({
             "from_s": bars.from_s, "to_s": bars.to_s, "bar_s": bars.bar_s, "bars": bars.summaries.len(),
             "cores": std::thread::available_parallelism().map_or(1, usize::from),
             "layers": bars.layers(viewer, by, &text_of)?,
-            "statements": bars.statements(viewer, &text_of)?,
+            "statements": bars.statements(viewer, top, &text_of)?,
             "charts": viewer.sees_all.then(|| bars.charts()),
+            "percentiles_ms": viewer.sees_all.then(|| bars.percentiles_ms()),
         }))
     }
 
     pub(crate) fn plan(&self, viewer: &Viewer, of: StatementKey, plan: u32) -> PgResult<Option<String>> {
-        if viewer.sees(of.0) { self.text(&texts_of(&self.recent()), (of, Some(plan))) } else { Ok(None) }
+        if viewer.sees(of.0) {
+            self.text(&texts_of(&self.recent()), &mut TextPages::new(), (of, Some(plan)))
+        } else {
+            Ok(None)
+        }
     }
 
-    fn text(&self, recent: &BTreeMap<TextKey, &str>, key: TextKey) -> PgResult<Option<String>> {
-        recent.get(&key).map_or_else(|| self.saved_text(key), |text| Ok(Some(text.to_string())))
+    fn text(
+        &self,
+        recent: &BTreeMap<TextKey, &str>,
+        read: &mut TextPages,
+        key: TextKey,
+    ) -> PgResult<Option<String>> {
+        recent.get(&key).map_or_else(|| self.saved_text(key, read), |text| Ok(Some(text.to_string())))
     }
 
     fn bars(&self, recent: &[Arc<Second>], period: &Period, now_s: u64) -> PgResult<Bars> {
@@ -195,8 +246,8 @@ impl Bars {
         layers.into_iter().map(describe).collect()
     }
 
-    /// Heaviest first. Each plan comes with the last bar that had it.
-    fn statements(&self, viewer: &Viewer, text_of: TextOf<'_>) -> PgResult<Vec<Value>> {
+    /// Each plan comes with the last bar that had it.
+    fn statements(&self, viewer: &Viewer, top: &TopSql, text_of: TextOf<'_>) -> PgResult<Vec<Value>> {
         let mut all = BTreeMap::<StatementKey, (Figures, BTreeMap<u32, u64>)>::new();
         for (bar, summary) in (0..).zip(&self.summaries) {
             for (key, figures) in summary.statements.iter().filter(|(key, _)| key.0 != 0) {
@@ -206,17 +257,36 @@ impl Bars {
             }
         }
         let mut all = Vec::from_iter(&all);
-        all.sort_by_key(|(_, (figures, _))| Reverse((figures.samples(), figures.time_us)));
-        let mut rows = Vec::new();
-        for (key, (figures, plans)) in all.into_iter().take(MAX_STATEMENTS) {
+        all.sort_by_cached_key(|(_, (figures, _))| Reverse(top.sort.key(figures)));
+        let (search, mut rows) = (top.search.to_lowercase(), Vec::new());
+        let words = BTreeSet::from_iter(search.split_whitespace());
+        for (key, (figures, plans)) in all {
+            if rows.len() == MAX_STATEMENTS {
+                break;
+            }
+            let (text, role, database) =
+                (query(*key, text_of)?, name_of(&viewer.roles, key.0), name_of(&viewer.databases, key.1));
+            let searched = format!("{text} {role} {database}").to_lowercase();
+            if !words.iter().all(|word| searched.contains(*word)) {
+                continue;
+            }
             rows.push(json!({
-                "usesysid": key.0, "datid": key.1, "query_id": key.2.to_string(), "query": query(*key, text_of)?,
-                "role": name_of(&viewer.roles, key.0), "database": name_of(&viewer.databases, key.1),
+                "usesysid": key.0, "datid": key.1, "query_id": key.2.to_string(), "query": text,
+                "role": role, "database": database,
                 "samples": figures.samples(), "waits": figures.waits, "plans": plans,
                 "calls": figures.calls, "time_us": figures.time_us, "rows": figures.rows,
             }));
         }
         Ok(rows)
+    }
+
+    /// By percentile, a value for each bar, or null where no statement ended.
+    fn percentiles_ms(&self) -> Value {
+        Value::from_iter(PERCENTILES.map(|percent| {
+            let line =
+                self.summaries.iter().map(|summary| summary.latency_us(percent).map(|us| us as f64 / 1e3));
+            (format!("p{percent}"), Value::from_iter(line))
+        }))
     }
 
     /// By chart and instance, a value for each bar, or null where nothing was measured.

@@ -7,6 +7,7 @@ use redoubt_error::PgResult;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 /// The most that a slot holds.
 pub const PAGE_BYTES: usize = 8000;
@@ -51,6 +52,8 @@ pub(super) struct Step {
 
 /// A text's key, until when a summary needs it, and the text.
 type SavedText = (TextKey, u64, String);
+/// By slot, the texts that one question has read so far. A search may ask for thousands.
+pub(super) type TextPages = BTreeMap<u64, Vec<SavedText>>;
 
 impl Tier {
     fn slot(&self, at_s: u64) -> u64 {
@@ -120,8 +123,12 @@ impl History {
         Ok(saved.filter(|step| step.from_s == from_s).unwrap_or(Step { from_s, ..Step::default() }))
     }
 
-    pub(super) fn saved_text(&self, key: TextKey) -> PgResult<Option<String>> {
-        Ok(self.texts_beside(key)?.into_iter().find(|saved| saved.0 == key).map(|saved| saved.2))
+    pub(super) fn saved_text(&self, key: TextKey, read: &mut TextPages) -> PgResult<Option<String>> {
+        let texts = match read.entry(text_slot(key)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(place) => place.insert(self.texts_beside(key)?),
+        };
+        Ok(texts.iter().find(|saved| saved.0 == key).map(|saved| saved.2.clone()))
     }
 
     fn texts_beside(&self, key: TextKey) -> PgResult<Vec<SavedText>> {

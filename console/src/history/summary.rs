@@ -70,6 +70,14 @@ pub enum Measure {
     ReaderThrottleUs,
     /// Time that they were throttled because the archive was behind.
     ArchiveThrottleUs,
+    /// One for each measurement that has the next three. Release 0.5.0 lacks them.
+    ClientSeconds,
+    /// Clients' sessions.
+    Connections,
+    /// Statements that have failed.
+    Errors,
+    /// Those of them that were ended by a deadlock.
+    Deadlocks,
 }
 
 /// Of one statement.
@@ -105,6 +113,9 @@ pub struct Summary {
     pub(super) load: BTreeMap<(Dimension, u32, String), u64>,
     /// By instance, in the order of [`Measure`].
     pub(super) measures: BTreeMap<String, Vec<u64>>,
+    /// How many statements took about so many microseconds. One histogram for each instance would not fit a page.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    latencies: BTreeMap<u64, u64>,
 }
 
 impl Figures {
@@ -152,6 +163,21 @@ impl Summary {
         increase(&mut self.sums(instance, measure as usize + 1)[measure as usize], amount);
     }
 
+    /// Counts statements in a bucket of the histogram.
+    pub fn add_latency(&mut self, time_us: u64, count: u64) {
+        increase(self.latencies.entry(time_us).or_default(), count);
+    }
+
+    /// The time that so many percent of the statements did not exceed.
+    pub(super) fn latency_us(&self, percent: u8) -> Option<u64> {
+        let total: u128 = self.latencies.values().copied().map(u128::from).sum();
+        let mut below = 0;
+        self.latencies.iter().find_map(|(time_us, count)| {
+            below += u128::from(*count);
+            (below * 100 >= total * u128::from(percent)).then_some(*time_us)
+        })
+    }
+
     /// Keeps the heaviest statements and values, and counts the others together.
     pub fn cut(&mut self) {
         self.cut_to(MAX_ROWS);
@@ -167,6 +193,9 @@ impl Summary {
         }
         for (key, samples) in &later.load {
             increase(self.load.entry(key.clone()).or_default(), *samples);
+        }
+        for (time_us, count) in &later.latencies {
+            self.add_latency(*time_us, *count);
         }
         for (instance, more) in &later.measures {
             self.sums(instance, more.len()).iter_mut().zip(more).for_each(|(sum, more)| increase(sum, *more));

@@ -29,7 +29,10 @@ impl Pages for Arc<Mutex<Memory>> {
 }
 
 fn open(memory: &Arc<Mutex<Memory>>) -> History {
-    History::new(Box::new(memory.clone()))
+    History::new(
+        Box::new(memory.clone()),
+        EventLog::new(Arc::default(), Box::new(Arc::<Mutex<Memory>>::default())),
+    )
 }
 
 /// Two sessions run the heavy statement. Each of the others has a role, names and a statement of its own.
@@ -48,8 +51,9 @@ fn second(instance: &str, at_s: u64, others: u32) -> Second {
 /// The width of a bar, all samples, and the first statement.
 fn shown(history: &History, by: Dimension, window_s: u64, to_s: u64, now_s: u64) -> (u64, u64, String) {
     let viewer = Viewer { sees_all: true, roles: BTreeMap::new(), databases: BTreeMap::new() };
-    let report =
-        history.report(&viewer, &Period { window_s, to_s: Some(to_s) }, by, now_s + SETTLED_S).unwrap();
+    let report = history
+        .report(&viewer, &Period { window_s, to_s: Some(to_s) }, by, &TopSql::default(), now_s + SETTLED_S)
+        .unwrap();
     let bars = report["layers"].as_array().unwrap().iter().flat_map(|one| one["samples"].as_array().unwrap());
     let first = report["statements"][0]["query"].as_str().unwrap_or_default();
     (report["bar_s"].as_u64().unwrap(), bars.filter_map(Value::as_u64).sum(), first.into())

@@ -41,5 +41,5 @@ pub const SEQUENCE: PageKind = PageKind::new(32);
 pub const TABLE_COUNTERS: PageKind = PageKind::new(33);
 /// The sequences that are logged ahead.
 pub const LOGGED_AHEAD: PageKind = PageKind::new(34);
-/// A summary or texts of the console's history, or where those are.
+/// A summary, texts or events of the console's history, or where those are.
 pub const HISTORY: PageKind = PageKind::new(35);

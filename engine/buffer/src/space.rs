@@ -101,6 +101,8 @@ pub const TABLE_COUNTERS_NODE: RelNode = RelNode(7);
 pub const LOGGED_AHEAD_NODE: RelNode = RelNode(8);
 /// The console's history.
 pub const HISTORY_NODE: RelNode = RelNode(9);
+/// The console's events.
+pub const EVENTS_NODE: RelNode = RelNode(10);
 /// Numbers below are given out by hand, in this crate and in the catalog's bootstrap facts.
 pub const FIRST_ORDINARY_NODE: u32 = 16384;
 

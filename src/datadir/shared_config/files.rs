@@ -20,6 +20,7 @@ const OF_AN_INSTANCE: &[&str] = &[
     "port",
     "redoubt.console_address",
     "redoubt.metrics_address",
+    "redoubt.writer_console_port",
     "unix_socket_directories",
 ];
 /// Sizes and paths: `postgresql.conf` sets them for its machine, ALTER SYSTEM for all.

@@ -1,21 +1,24 @@
-//! The history's slots in the volume: a relation that no catalog names, written outside transactions.
+//! The slots of the history or of the events: a relation that no catalog names, written outside transactions.
 //!
 //! Block 0 has the block of each slot, or 0, as a little-endian `u16`. A slot's content is its block's special area.
 
 use redoubt_access::Engine;
 use redoubt_buffer::fields::u16_at;
-use redoubt_buffer::{Access, BlockNo, HISTORY_NODE, RelKey, Relation, kinds};
+use redoubt_buffer::{Access, BlockNo, RelKey, RelNode, Relation, kinds};
 use redoubt_console::history::{Pages, SLOTS};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Op, PatchTarget};
 use std::sync::Arc;
 
-const KEY: RelKey = RelKey::main(HISTORY_NODE);
 const MAP_BYTES: usize = 2 * SLOTS as usize;
 
-pub(super) struct VolumePages(pub(super) Arc<Engine>);
+pub(super) struct VolumePages(Arc<Engine>, RelKey);
 
 impl VolumePages {
+    pub(super) fn new(engine: &Arc<Engine>, node: RelNode) -> Self {
+        Self(engine.clone(), RelKey::main(node))
+    }
+
     /// A reader's pages may be ahead of the length that it knows.
     fn block_of(&self, relation: &Relation, slot: u64) -> PgResult<Option<BlockNo>> {
         if relation.nblocks() == 0 {
@@ -44,14 +47,14 @@ impl VolumePages {
 
 impl Pages for VolumePages {
     fn read(&self, slot: u64) -> PgResult<Vec<u8>> {
-        let Some(relation) = self.0.space().relation(KEY)? else { return Ok(Vec::new()) };
+        let Some(relation) = self.0.space().relation(self.1)? else { return Ok(Vec::new()) };
         let Some(block) = self.block_of(&relation, slot)? else { return Ok(Vec::new()) };
         Ok(self.0.space().pin_for(&relation, block, Access::Once)?.read().special().to_vec())
     }
 
     fn write(&self, slot: u64, content: &[u8]) -> PgResult<()> {
         let space = self.0.space();
-        let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
+        let relation = space.relation(self.1)?.map_or_else(|| space.create_relation(self.1, 0), Ok)?;
         if relation.nblocks() == 0 {
             space.extend(&relation, kinds::HISTORY, &[0; MAP_BYTES])?;
         }

@@ -28,13 +28,8 @@ const MAX_PLANS_PER_S: usize = 8;
 
 type Measures = Vec<(Measure, u64)>;
 
-/// Starts the recorder's thread, which ends when the result is dropped.
-pub(super) fn start(
-    instance: &Arc<Instance>,
-    pool: &BufferPool,
-    directory: &Path,
-    history: Arc<History>,
-) -> io::Result<Observer> {
+/// The instance's name in the history.
+pub(super) fn instance_name(instance: &Instance, directory: &Path) -> String {
     let settings = instance.settings();
     let name = match settings.text(Parameter::InstanceName) {
         // Its volume has the history of the primary's instances.
@@ -42,6 +37,17 @@ pub(super) fn start(
         "" => "writer",
         name => name,
     };
+    name.into()
+}
+
+/// Starts the recorder's thread, which ends when the result is dropped.
+pub(super) fn start(
+    instance: &Arc<Instance>,
+    pool: &BufferPool,
+    directory: &Path,
+    name: &str,
+    history: Arc<History>,
+) -> io::Result<Observer> {
     let (instance, (queue, queued)) = (Arc::downgrade(instance), mpsc::sync_channel(MAX_QUEUED));
     let mut recorder =
         Recorder { source: (name.into(), now_s()), carried: BTreeMap::new(), plans: BTreeMap::new() };
@@ -88,6 +94,10 @@ impl Meter {
         let mut measures = vec![
             (Measure::Seconds, 1),
             (Measure::ElapsedMs, (*now - then).as_millis() as u64),
+            (Measure::ClientSeconds, 1),
+            (Measure::Connections, seen.connections),
+            (Measure::Errors, seen.errors),
+            (Measure::Deadlocks, seen.deadlocks),
             (Measure::Commits, seen.commits),
             (Measure::Calls, seen.statements.values().map(|one| one.calls).sum()),
             (Measure::CallUs, seen.statements.values().map(|one| one.time_us).sum()),
@@ -194,6 +204,7 @@ fn summarize(seen: &Observation, instance: &str) -> Summary {
         let client = session.client.map_or("local".into(), |address| address.to_string());
         summary.add_sample(key(&session.statement), &wait, &session.application, &client, instance);
     }
+    seen.latencies.buckets().for_each(|(time_us, count)| summary.add_latency(time_us, count));
     summary.cut();
     summary
 }

@@ -14,13 +14,15 @@ use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
 /// The running instances rely on these, so they stay as they were whatever the files say now.
-const KEPT_SETTINGS: [Parameter; 7] = [
+const KEPT_SETTINGS: [Parameter; 9] = [
+    Parameter::ConsoleAddress,
     Parameter::DataApiPort,
     Parameter::ListenAddresses,
     Parameter::MaxReaders,
     Parameter::PauseAfter,
     Parameter::Port,
     Parameter::UnixSocketDirectories,
+    Parameter::WriterConsolePort,
     Parameter::WriterLease,
 ];
 

@@ -305,7 +305,7 @@ impl Worker {
             }
             worked = Instant::now();
             if logged.take().is_some() {
-                tracing::info!("archiving works again");
+                tracing::info!(target: "event::backup", "archiving works again");
             }
             let _given_up = stop.as_ref().map(|(_, done)| done.send(()));
         }
@@ -352,7 +352,7 @@ impl Worker {
     fn note_failure(&self, error: &ArchiveError, logged: &mut Option<Instant>) {
         self.follower.set_backpressure(None, THROTTLE_LEASE);
         if logged.is_none_or(|at| at.elapsed() >= REMINDER) {
-            tracing::error!(%error, "archiving has failed and is tried again; writes go on");
+            tracing::error!(target: "event::backup", %error, "archiving has failed and is tried again; writes go on");
             *logged = Some(Instant::now());
         }
         let mut status = self.status.lock();

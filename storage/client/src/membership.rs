@@ -139,11 +139,11 @@ fn execute(request: LayoutRequest, metadata: &dyn MetadataStore) -> Result<Layou
         LayoutRequest::WriteGroup(pg, revision, next) => write_group(metadata, pg, revision, &next)?,
         LayoutRequest::Activate(node, zone) => {
             Placement::add(metadata, node, zone)?;
-            tracing::warn!(%node, "a spare storage node becomes active");
+            tracing::warn!(target: "event::repair", %node, "a spare storage node becomes active");
         }
         LayoutRequest::Deactivate(node) => {
             Placement::drain(metadata, node)?;
-            tracing::warn!(%node, "a storage node that stays away has been replaced; it is a spare if it returns");
+            tracing::warn!(target: "event::repair", %node, "a storage node that stays away has been replaced; it is a spare if it returns");
         }
     }
     Ok(LayoutAnswer::Written)
@@ -154,18 +154,18 @@ fn carry_out(output: MembershipOutput, transport: &dyn Transport) {
         MembershipOutput::Create(node, create) => transport.send(node, Message::CreateSegment(create)),
         MembershipOutput::Wake(..) => {}
         MembershipOutput::Replacing(pg, old, new, ChangeReason::Lost) => tracing::warn!(
-            %pg, node = %old.node, leaving = %old.segment, joining = %new.segment,
+            target: "event::repair", %pg, node = %old.node, leaving = %old.segment, joining = %new.segment,
             "a storage node has lost its segment; a new one takes its place"
         ),
         MembershipOutput::Replacing(pg, old, new, reason) => {
-            tracing::info!(%pg, from = %old.node, to = %new.node, ?reason, "a segment is moved");
+            tracing::info!(target: "event::repair", %pg, from = %old.node, to = %new.node, ?reason, "a segment is moved");
         }
         MembershipOutput::Repairing(pg, new) => {
             let new_on_nodes: Vec<u16> = new.iter().map(|member| member.node.get()).collect();
-            tracing::warn!(%pg, ?new_on_nodes, "a protection group is repaired from its read quorum");
+            tracing::warn!(target: "event::repair", %pg, ?new_on_nodes, "a protection group is repaired from its read quorum");
         }
         MembershipOutput::Done(pg, membership) => {
-            tracing::info!(%pg, membership_epoch = membership.epoch().get(), "a change of membership is complete");
+            tracing::info!(target: "event::repair", %pg, membership_epoch = membership.epoch().get(), "a change of membership is complete");
         }
     }
 }

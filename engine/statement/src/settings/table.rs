@@ -417,6 +417,7 @@ parameters! {
     ExtensionPath "redoubt.extension_path" Kind::Text, "/usr/share/postgresql/15/extension", Superuser, [SuperuserOnly], "Redoubt", "Directories of extensions' control files, with colons between them.";
     TsearchData "redoubt.tsearch_data" Kind::Text, "/usr/share/postgresql/15/tsearch_data", Postmaster, [SuperuserOnly], "Redoubt", "Directory of the files of text search dictionaries.";
     VerifyPlans "redoubt.verify_plans" Kind::Bool, "off", Superuser, [NotInSample], "Developer Options", "Whether each plan is checked for the columns, row marks and orders that its nodes need.";
+    WriterConsolePort "redoubt.writer_console_port" Kind::Int(0, 65_535, Unit::None), "0", Postmaster, [], "Redoubt", "Port that always leads to the console of the writer, at the host of redoubt.console_address; 0 is none.";
     WriterLease "redoubt.writer_lease_ms" Kind::Int(200, 600_000, Unit::Ms), "1500", Postmaster, [], "Redoubt", "How long a silent writer stays the writer.";
     RemoveTempFilesAfterCrash "remove_temp_files_after_crash" Kind::Bool, "on", Sighup, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
     RestartAfterCrash "restart_after_crash" Kind::Bool, "on", Sighup, [], "Error Handling", "Whether members of a cluster of processes are started again after a crash.";

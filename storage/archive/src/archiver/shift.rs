@@ -450,7 +450,7 @@ impl<'a> Shift<'a> {
         self.from.get_or_insert(name.end());
         self.review(limits)?;
         let (bytes, from) = (self.folder.catalog.base_bytes(&name), self.from.unwrap_or_default());
-        tracing::info!(bytes, incremental = name.parent.is_some(), restorable_from = %from, "a base backup is done");
+        tracing::info!(target: "event::backup", bytes, incremental = name.parent.is_some(), restorable_from = %from, "a base backup is done");
         if self.folder.catalog.bytes() > limits.size_bytes {
             tracing::warn!(
                 bytes = self.folder.catalog.bytes(),

@@ -183,7 +183,7 @@ impl Shift<'_> {
             (None, _) => return Ok(()),
         }
         store.check(&name)?;
-        tracing::info!(archive = %store.location, %name, "a damaged object was replaced");
+        tracing::info!(target: "event::backup", archive = %store.location, %name, "a damaged object was replaced");
         unrepaired.remove(&name);
         self.worker.status.lock().repaired_count += 1;
         Ok(())
@@ -205,7 +205,7 @@ impl Shift<'_> {
     }
 
     fn note_damage(&self, store: &Store, error: &ArchiveError) {
-        tracing::error!(archive = %store.location, %error, "the scrub has found damage");
+        tracing::error!(target: "event::backup", archive = %store.location, %error, "the scrub has found damage");
         self.worker.status.lock().damaged_count += 1;
     }
 

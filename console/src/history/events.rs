@@ -1,0 +1,321 @@
+//! Failovers, restarts, repairs, backups and throttling (decision 77).
+//!
+//! Each instance has the newest events of all instances in memory, and the writer saves them. So an event outlives the
+//! instance that it tells of. Each kind has a ring of pages of its own, so that a frequent kind does not push out a rare one.
+
+use super::{PAGE_BYTES, Pages, to_json};
+use parking_lot::Mutex;
+use redoubt_error::PgResult;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
+/// How many events of each kind stay in memory.
+const RECENT_PER_KIND: usize = 32;
+const PAGES_PER_KIND: u64 = 8;
+/// Slot 0 has the [`LastWriter`]. The rings follow.
+const WRITER_SLOT: u64 = 0;
+/// A message that an instance repeats within this time is counted, and not listed again.
+const REPEAT_MS: u64 = 90_000;
+const MAX_TEXT_BYTES: usize = 400;
+
+/// What an event is about. The order is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EventKind {
+    /// The writer changes.
+    Failover,
+    /// An instance starts or stops.
+    Restart,
+    /// Storage nodes fail and return, and segments are replaced.
+    Repair,
+    /// Base backups, snapshots, drills and the archive's failures.
+    Backup,
+    /// Writes are slowed down or stopped.
+    Throttling,
+}
+
+/// As in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EventLevel {
+    /// Nothing is wrong.
+    Info,
+    /// Something has failed, and the cluster copes.
+    Warning,
+    /// An operator should look.
+    Error,
+}
+
+/// Its JSON is stored and sent between releases: a field that is added needs a default.
+#[derive(Clone, Serialize, Deserialize)]
+struct Event {
+    id: u64,
+    kind: EventKind,
+    level: EventLevel,
+    instance: String,
+    message: String,
+    /// That of the last repetition.
+    detail: String,
+    /// Milliseconds since 1970.
+    first_ms: u64,
+    last_ms: u64,
+    /// Of two versions of an event, the later has the higher count.
+    count: u64,
+    /// This process has recorded it.
+    #[serde(skip)]
+    is_own: bool,
+    /// This process has saved it, or has found it saved.
+    #[serde(skip)]
+    is_saved: bool,
+}
+
+/// The events in one process's memory.
+#[derive(Default)]
+pub struct RecentEvents(Mutex<Recent>);
+
+#[derive(Default)]
+struct Recent {
+    instance: String,
+    /// In the order of their arrival.
+    events: Vec<Event>,
+}
+
+/// The writer that has last saved events.
+#[derive(Serialize, Deserialize)]
+pub struct LastWriter {
+    /// Its name.
+    pub instance: String,
+    /// Whether it has recorded its stop.
+    pub has_stopped: bool,
+}
+
+/// The events in memory and in the volume.
+pub struct EventLog {
+    recent: Arc<RecentEvents>,
+    pages: Box<dyn Pages>,
+}
+
+/// A page of a ring. Pages are numbered, since the clock may be set back.
+#[derive(Default, Serialize, Deserialize)]
+struct EventPage {
+    number: u64,
+    events: Vec<Event>,
+}
+
+impl EventKind {
+    const ALL: [Self; 5] = [Self::Failover, Self::Restart, Self::Repair, Self::Backup, Self::Throttling];
+
+    /// The kind with this name in lower case.
+    pub fn named(name: &str) -> Option<Self> {
+        serde_json::from_value(name.into()).ok()
+    }
+
+    fn slot(self, page_number: u64) -> u64 {
+        WRITER_SLOT + 1 + self as u64 * PAGES_PER_KIND + page_number % PAGES_PER_KIND
+    }
+}
+
+impl RecentEvents {
+    /// Names this process's instance, also in the events that it has recorded already.
+    pub fn set_instance(&self, name: &str) {
+        let mut recent = self.0.lock();
+        recent.instance = name.into();
+        for event in recent.events.iter_mut().filter(|event| event.instance.is_empty()) {
+            event.instance = name.into();
+        }
+    }
+
+    /// Records an event of this instance. It never waits for storage.
+    pub fn record(&self, at_ms: u64, kind: EventKind, level: EventLevel, message: &str, detail: &str) {
+        let (message, detail, mut recent) = (shortened(message), shortened(detail), self.0.lock());
+        let is_repeated = |event: &Event| {
+            event.is_own
+                && event.kind == kind
+                && event.message == message
+                && (event.last_ms..event.last_ms + REPEAT_MS).contains(&at_ms)
+        };
+        let event = match recent.events.iter().find(|event| is_repeated(event)) {
+            Some(event) => {
+                Event { detail, last_ms: at_ms, count: event.count + 1, is_saved: false, ..event.clone() }
+            }
+            None => Event {
+                id: RandomState::new().hash_one(at_ms),
+                kind,
+                level,
+                instance: recent.instance.clone(),
+                message,
+                detail,
+                first_ms: at_ms,
+                last_ms: at_ms,
+                count: 1,
+                is_own: true,
+                is_saved: false,
+            },
+        };
+        recent.add(event);
+    }
+
+    fn all(&self) -> Vec<Event> {
+        self.0.lock().events.clone()
+    }
+}
+
+impl Recent {
+    /// All instances drop the same events, so that their lists become equal. One that is just being recorded stays, even if
+    /// the clock was set back.
+    fn add(&mut self, event: Event) {
+        if self.events.iter().any(|known| known.covers(&event)) {
+            return;
+        }
+        let (kind, recorded) = (event.kind, event.is_own.then_some(event.id));
+        self.events.retain(|known| known.id != event.id);
+        self.events.push(event);
+        let of_kind = self.events.iter().filter(|known| known.kind == kind);
+        if of_kind.clone().count() > RECENT_PER_KIND {
+            let others = of_kind.filter(|known| Some(known.id) != recorded);
+            let oldest = others.min_by_key(|known| (known.last_ms, known.id)).map(|known| known.id);
+            self.events.retain(|known| Some(known.id) != oldest);
+        }
+    }
+}
+
+impl Event {
+    /// Whether this is the same event, in the same or a later version.
+    fn covers(&self, other: &Event) -> bool {
+        self.id == other.id && self.count >= other.count
+    }
+}
+
+impl EventLog {
+    /// Reads and writes nothing yet.
+    pub fn new(recent: Arc<RecentEvents>, pages: Box<dyn Pages>) -> Self {
+        Self { recent, pages }
+    }
+
+    /// Saves the events that are not saved yet, and says whether there were any. For one thread of the writer.
+    ///
+    /// # Errors
+    /// Those of the pages.
+    pub fn save(&self) -> PgResult<bool> {
+        let unsaved =
+            Vec::from_iter(self.recent.0.lock().events.iter().filter(|event| !event.is_saved).cloned());
+        for kind in EventKind::ALL {
+            let events = Vec::from_iter(unsaved.iter().filter(|event| event.kind == kind));
+            if !events.is_empty() {
+                self.append(kind, &events)?;
+            }
+        }
+        for event in &mut self.recent.0.lock().events {
+            event.is_saved |= unsaved.iter().any(|saved| saved.covers(event));
+        }
+        Ok(!unsaved.is_empty())
+    }
+
+    /// Nothing if no writer has recorded itself.
+    ///
+    /// # Errors
+    /// Those of the pages.
+    pub fn last_writer(&self) -> PgResult<Option<LastWriter>> {
+        Ok(serde_json::from_slice(&self.pages.read(WRITER_SLOT)?).ok())
+    }
+
+    /// For the writer, when it begins and when it stops.
+    ///
+    /// # Errors
+    /// Those of the pages.
+    pub fn set_last_writer(&self, writer: &LastWriter) -> PgResult<()> {
+        self.pages.write(WRITER_SLOT, to_json(writer).as_bytes())
+    }
+
+    /// All events, newest first. Those in memory are listed even if the volume cannot be read.
+    pub(crate) fn list(&self) -> Value {
+        let (mut all, mut error) = (Vec::<Event>::new(), None);
+        for kind in EventKind::ALL {
+            match self.ring(kind) {
+                Ok(pages) => all.extend(pages.into_iter().flat_map(|page| page.events)),
+                Err(failure) => {
+                    error = Some(failure.message().to_owned());
+                    break;
+                }
+            }
+        }
+        all.extend(self.recent.all());
+        // Among events of one millisecond, the one that was recorded later comes first.
+        let mut latest = BTreeMap::new();
+        for (place, event) in all.iter().enumerate() {
+            let known = latest.entry(event.id).or_insert((place, event));
+            if event.covers(known.1) {
+                *known = (place, event);
+            }
+        }
+        let mut events = Vec::from_iter(latest.into_values());
+        events.sort_by_key(|(place, event)| Reverse((event.last_ms, *place)));
+        json!({ "events": Vec::from_iter(events.into_iter().map(|(_, event)| event)), "error": error })
+    }
+
+    /// Equal for two instances that have the same events in memory.
+    pub(super) fn digest(&self) -> u64 {
+        let recent = self.recent.0.lock();
+        recent.events.iter().map(|event| event.id.wrapping_mul(event.count)).fold(0, u64::wrapping_add)
+    }
+
+    pub(super) fn encode_recent(&self) -> Vec<String> {
+        self.recent.all().iter().map(to_json).collect()
+    }
+
+    /// Leaves out what it cannot read, such as a later release's kinds.
+    pub(super) fn receive(&self, encoded: &[String]) {
+        let events = Vec::from_iter(encoded.iter().flat_map(|json| serde_json::from_str::<Event>(json)));
+        let mut recent = self.recent.0.lock();
+        events.into_iter().for_each(|event| recent.add(event));
+    }
+
+    /// Oldest first, without the pages that cannot be understood.
+    fn ring(&self, kind: EventKind) -> PgResult<Vec<EventPage>> {
+        let mut pages = Vec::new();
+        for number in 0..PAGES_PER_KIND {
+            pages.extend(serde_json::from_slice::<EventPage>(&self.pages.read(kind.slot(number))?).ok());
+        }
+        pages.sort_by_key(|page| page.number);
+        Ok(pages)
+    }
+
+    /// Adds to the newest page. When that is full, a new one replaces the oldest.
+    fn append(&self, kind: EventKind, events: &[&Event]) -> PgResult<()> {
+        let mut ring = self.ring(kind)?;
+        let is_saved =
+            |event: &Event| ring.iter().flat_map(|page| &page.events).any(|saved| saved.covers(event));
+        let missing = Vec::from_iter(events.iter().copied().filter(|event| !is_saved(event)));
+        let mut page = ring.pop().unwrap_or_default();
+        for event in missing {
+            page.events.retain(|saved| saved.id != event.id);
+            page.events.push(event.clone());
+            let mut json = to_json(&page);
+            if json.len() > PAGE_BYTES {
+                let next = EventPage {
+                    number: page.number.wrapping_add(1),
+                    events: Vec::from_iter(page.events.pop()),
+                };
+                json = to_json(&next);
+                // Only a faulty peer sends an event that is longer than a page.
+                if json.len() > PAGE_BYTES {
+                    continue;
+                }
+                page = next;
+            }
+            self.pages.write(kind.slot(page.number), json.as_bytes())?;
+        }
+        Ok(())
+    }
+}
+
+fn shortened(text: &str) -> String {
+    if text.len() <= MAX_TEXT_BYTES {
+        return text.into();
+    }
+    format!("{}…", &text[..text.floor_char_boundary(MAX_TEXT_BYTES)])
+}

@@ -1,0 +1,54 @@
+//! The events that the console lists (`console/src/history/events.rs`).
+//!
+//! Code of any crate makes a line of the log an event by giving it the target `event::KIND`, as in
+//! `tracing::info!(target: "event::backup", ...)`. The log does not print targets.
+
+use redoubt_console::history::{EventKind, EventLevel, RecentEvents};
+use std::fmt::{Debug, Write};
+use std::sync::{Arc, LazyLock};
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, Layer};
+
+/// It belongs to the process, since events occur while the volume is being opened.
+pub(super) static RECENT: LazyLock<Arc<RecentEvents>> = LazyLock::new(Arc::default);
+
+/// Records the lines of the log that are events.
+pub(crate) struct EventLayer;
+
+#[derive(Default)]
+struct Fields {
+    message: String,
+    others: String,
+}
+
+/// Records an event that has no line in the log.
+pub(crate) fn record(kind: EventKind, level: EventLevel, message: &str, detail: &str) {
+    let now_ms = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
+    RECENT.record(now_ms, kind, level, message, detail);
+}
+
+impl<S: Subscriber> Layer<S> for EventLayer {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let Some(kind) = event.metadata().target().strip_prefix("event::").and_then(EventKind::named) else {
+            return;
+        };
+        let level = match *event.metadata().level() {
+            Level::ERROR => EventLevel::Error,
+            Level::WARN => EventLevel::Warning,
+            _ => EventLevel::Info,
+        };
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        record(kind, level, &fields.message, fields.others.trim_start());
+    }
+}
+
+impl Visit for Fields {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        let _cannot_fail = match field.name() {
+            "message" => write!(self.message, "{value:?}"),
+            name => write!(self.others, " {name}={value:?}"),
+        };
+    }
+}
