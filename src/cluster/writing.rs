@@ -34,6 +34,7 @@ impl Writing {
             (storage.volume.clone(), storage.zones.clone(), storage.io_method.clone());
         let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
         volume.set_disk_full_patience(std::time::Duration::from_secs(patience_s));
+        track_commit_timestamps(engine, instance)?;
         branch::mark_if_new(engine, instance)?;
         if let Err(error) = instance.recover_sequences() {
             tracing::warn!(error = error.message(), "sequences were not advanced past their reserved values");
@@ -81,6 +82,20 @@ impl Writing {
         self.storage.volume.send();
         archiving::stop(redoubt_archive::Stop::Final);
         (self.storage.stop)()
+    }
+}
+
+/// With the setting off, damaged timestamps do not keep a writer from starting.
+fn track_commit_timestamps(engine: &Engine, instance: &Instance) -> Result<()> {
+    let settings = instance.settings();
+    let is_on = settings.bool(Parameter::TrackCommitTimestamp);
+    let kept_xids = is_on.then(|| settings.int(Parameter::AutovacuumFreezeMaxAge) as u64);
+    match engine.txns().track_commit_timestamps(kept_xids) {
+        Err(error) if !is_on => {
+            tracing::warn!(error = error.message(), "old commit timestamps were not discarded");
+            Ok(())
+        }
+        tracked => tracked.context("track_commit_timestamp is on"),
     }
 }
 

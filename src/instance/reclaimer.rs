@@ -1,4 +1,4 @@
-//! The writer's thread that gives space back: it frees dropped relations, discards free extents and cuts commit status.
+//! The writer's thread that gives space back: it frees dropped relations, discards free extents and cuts commit status and timestamps.
 
 use redoubt_access::Engine;
 use redoubt_buffer::FreeingSpace;
@@ -56,5 +56,5 @@ fn round(engine: &Engine) -> PgResult<bool> {
         return Ok(true);
     }
     drop(freeing);
-    engine.txns().cut_status()
+    Ok(engine.txns().cut_status()? || engine.txns().trim_commit_timestamps()?)
 }

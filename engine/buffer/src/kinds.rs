@@ -23,6 +23,10 @@ pub const PREPARED_TRANSACTION: PageKind = PageKind::new(9);
 pub const REPLICATION_STATE: PageKind = PageKind::new(10);
 /// Changes that are kept for replication slots.
 pub const CHANGE_LOG: PageKind = PageKind::new(11);
+/// The time and origin of each commit.
+pub const COMMIT_TIMESTAMPS: PageKind = PageKind::new(12);
+/// Since when commit timestamps are tracked, and the last commit.
+pub const COMMIT_TIMESTAMP_HEADER: PageKind = PageKind::new(13);
 /// Rows of a table.
 pub const HEAP: PageKind = PageKind::new(16);
 /// One bit per heap page: visible to everybody.

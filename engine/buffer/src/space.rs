@@ -103,6 +103,8 @@ pub const LOGGED_AHEAD_NODE: RelNode = RelNode(8);
 pub const HISTORY_NODE: RelNode = RelNode(9);
 /// The console's events.
 pub const EVENTS_NODE: RelNode = RelNode(10);
+/// Commit timestamps.
+pub const COMMIT_TIMESTAMPS_NODE: RelNode = RelNode(12);
 /// Numbers below are given out by hand, in this crate and in the catalog's bootstrap facts.
 pub const FIRST_ORDINARY_NODE: u32 = 16384;
 

@@ -19,6 +19,7 @@ mod aurora;
 mod class_validation;
 mod clock;
 mod column_cache;
+mod commit_timestamps;
 mod control;
 mod definitions;
 mod extensions;
@@ -141,6 +142,7 @@ static FAMILIES: &[Family] = &[
     archive::BUILTINS,
     clock::BUILTINS,
     column_cache::BUILTINS,
+    commit_timestamps::BUILTINS,
     control::BUILTINS,
     definitions::BUILTINS,
     extensions::BUILTINS,

@@ -12,7 +12,7 @@ use redoubt_catalog::rows::{CatalogRow, PgReplicationOrigin};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
-use redoubt_txn::{LockMode, LockTag, LockWait};
+use redoubt_txn::{CommitOrigin, LockMode, LockTag, LockWait};
 use redoubt_version::{Behavior, FIRST_NORMAL_OID};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
@@ -26,9 +26,9 @@ pub(crate) const BUILTINS: Family = session_functions! {
     "pg_replication_origin_session_setup": |env, _, args| Session::of(env.tx).set_up_origin(&args[0]);
     "pg_replication_origin_session_is_setup": |env, _, _| Ok(Datum::Bool(Session::of(env.tx).origin.borrow().is_some()));
     "pg_replication_origin_session_progress": |env, _, _| Session::of(env.tx).origin_progress(None);
-    "pg_replication_origin_session_reset": |env, _, _| Session::of(env.tx).origin.take().inspect(|_| env.tx.set_origin(0)).map(|_| Datum::Void).ok_or_else(not_set_up);
-    "pg_replication_origin_xact_setup": |env, _, args| Session::of(env.tx).set_origin_lsn(lsn(&args[0])?).ok_or_else(not_set_up);
-    "pg_replication_origin_xact_reset": |env, _, _| Ok(Session::of(env.tx).set_origin_lsn(0).unwrap_or(Datum::Void));
+    "pg_replication_origin_session_reset": |env, _, _| Session::of(env.tx).origin.take().inspect(|_| env.facts.backend.set_origin(CommitOrigin::default())).map(|_| Datum::Void).ok_or_else(not_set_up);
+    "pg_replication_origin_xact_setup": |env, _, args| Session::of(env.tx).set_remote_commit(lsn(&args[0])?, Some(time_us(&args[1])?)).ok_or_else(not_set_up);
+    "pg_replication_origin_xact_reset": |env, _, _| Ok(Session::of(env.tx).set_remote_commit(0, None).unwrap_or(Datum::Void));
 };
 
 /// The origins that sessions have set up, with their process ids.
@@ -170,18 +170,24 @@ impl Session {
         let (id, holders) = (self.lock_unused_origin(name)?, self.instance.origins.clone());
         holders.lock().insert(id, self.process_id());
         self.origin.replace(Some(SessionOrigin { holders, id, remote_lsn: 0 }));
-        self.tx().set_origin(id);
+        self.facts.backend.set_origin(CommitOrigin { id, time_us: None });
         Ok(Datum::Void)
     }
 
-    fn set_origin_lsn(&self, remote_lsn: u64) -> Option<Datum> {
+    /// Notes the position and the time of the commit that is being applied. Nothing if the session has no origin.
+    fn set_remote_commit(&self, remote_lsn: u64, time_us: Option<i64>) -> Option<Datum> {
         self.origin.borrow_mut().as_mut()?.remote_lsn = remote_lsn;
+        self.facts.backend.set_origin(CommitOrigin { time_us, ..self.facts.backend.origin() });
         Some(Datum::Void)
     }
 }
 
 fn lsn(value: &Datum) -> PgResult<u64> {
     if let Datum::Lsn(lsn) = value { Ok(*lsn) } else { Err(value.mismatch("pg_lsn")) }
+}
+
+fn time_us(value: &Datum) -> PgResult<i64> {
+    if let Datum::TimestampTz(time_us) = value { Ok(*time_us) } else { Err(value.mismatch("timestamptz")) }
 }
 
 fn not_set_up() -> PgError {

@@ -192,13 +192,8 @@ impl Transaction<'_> {
         self.txn().log_event(self.facts.database, self.txn().xid()?, &self.marked(change)?)
     }
 
-    /// Names the replication origin or the subscription that the session's changes come from; 0 is none.
-    pub fn set_origin(self, origin: Oid) {
-        self.state.origin.set(origin);
-    }
-
     fn marked(self, change: &[u8]) -> PgResult<Cow<'_, [u8]>> {
-        let origin = self.state.origin.get();
+        let origin = self.facts.backend.origin().id;
         if origin == 0 {
             return Ok(change.into());
         }

@@ -29,8 +29,6 @@ impl StatementState {
             has_loaded_auto_explain: _,
             // The roles are chosen again from the settings, and must be the same ones.
             roles: _,
-            // A replication origin closes the session.
-            origin: _,
             // Caches.
             statements: _,
             executions: _,

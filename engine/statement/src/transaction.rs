@@ -52,7 +52,6 @@ pub struct StatementState {
     pub(crate) internal_plans: RefCell<InternalPlans>,
     pub(crate) domain_checks: RefCell<DomainChecks>,
     pub(crate) described: RefCell<crate::changes::DescribedTables>,
-    pub(crate) origin: Cell<Oid>,
     /// Nothing unless `pgaudit` is preloaded.
     pub(crate) audit: Option<RefCell<crate::audit::AuditState>>,
     /// The pages that `pg_buffercache` has last shown, in the order of their `bufferid`.
@@ -109,7 +108,6 @@ impl StatementState {
             internal_plans: RefCell::default(),
             domain_checks: RefCell::default(),
             described: RefCell::default(),
-            origin: Cell::default(),
             audit: settings.preloads("pgaudit").then(RefCell::default),
             listed_buffers: RefCell::default(),
             path: RefCell::default(),

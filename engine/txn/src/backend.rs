@@ -12,6 +12,7 @@ use redoubt_error::PgResult;
 
 use crate::active::{ActiveBits, ActiveWords, Holding, WORD_BACKENDS};
 use crate::combo::ComboCommands;
+use crate::commit_timestamps::CommitOrigin;
 use crate::dependencies::Dependencies;
 use crate::interrupts::Interrupts;
 use crate::journal::Effects;
@@ -75,6 +76,7 @@ pub struct Backend {
     /// See [`crate::Txn::logs_changes`].
     pub(crate) logs_changes: AtomicBool,
     pub(crate) changes: Mutex<Option<crate::changes::Pending>>,
+    origin: Mutex<CommitOrigin>,
     pub(crate) wait_log: Mutex<Option<WaitLog>>,
     /// Of its long command.
     pub progress: crate::progress::Progress,
@@ -105,6 +107,7 @@ impl Backend {
             effects: Mutex::default(),
             logs_changes: AtomicBool::new(false),
             changes: Mutex::new(None),
+            origin: Mutex::default(),
             wait_log: Mutex::new(None),
             progress: Default::default(),
         }
@@ -118,6 +121,16 @@ impl Backend {
     /// The process id that clients are told.
     pub fn pid(&self) -> i32 {
         self.pid
+    }
+
+    /// Where its transactions come from.
+    pub fn origin(&self) -> CommitOrigin {
+        *self.origin.lock()
+    }
+
+    /// Holds for its changes and commits from now on.
+    pub fn set_origin(&self, origin: CommitOrigin) {
+        *self.origin.lock() = origin;
     }
 
     /// False for the backends of prepared transactions and of replay.

@@ -15,6 +15,7 @@
 //! | be serializable | [`Snapshot::serial_reader`] for what is read, [`Txn::note_write`] for what is written |
 //! | commit in two phases | [`Txn::prepare`], [`TxnManager::finish_prepared`] |
 //! | replicate logically | [`Txn::log_change`]; [`TxnManager::hold_slot`] → [`HeldSlot::reader`] |
+//! | tell when a transaction committed | [`TxnManager::track_commit_timestamps`], [`TxnManager::commit_timestamp`] |
 //! | remove the dead | [`TxnManager::horizon`] → [`Horizon::all_see`] |
 //! | answer the client | when VDL has reached what `commit` returned; for rows and errors within a transaction, [`Backend::dependency`] |
 //! | stop | [`Backend::interrupts`] → [`Interrupts::raise`]; [`Backend::check_for_interrupts`] in every loop |
@@ -27,6 +28,7 @@ mod borrowed;
 mod changes;
 mod combo;
 mod commit_record;
+mod commit_timestamps;
 mod dependencies;
 mod exported;
 mod gate;
@@ -53,6 +55,7 @@ pub use changes::{
 };
 pub use combo::RowCommand;
 pub use commit_record::{commit_time_us, last_commit_time_us, mark_time, mark_time_coarsely};
+pub use commit_timestamps::{CommitOrigin, CommitTimestamp, TrackedCommits};
 pub use interrupts::{Interrupt, Interrupts};
 pub use journal::{Effects, Outcomes};
 pub use locks::{LockInfo, LockLife, LockManager, LockMode, LockOutcome, LockTag, LockWait, TupleLock};

@@ -11,6 +11,7 @@ use redoubt_error::{PgError, PgResult, code};
 use crate::active::Holding;
 use crate::backend::{Backend, BackendId, Backends};
 use crate::changes::{ChangeLog, NewItem};
+use crate::commit_timestamps::Tracker;
 use crate::exported::Exported;
 use crate::gate::Gate;
 use crate::journal::{Commit, Journal};
@@ -19,7 +20,7 @@ use crate::prepared::PreparedTransactions;
 use crate::rowlocks::RowLocks;
 use crate::serializable::{Graph, Serial};
 use crate::snapshot::{Horizon, Shared, Snapshot};
-use crate::status::{StatusLog, StatusMissing};
+use crate::status::{CommitExtras, StatusLog, StatusMissing};
 use crate::table::{CHUNK_XIDS, CommitTable, XidState};
 use crate::transaction::{Isolation, Txn};
 use crate::xid::{CommandId, Xid};
@@ -78,6 +79,8 @@ pub(crate) struct Inner {
     /// The last commit that changed the catalogs.
     last_catalog_commit: AtomicU64,
     pub(crate) journal: OnceLock<Journal>,
+    /// Set by [`TxnManager::track_commit_timestamps`].
+    pub(crate) timestamps: OnceLock<Option<Tracker>>,
     /// See [`TxnManager::refuse_borrowing_below`].
     pub(crate) borrowable_from: AtomicU64,
 }
@@ -124,6 +127,7 @@ impl TxnManager {
             settling: Mutex::new(()),
             last_catalog_commit: AtomicU64::new(0),
             journal: OnceLock::new(),
+            timestamps: OnceLock::new(),
             borrowable_from: AtomicU64::new(0),
         };
         Ok(Self { inner: Arc::new(Handle(Arc::new(inner))) })
@@ -423,12 +427,18 @@ impl Inner {
         on_append: impl FnOnce(Lsn),
     ) -> PgResult<Lsn> {
         let (time_us, journal) = (now_us(), self.journal.get());
+        let timestamp = match self.timestamp_tracker() {
+            Some(tracker) => tracker.prepare(&self.space, xids, backend.origin().timestamp(time_us))?,
+            None => None,
+        };
         let mut effects = std::mem::take(&mut *backend.effects.lock());
         if journal.is_some() {
             effects.locks.extend(backend.held.lock().exclusive());
         }
         let append = |logged: Option<&NewItem<'_>>| {
-            self.status.commit(&self.space, xids, time_us, !effects.locks.is_empty(), logged, |lsn| {
+            let extras =
+                CommitExtras { is_exclusive: !effects.locks.is_empty(), logged, timestamp: timestamp.as_ref() };
+            self.status.commit(&self.space, xids, time_us, extras, |lsn| {
                 if effects.changes_catalog {
                     self.last_catalog_commit.store(lsn.get(), Ordering::Release);
                 }
@@ -448,6 +458,11 @@ impl Inner {
         };
         self.locks.note_commit(lsn);
         Ok(lsn)
+    }
+
+    #[inline]
+    pub(crate) fn timestamp_tracker(&self) -> Option<&Tracker> {
+        self.timestamps.get()?.as_ref()
     }
 
     /// What follows a commit (at zero if it has no record), or is all of a failure.

@@ -12,6 +12,7 @@ use redoubt_buffer::{BlockNo, Lsn};
 use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::Backend;
+use crate::commit_timestamps::CommitOrigin;
 use crate::manager::{Inner, TxnManager};
 use crate::replay::WRITER;
 use crate::rowlocks::RowKey;
@@ -144,7 +145,7 @@ impl TxnManager {
     }
 
     /// COMMIT PREPARED or ROLLBACK PREPARED, if `check` allows it. Returns when the end is durable, with its position.
-    /// `invalidate` learns of a commit that changes catalogs before any snapshot includes it.
+    /// `invalidate` learns of a commit that changes catalogs before any snapshot includes it. `origin` is the ending session's.
     ///
     /// # Errors
     /// `42704`, `55000` when there is no such transaction or somebody is ending it; what `check` or the volume says.
@@ -152,6 +153,7 @@ impl TxnManager {
         &self,
         gid: &str,
         commit: bool,
+        origin: CommitOrigin,
         check: impl FnOnce(&PreparedInfo) -> PgResult<()>,
         invalidate: impl Fn(Lsn),
     ) -> PgResult<Lsn> {
@@ -159,6 +161,7 @@ impl TxnManager {
         let (info, held) = inner.prepared.take(gid, check)?;
         let ended = if commit {
             held.backend.effects.lock().changes_catalog |= info.changes_catalog;
+            held.backend.set_origin(origin);
             inner.commit(&held.backend, &held.xids, |lsn| {
                 if info.changes_catalog {
                     invalidate(lsn);

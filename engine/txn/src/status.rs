@@ -18,6 +18,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{MAX_MTR_PAGES, Op, Page, PatchTarget};
 
 use crate::changes::NewItem;
+use crate::commit_timestamps::PendingTimestamp;
 use crate::xid::Xid;
 use history::History;
 use summary::{Summary, SummaryCache};
@@ -41,6 +42,15 @@ const PATCH_BYTES: usize = 64;
 pub struct StatusMissing {
     /// The transaction.
     pub xid: Xid,
+}
+
+/// What the mini-transaction of a commit writes beside the status bits.
+pub(crate) struct CommitExtras<'a> {
+    /// Readers must take locks for it.
+    pub(crate) is_exclusive: bool,
+    /// Its item in the change log.
+    pub(crate) logged: Option<&'a NewItem<'a>>,
+    pub(crate) timestamp: Option<&'a PendingTimestamp<'a>>,
 }
 
 /// The status pages.
@@ -143,8 +153,7 @@ impl StatusLog {
         space: &Space,
         xids: &[Xid],
         time_us: i64,
-        is_exclusive: bool,
-        logged: Option<&NewItem<'_>>,
+        CommitExtras { is_exclusive, logged, timestamp }: CommitExtras<'_>,
         on_cpl: impl FnOnce(Lsn),
     ) -> PgResult<Lsn> {
         let mut groups = Vec::with_capacity(1);
@@ -153,12 +162,17 @@ impl StatusLog {
         }
         let max_bytes: usize =
             groups.iter().map(|(_, group)| 64 + (group.len() * 16).min(2 * BITS_BYTES)).sum();
-        let (more_pages, more_bytes) = logged.map_or((1, 32), |item| (2, 96 + item.bytes.len()));
+        let (mut more_pages, mut more_bytes) = logged.map_or((1, 32), |item| (2, 96 + item.bytes.len()));
+        if let Some(timestamp) = timestamp {
+            more_pages += PendingTimestamp::PAGES;
+            more_bytes += timestamp.max_bytes();
+        }
         let mut mtr = space.pool().begin_mtr(groups.len() + more_pages, max_bytes + more_bytes)?;
         if is_exclusive {
             space.count_exclusive_commit(&mut mtr);
         }
         logged.iter().for_each(|item| item.put(&mut mtr));
+        timestamp.iter().for_each(|timestamp| timestamp.put(&mut mtr));
         for (pin, group) in &groups {
             mark_committed(&mut mtr, pin, group, time_us);
         }
@@ -182,9 +196,9 @@ fn damaged(block: BlockNo) -> PgError {
 }
 
 /// Whether one mini-transaction can record transactions that lie so far apart.
-pub(crate) fn fits_one_commit(first: Xid, last: Xid) -> bool {
+pub(crate) fn fits_one_commit(first: Xid, last: Xid, has_timestamp: bool) -> bool {
     let pages = block_of(last) - block_of(first) + 1;
-    pages as usize + 2 <= MAX_MTR_PAGES
+    pages as usize + 2 + usize::from(has_timestamp) * PendingTimestamp::PAGES <= MAX_MTR_PAGES
 }
 
 fn mark_committed(mtr: &mut Mtr<'_>, pin: &PinnedPage, group: &[Xid], time_us: i64) {

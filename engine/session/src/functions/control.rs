@@ -89,6 +89,10 @@ fn recovery(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<
 fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     let lsn = Datum::Lsn(Session::of(env.tx).instance.durable_end().get());
     let next = env.facts.shared.engine.txns().next_xid();
+    let tracked = env.facts.shared.engine.txns().tracked_commits()?;
+    let [oldest_tracked, newest_tracked] = tracked.map_or([Datum::Null, Datum::Null], |tracked| {
+        [tracked.oldest, tracked.oldest.max(Xid::new(next.get() - 1))].map(|xid| Datum::Oid(xid.low_bits()))
+    });
     Ok(record([
         ("checkpoint_lsn", PG_LSN, lsn.clone()),
         ("redo_lsn", PG_LSN, lsn.clone()),
@@ -109,8 +113,8 @@ fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
         ),
         ("oldest_multi_xid", XID, Datum::Null),
         ("oldest_multi_dbid", OID, Datum::Null),
-        ("oldest_commit_ts_xid", XID, Datum::Null),
-        ("newest_commit_ts_xid", XID, Datum::Null),
+        ("oldest_commit_ts_xid", XID, oldest_tracked),
+        ("newest_commit_ts_xid", XID, newest_tracked),
         ("checkpoint_time", TIMESTAMPTZ, Datum::TimestampTz(env.facts.transaction_timestamp_us.get())),
     ]))
 }

@@ -24,9 +24,6 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_current_logfile_1arg": log_file_of_format;
     "pg_rotate_logfile": rotate_log_file;
     "pg_rotate_logfile_v2": rotate_log_file;
-    "pg_last_committed_xact": commit_timestamp;
-    "pg_xact_commit_timestamp": commit_timestamp;
-    "pg_xact_commit_timestamp_origin": commit_timestamp;
     "pg_collation_actual_version": collation_version;
     "pg_database_collation_actual_version": database_version;
 };
@@ -128,11 +125,6 @@ fn rotate_log_file(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datu
     let message = "rotation not possible because log collection not active";
     env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
     Ok(Datum::Bool(false))
-}
-
-fn commit_timestamp(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "could not get commit timestamp data")
-        .hint("Make sure the configuration parameter \"track_commit_timestamp\" is set."))
 }
 
 fn collation_version(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {

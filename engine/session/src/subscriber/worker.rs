@@ -14,7 +14,7 @@ use redoubt_functions::{Datum, Oid, timestamp};
 use redoubt_sql::replication::{format_lsn, origin_is_none};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_txn::LockMode;
+use redoubt_txn::{CommitOrigin, LockMode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -49,7 +49,7 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
         return Ok(true);
     };
     session.registration.activity.lock().applies = true;
-    session.tx().set_origin(row.oid);
+    session.facts.backend.set_origin(CommitOrigin { id: row.oid, time_us: None });
     SETTINGS.iter().try_for_each(|(name, value)| session.settings.set(name, Some(value), false, 0, true))?;
     session.commit()?;
     instance.subscriptions.with_status(row.oid, |status| status.pid = Some(session.process_id()));
@@ -276,7 +276,10 @@ impl Stream<'_> {
             }
             (b'w', b'C', Some(final_lsn)) => {
                 let (_flags, _commit_lsn, end_lsn) = (message.u8()?, message.u64()?, message.u64()?);
+                let (backend, time_us) = (self.session.facts.backend.clone(), message.u64()?.cast_signed());
+                backend.set_origin(CommitOrigin { time_us: Some(time_us), ..backend.origin() });
                 self.end_transaction(final_lsn, end_lsn)?;
+                backend.set_origin(CommitOrigin { time_us: None, ..backend.origin() });
             }
             (b'w', b'R', _) => self.tables.describe(message)?,
             // Values are read by the local columns' types, wherever they were first written.
@@ -313,7 +316,9 @@ impl Stream<'_> {
         }
         (self.uncommitted_lsn, self.transactions) = (Some(end_lsn), self.transactions + 1);
         // A new worker begins singly, so that after a conflict all that came before it gets committed.
-        if row.subdisableonerr || self.transactions < BATCH || self.transactions.is_multiple_of(BATCH) {
+        let is_due = self.transactions < BATCH || self.transactions.is_multiple_of(BATCH);
+        // A batch could have only one commit timestamp.
+        if is_due || row.subdisableonerr || self.session.settings.bool(Parameter::TrackCommitTimestamp) {
             self.commit()?;
         }
         self.final_lsn = None;

@@ -65,7 +65,7 @@ parameters! {
     Autovacuum "autovacuum" Kind::Bool, "on", Sighup, [], "Autovacuum", "Whether tables that changed much are vacuumed and analyzed automatically.";
     AutovacuumAnalyzeScaleFactor "autovacuum_analyze_scale_factor" Kind::Real(0.0, 100.0, Unit::None), "0.1", Sighup, [], "Autovacuum", "Fraction of a table's rows that may change before it is analyzed.";
     AutovacuumAnalyzeThreshold "autovacuum_analyze_threshold" Kind::Int(0, MAX_INT, Unit::None), "50", Sighup, [], "Autovacuum", "Rows that may change besides before a table is analyzed.";
-    AutovacuumFreezeMaxAge "autovacuum_freeze_max_age" Kind::Int(100_000, 2_000_000_000, Unit::None), "200000000", Postmaster, [Inert], "Autovacuum", NO_FREEZING;
+    AutovacuumFreezeMaxAge "autovacuum_freeze_max_age" Kind::Int(100_000, 2_000_000_000, Unit::None), "200000000", Postmaster, [], "Autovacuum", "For how many transactions commit timestamps are kept. Nothing is frozen.";
     AutovacuumMaxWorkers "autovacuum_max_workers" Kind::Int(1, 262_143, Unit::None), "3", Postmaster, [], "Autovacuum", "Tables that autovacuum works on at once.";
     AutovacuumMultixactFreezeMaxAge "autovacuum_multixact_freeze_max_age" Kind::Int(10000, 2_000_000_000, Unit::None), "400000000", Postmaster, [Inert], "Autovacuum", NO_FREEZING;
     AutovacuumNaptime "autovacuum_naptime" Kind::Int(1, 2_147_483, Unit::S), "60", Sighup, [], "Autovacuum", "Time between two looks at all tables.";
@@ -479,7 +479,7 @@ parameters! {
     TraceSort "trace_sort" Kind::Bool, "off", User, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
     TrackActivities "track_activities" Kind::Bool, "on", Superuser, [], "Statistics / Cumulative Query and Index Statistics", "Shows statements in pg_stat_activity.";
     TrackActivityQuerySize "track_activity_query_size" Kind::Int(100, 1_048_576, Unit::B), "1024", Postmaster, [Inert], "Statistics / Cumulative Query and Index Statistics", NO_STATISTICS;
-    TrackCommitTimestamp "track_commit_timestamp" Kind::Only(&Kind::Bool, &["off"]), "off", Postmaster, [], "Replication / Sending Servers", "Keeps the time of each commit.";
+    TrackCommitTimestamp "track_commit_timestamp" Kind::Bool, "off", Postmaster, [], "Replication / Sending Servers", "Keeps the time of each commit.";
     TrackCounts "track_counts" Kind::Only(&Kind::Bool, &["on"]), "on", Superuser, [], "Statistics / Cumulative Query and Index Statistics", "Counts changed rows for autovacuum.";
     TrackFunctions "track_functions" Kind::Enum(&["none", "pl", "all"]), "none", Superuser, [], "Statistics / Cumulative Query and Index Statistics", "Which functions pg_stat_user_functions counts.";
     TrackIoTiming "track_io_timing" Kind::Bool, "off", Superuser, [Inert], "Statistics / Cumulative Query and Index Statistics", NO_STATISTICS;

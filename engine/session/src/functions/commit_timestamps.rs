@@ -1,0 +1,92 @@
+//! The functions of `track_commit_timestamp`.
+
+use super::{Family, record, session_functions};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::types::{OID, TIMESTAMPTZ, XID};
+use redoubt_functions::{CallContext, Datum};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::settings::Parameter;
+use redoubt_txn::{CommitTimestamp, TrackedCommits, Xid};
+
+pub(super) const BUILTINS: Family = session_functions! {
+    "pg_xact_commit_timestamp": |env, _, args| Ok(time(look_up(env, &args[0])?));
+    "pg_xact_commit_timestamp_origin": with_origin;
+    "pg_last_committed_xact": last_committed;
+};
+
+fn with_origin(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let found = look_up(env, &args[0])?;
+    Ok(record([("timestamp", TIMESTAMPTZ, time(found)), ("roident", OID, origin(found))]))
+}
+
+fn last_committed(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let (xid, found) = tracked(env)?.last.unzip();
+    if let Some(xid) = xid {
+        env.tx.txn().depend_on(xid);
+    }
+    Ok(record([
+        ("xid", XID, xid.map_or(Datum::Null, |xid| Datum::Oid(xid.low_bits()))),
+        ("timestamp", TIMESTAMPTZ, time(found)),
+        ("roident", OID, origin(found)),
+    ]))
+}
+
+fn look_up(env: &StatementEnv<'_>, xid: &Datum) -> PgResult<Option<CommitTimestamp>> {
+    let (low_bits, txns) = (xid.as_oid()?, env.facts.shared.engine.txns());
+    if low_bits == 0 {
+        let message = "cannot retrieve commit timestamp for transaction 0";
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+    }
+    if low_bits < Xid::FIRST_NORMAL.low_bits() {
+        return Ok(None);
+    }
+    let known = widen(low_bits, txns.next_xid()).map(|xid| (xid, txns.commit_timestamp(xid)));
+    if let Some((xid, found)) = known
+        && let Some(timestamp) = found?
+    {
+        // The answer tells of a commit, so it waits until that is durable.
+        env.tx.txn().depend_on(xid);
+        return Ok(Some(timestamp));
+    }
+    tracked(env).map(|_| None)
+}
+
+/// The latest transaction up to `next` that the type `xid` shows as `low_bits`.
+fn widen(low_bits: u32, next: Xid) -> Option<Xid> {
+    next.get().checked_sub(next.low_bits().wrapping_sub(low_bits).into()).map(Xid::new)
+}
+
+/// Fails while tracking is off. A reader follows its writer in that, whatever its own setting is.
+fn tracked(env: &StatementEnv<'_>) -> PgResult<TrackedCommits> {
+    env.facts.shared.engine.txns().tracked_commits()?.ok_or_else(|| {
+        let place = if env.tx.settings.bool(Parameter::InHotStandby) { " on the primary server" } else { "" };
+        PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "could not get commit timestamp data")
+            .hint(format!("Make sure the configuration parameter \"track_commit_timestamp\" is set{place}."))
+    })
+}
+
+fn time(found: Option<CommitTimestamp>) -> Datum {
+    found.map_or(Datum::Null, |found| Datum::TimestampTz(found.time_us))
+}
+
+fn origin(found: Option<CommitTimestamp>) -> Datum {
+    found.map_or(Datum::Null, |found| Datum::Oid(found.origin))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_of_32_bits_names_the_latest_such_transaction() {
+        const EPOCH: u64 = 1 << 32;
+        for (low_bits, next, expected) in [
+            (7, 10, Some(7)),
+            (11, 10, None),
+            (7, EPOCH + 10, Some(EPOCH + 7)),
+            (u32::MAX, EPOCH + 10, Some(EPOCH - 1)),
+        ] {
+            assert_eq!(widen(low_bits, Xid::new(next)), expected.map(Xid::new));
+        }
+    }
+}

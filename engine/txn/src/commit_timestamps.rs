@@ -1,0 +1,345 @@
+//! The time and origin of each commit, for `track_commit_timestamp` (`README.md`).
+//!
+//! A *period* lasts from turning the setting on to turning it off. A header page says where the current one begins and which
+//! commit was the last. The other pages have an entry for each transaction number of the period.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use redoubt_buffer::fields::{u32_at, u64_at};
+use redoubt_buffer::{BlockNo, COMMIT_TIMESTAMPS_NODE, Fork, Mtr, PinnedPage, RelKey, Relation, Space, kinds};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{Op, Page, PatchTarget};
+
+use crate::manager::TxnManager;
+use crate::table::XidState;
+use crate::xid::Xid;
+
+const ENTRIES: RelKey = RelKey::main(COMMIT_TIMESTAMPS_NODE);
+const HEADER: RelKey = RelKey { node: COMMIT_TIMESTAMPS_NODE, fork: Fork::Overflow };
+
+/// A time and an origin. All zeros mean that there is none.
+const ENTRY_BYTES: usize = 12;
+const PAGE_XIDS: u64 = 672;
+/// A page begins with its first transaction number, because pages are used again after a trim.
+const AT_ENTRIES: usize = 8;
+const SPECIAL_BYTES: usize = AT_ENTRIES + PAGE_XIDS as usize * ENTRY_BYTES;
+
+/// The header has the period's first transaction number (0 while tracking is off) and first block, then the last commit.
+const AT_FIRST_BLOCK: usize = 8;
+const AT_LAST_XID: usize = 12;
+const AT_LAST_ENTRY: usize = 20;
+const HEADER_BYTES: usize = AT_LAST_ENTRY + ENTRY_BYTES;
+
+/// An upper bound for the encoding of a patch, apart from its bytes.
+const PATCH_OVERHEAD_BYTES: usize = 8;
+/// Pages that one call trims.
+const TRIM_BATCH: BlockNo = 256;
+
+/// When a transaction committed, and where it came from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CommitTimestamp {
+    /// Microseconds since 2000-01-01.
+    pub time_us: i64,
+    /// The replication origin or the subscription; 0 for a local transaction.
+    pub origin: u32,
+}
+
+/// Where the transactions of a session come from, if it applies those of another server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CommitOrigin {
+    /// The replication origin or the subscription; 0 for none.
+    pub id: u32,
+    /// When the transaction committed there. It is recorded instead of the local time.
+    pub time_us: Option<i64>,
+}
+
+/// What a volume with tracking on knows as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TrackedCommits {
+    /// No transaction below has a timestamp.
+    pub oldest: Xid,
+    /// The last commit in the order of the log. It may not be durable yet.
+    pub last: Option<(Xid, CommitTimestamp)>,
+}
+
+/// The writer's state while tracking is on.
+pub(crate) struct Tracker {
+    period: Period,
+    header: PinnedPage,
+    entries: Arc<Relation>,
+    /// The timestamps of so many transaction numbers are kept.
+    kept_xids: u64,
+    extending: Mutex<()>,
+}
+
+/// What the mini-transaction of a commit has to write.
+pub(crate) struct PendingTimestamp<'a> {
+    tracker: &'a Tracker,
+    page: PinnedPage,
+    /// The transaction, and those of its subtransactions that are on the same page.
+    xids: &'a [Xid],
+    timestamp: CommitTimestamp,
+}
+
+#[derive(Clone, Copy)]
+struct Period {
+    first_xid: u64,
+    first_block: BlockNo,
+}
+
+impl TxnManager {
+    /// For a new writer, before its sessions run. With `Some`, commits get timestamps, which are kept for so many transaction
+    /// numbers. With `None` they get none, and those that the volume has are given up. Only the first call has an effect.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn track_commit_timestamps(&self, kept_xids: Option<u64>) -> PgResult<()> {
+        if self.inner.timestamps.get().is_some() {
+            return Ok(());
+        }
+        let space = &*self.inner.space;
+        let stored = read_header(space)?.map(|(period, _)| period);
+        let tracker = match kept_xids {
+            Some(kept_xids) => Some(Tracker::open(space, stored, self.next_xid(), kept_xids)?),
+            None => {
+                if stored.is_some() {
+                    write_header(space, &space.pin(&*space.existing_relation(HEADER)?, 0)?, None)?;
+                }
+                None
+            }
+        };
+        self.inner.timestamps.get_or_init(|| tracker);
+        Ok(())
+    }
+
+    /// Nothing if the volume's writer does not track commit timestamps.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn tracked_commits(&self) -> PgResult<Option<TrackedCommits>> {
+        let space = &*self.inner.space;
+        let Some((period, last)) = read_header(space)? else { return Ok(None) };
+        let first_kept = space.relation(ENTRIES)?.map_or(0, |entries| entries.first_block());
+        let oldest = Xid::new(period.first_xid_on(first_kept.max(period.first_block)));
+        Ok(Some(TrackedCommits { oldest, last }))
+    }
+
+    /// Nothing unless the transaction has committed in the current period, and its timestamp is still kept.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn commit_timestamp(&self, xid: Xid) -> PgResult<Option<CommitTimestamp>> {
+        let space = &*self.inner.space;
+        let Some((period, _)) = read_header(space)? else { return Ok(None) };
+        let (Some(block), Some(entries)) = (period.block_of(xid), space.relation(ENTRIES)?) else {
+            return Ok(None);
+        };
+        // The entries of subtransactions may be written before the commit, which a crash can then prevent.
+        if block < entries.first_block()
+            || !matches!(self.state_blocking(xid)?, XidState::Committed(_))
+            || block >= entries.nblocks()
+        {
+            return Ok(None);
+        }
+        {
+            let pin = space.pin(&entries, block)?;
+            let page = pin.read();
+            if period.is_block(&page, block) {
+                return Ok(CommitTimestamp::decode(&page.special()[period.offset_of(xid)..]));
+            }
+        }
+        // The page was trimmed meanwhile. A reader's pages are ahead of what it knows of the relation.
+        if space.pool().is_replaying() {
+            space.reload(&entries)?;
+        }
+        if block < entries.first_block() { Ok(None) } else { Err(damaged()) }
+    }
+
+    /// Gives up some pages of timestamps that are no longer kept. Returns whether more are left.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn trim_commit_timestamps(&self) -> PgResult<bool> {
+        let space = &*self.inner.space;
+        let (Some(tracker), Some(entries)) = (self.inner.timestamps.get(), space.relation(ENTRIES)?) else {
+            return Ok(false);
+        };
+        // A running transaction still needs its page.
+        let first_kept = tracker.as_ref().map_or(BlockNo::MAX, |Tracker { period, kept_xids, .. }| {
+            let oldest = self.settled().min(Xid::new(self.next_xid().get().saturating_sub(*kept_xids)));
+            period.block_of(oldest).unwrap_or(period.first_block)
+        });
+        let watermark = first_kept.min(entries.nblocks().saturating_sub(1));
+        let end = watermark.min(entries.first_block().saturating_add(TRIM_BATCH));
+        space.cut_front(&entries, end)?;
+        Ok(end < watermark)
+    }
+}
+
+impl Tracker {
+    /// Goes on with the `stored` period, or begins one at `next_xid`.
+    fn open(space: &Space, stored: Option<Period>, next_xid: Xid, kept_xids: u64) -> PgResult<Self> {
+        let open = |key| space.relation(key)?.map_or_else(|| space.create_relation(key, 0), Ok);
+        let (entries, header) = (open(ENTRIES)?, open(HEADER)?);
+        let header = match header.nblocks() {
+            0 => space.extend(&header, kinds::COMMIT_TIMESTAMP_HEADER, &[0; HEADER_BYTES])?.1,
+            _ => space.pin(&header, 0)?,
+        };
+        let period = stored.unwrap_or(Period { first_xid: next_xid.get(), first_block: entries.nblocks() });
+        if stored.is_none() {
+            write_header(space, &header, Some(period))?;
+        }
+        Ok(Self { period, header, entries, kept_xids, extending: Mutex::new(()) })
+    }
+
+    /// Before the commit of `xids` (sorted, the first being the transaction itself). Subtransactions may cover more pages than
+    /// a mini-transaction takes, so all pages but the first are written now. Nothing for a transaction that is older than the period.
+    pub(crate) fn prepare<'a>(
+        &'a self,
+        space: &Space,
+        xids: &'a [Xid],
+        timestamp: CommitTimestamp,
+    ) -> PgResult<Option<PendingTimestamp<'a>>> {
+        let mut groups = xids.chunk_by(|a, b| self.period.block_of(*a) == self.period.block_of(*b));
+        let Some(first) = groups.next().filter(|first| first[0].get() >= self.period.first_xid) else {
+            return Ok(None);
+        };
+        for group in groups {
+            let page = self.pin(space, group[0])?;
+            let mut mtr = space.pool().begin_mtr(1, max_patch_bytes(group))?;
+            self.write_entries(&mut mtr, &page, group, timestamp);
+            mtr.commit();
+        }
+        Ok(Some(PendingTimestamp { tracker: self, page: self.pin(space, first[0])?, xids: first, timestamp }))
+    }
+
+    /// The page of `xid`, which is made if need be.
+    fn pin(&self, space: &Space, xid: Xid) -> PgResult<PinnedPage> {
+        let block = self.period.block_of(xid).ok_or_else(damaged)?;
+        if block >= self.entries.nblocks() {
+            let _turn = self.extending.lock();
+            while block >= self.entries.nblocks() {
+                let mut special = self.period.first_xid_on(self.entries.nblocks()).to_le_bytes().to_vec();
+                special.resize(SPECIAL_BYTES, 0);
+                space.extend(&self.entries, kinds::COMMIT_TIMESTAMPS, &special)?;
+            }
+        }
+        let pin = space.pin(&self.entries, block)?;
+        let is_sound = self.period.is_block(&pin.read(), block);
+        if is_sound { Ok(pin) } else { Err(damaged()) }
+    }
+
+    fn write_entries(&self, mtr: &mut Mtr<'_>, pin: &PinnedPage, xids: &[Xid], timestamp: CommitTimestamp) {
+        let (page, entry) = (mtr.latch(pin), timestamp.encode());
+        for run in xids.chunk_by(|a, b| a.get() + 1 == b.get()) {
+            // A special area is shorter than a page; the cast is exact.
+            let (offset, bytes) = (self.period.offset_of(run[0]) as u16, entry.repeat(run.len()));
+            mtr.change(page, &Op::PatchBytes { target: PatchTarget::Special, offset, bytes: &bytes });
+        }
+    }
+}
+
+impl PendingTimestamp<'_> {
+    /// What it adds to the mini-transaction: the header and a page of entries.
+    pub(crate) const PAGES: usize = 2;
+
+    pub(crate) fn max_bytes(&self) -> usize {
+        PATCH_OVERHEAD_BYTES + HEADER_BYTES + max_patch_bytes(self.xids)
+    }
+
+    /// The header stays latched until the commit is appended, so it always names the last commit of the log.
+    pub(crate) fn put(&self, mtr: &mut Mtr<'_>) {
+        let mut last = [0; HEADER_BYTES - AT_LAST_XID];
+        let (xid, entry) = last.split_at_mut(AT_LAST_ENTRY - AT_LAST_XID);
+        xid.copy_from_slice(&self.xids[0].get().to_le_bytes());
+        entry.copy_from_slice(&self.timestamp.encode());
+        let (header, target) = (mtr.latch(&self.tracker.header), PatchTarget::Special);
+        mtr.change(header, &Op::PatchBytes { target, offset: AT_LAST_XID as u16, bytes: &last });
+        self.tracker.write_entries(mtr, &self.page, self.xids, self.timestamp);
+    }
+}
+
+impl Period {
+    /// Nothing for a transaction outside the period.
+    fn block_of(self, xid: Xid) -> Option<BlockNo> {
+        let pages = BlockNo::try_from(xid.get().checked_sub(self.first_xid)? / PAGE_XIDS).ok()?;
+        self.first_block.checked_add(pages)
+    }
+
+    /// Within the special area, for a transaction of the period.
+    fn offset_of(self, xid: Xid) -> usize {
+        AT_ENTRIES + ((xid.get() - self.first_xid) % PAGE_XIDS) as usize * ENTRY_BYTES
+    }
+
+    fn first_xid_on(self, block: BlockNo) -> u64 {
+        self.first_xid.saturating_add(u64::from(block.saturating_sub(self.first_block)) * PAGE_XIDS)
+    }
+
+    fn is_block(self, page: &Page, block: BlockNo) -> bool {
+        page.kind() == kinds::COMMIT_TIMESTAMPS
+            && page.special().len() == SPECIAL_BYTES
+            && u64_at(page.special(), 0) == self.first_xid_on(block)
+    }
+}
+
+impl CommitOrigin {
+    pub(crate) fn timestamp(self, local_time_us: i64) -> CommitTimestamp {
+        CommitTimestamp { time_us: self.time_us.unwrap_or(local_time_us), origin: self.id }
+    }
+}
+
+impl CommitTimestamp {
+    fn encode(self) -> [u8; ENTRY_BYTES] {
+        let mut entry = [0; ENTRY_BYTES];
+        entry[..8].copy_from_slice(&self.time_us.to_le_bytes());
+        entry[8..].copy_from_slice(&self.origin.to_le_bytes());
+        entry
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (time_us, origin) = (u64_at(bytes, 0).cast_signed(), u32_at(bytes, 8));
+        (time_us != 0 || origin != 0).then_some(Self { time_us, origin })
+    }
+}
+
+type LastCommit = Option<(Xid, CommitTimestamp)>;
+
+/// Nothing while tracking is off.
+fn read_header(space: &Space) -> PgResult<Option<(Period, LastCommit)>> {
+    let Some(relation) = space.relation(HEADER)?.filter(|relation| relation.nblocks() > 0) else {
+        return Ok(None);
+    };
+    let pin = space.pin(&relation, 0)?;
+    let page = pin.read();
+    let special = page.special();
+    if page.kind() != kinds::COMMIT_TIMESTAMP_HEADER || special.len() != HEADER_BYTES {
+        return Err(damaged());
+    }
+    let period = Period { first_xid: u64_at(special, 0), first_block: u32_at(special, AT_FIRST_BLOCK) };
+    let last = CommitTimestamp::decode(&special[AT_LAST_ENTRY..])
+        .map(|timestamp| (Xid::new(u64_at(special, AT_LAST_XID)), timestamp));
+    Ok((period.first_xid != 0).then_some((period, last)))
+}
+
+/// Begins a period, or ends one.
+fn write_header(space: &Space, header: &PinnedPage, period: Option<Period>) -> PgResult<()> {
+    let mut special = [0; HEADER_BYTES];
+    if let Some(Period { first_xid, first_block }) = period {
+        special[..AT_FIRST_BLOCK].copy_from_slice(&first_xid.to_le_bytes());
+        special[AT_FIRST_BLOCK..AT_LAST_XID].copy_from_slice(&first_block.to_le_bytes());
+    }
+    let mut mtr = space.pool().begin_mtr(1, PATCH_OVERHEAD_BYTES + HEADER_BYTES)?;
+    let page = mtr.latch(header);
+    mtr.change(page, &Op::Initialise { kind: kinds::COMMIT_TIMESTAMP_HEADER, special: &special });
+    mtr.commit();
+    Ok(())
+}
+
+fn max_patch_bytes(xids: &[Xid]) -> usize {
+    xids.len() * (PATCH_OVERHEAD_BYTES + ENTRY_BYTES)
+}
+
+fn damaged() -> PgError {
+    PgError::new(code::DATA_CORRUPTED, "a page of commit timestamps is damaged")
+}
