@@ -5,7 +5,7 @@ use crate::btree::{BTree, BTreeScan, KeyRange};
 use crate::heap::Direction;
 use crate::tuple::Tid;
 use redoubt_buffer::BlockNo;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_functions::brin::{BrinLayout, BrinTest};
 use std::ops::Range;
 use std::sync::Arc;
@@ -181,5 +181,5 @@ fn read_key(key: &[u8]) -> PgResult<(Range<BlockNo>, u32)> {
 }
 
 fn damaged() -> PgError {
-    PgError::new(code::INDEX_CORRUPTED, "an entry of a BRIN index is damaged")
+    PgError::damaged_index("an entry of a BRIN index is damaged")
 }

@@ -36,7 +36,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use redoubt_buffer::fields::{u16_at, u32_at};
 use redoubt_buffer::{BlockNo, BufferPool, PinnedPage, RelKey, RelNode, Relation, Space, kinds};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Op, Page, PatchTarget};
 use redoubt_txn::TxnManager;
 
@@ -216,7 +216,7 @@ fn encode_root(block: BlockNo, level: u16) -> [u8; 6] {
 /// `XX002`: a page of the index does not hold what it should.
 #[cold]
 fn corrupted(page: &Page, what: &str) -> PgError {
-    PgError::new(code::INDEX_CORRUPTED, format!("index page {} is damaged: {what}", page.page_id()))
+    PgError::damaged_index(format!("index page {} is damaged: {what}", page.page_id()))
 }
 
 /// The bytes by which an entry is ordered: its key, then its place.

@@ -12,7 +12,7 @@ pub use reuse::Reuse;
 pub(crate) use reuse::{reusable, unremembered};
 
 use redoubt_buffer::fields::u32_at;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use std::borrow::Cow;
 
 const TAG: u8 = 0x51;
@@ -64,7 +64,7 @@ pub fn expanded_bytes(compressed: &[u8]) -> usize {
 }
 
 fn decompress(stored: &[u8]) -> PgResult<Vec<u8>> {
-    let corrupt = || PgError::new(code::DATA_CORRUPTED, "compressed data is corrupt");
+    let corrupt = || PgError::damaged_data("compressed data is corrupt");
     let Some((header @ [TAG, method, ..], bytes)) = stored.split_first_chunk::<HEADER_BYTES>() else {
         return Err(corrupt());
     };

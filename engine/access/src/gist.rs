@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use redoubt_buffer::{BlockNo, BufferPool, PinnedPage, RelKey, RelNode, Relation, Space, kinds};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_functions::GistClass;
 use redoubt_page::Page;
 use redoubt_txn::TxnManager;
@@ -126,5 +126,5 @@ impl std::fmt::Debug for Gist {
 /// `XX002`: a page of the index does not hold what it should.
 #[cold]
 fn corrupted(page: &Page, what: &str) -> PgError {
-    PgError::new(code::INDEX_CORRUPTED, format!("index page {} is damaged: {what}", page.page_id()))
+    PgError::damaged_index(format!("index page {} is damaged: {what}", page.page_id()))
 }

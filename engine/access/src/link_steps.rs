@@ -1,7 +1,7 @@
 //! The bound on every walk along an index's links, which damage may lead in a circle.
 
 use redoubt_buffer::{BlockNo, Relation};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::Page;
 
 /// A walk may visit so many more nodes than the index has: replay can use a block again under it.
@@ -18,7 +18,7 @@ impl LinkSteps {
         self.0 += 1;
         if self.0 > SPARE_STEPS && self.0 - SPARE_STEPS > index.nblocks() {
             let message = format!("index page {} is damaged: links form a cycle", page.page_id());
-            return Err(PgError::new(code::INDEX_CORRUPTED, message));
+            return Err(PgError::damaged_index(message));
         }
         Ok(())
     }

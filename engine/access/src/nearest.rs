@@ -9,7 +9,7 @@ pub(crate) use hnsw::GraphLocks;
 use crate::btree::{BTree, BTreeScan, Hints, KeyRange};
 use crate::heap::Direction;
 use crate::tuple::Tid;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{NearestMethod, VectorClass};
 use redoubt_functions::{Datum, interrupts};
 use rustc_hash::FxHashMap;
@@ -232,5 +232,5 @@ fn pieces_of<'a>(name: &[u8], bytes: &'a [u8]) -> impl Iterator<Item = (Vec<u8>,
 }
 
 fn damaged() -> PgError {
-    PgError::new(code::INDEX_CORRUPTED, "an entry of a vector index is damaged")
+    PgError::damaged_index("an entry of a vector index is damaged")
 }

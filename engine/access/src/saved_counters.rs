@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{Access, RelKey, Relation, Space, TABLE_COUNTERS_NODE, kinds};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Lsn, Op, PatchTarget};
 use rustc_hash::FxHashMap;
 
@@ -47,7 +47,7 @@ impl SavedCounters {
             let pin = space.pin(&relation, block)?;
             let page = pin.read();
             if page.kind() != kinds::TABLE_COUNTERS || page.special().len() != SPECIAL_BYTES {
-                return Err(PgError::new(code::DATA_CORRUPTED, "a page of table counters is damaged"));
+                return Err(PgError::damaged_data("a page of table counters is damaged"));
             }
             let read = |bytes| (u64_at(bytes, 0), std::array::from_fn(|at| u64_at(bytes, 8 + 8 * at)));
             records.extend(page.special().chunks(RECORD_BYTES).map(read));

@@ -2,7 +2,7 @@
 
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{LOGGED_AHEAD_NODE, RelKey, RelNode, Space, kinds};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Lsn, Op, PatchTarget};
 
 use crate::heap::TableId;
@@ -36,7 +36,7 @@ pub fn read(space: &Space) -> PgResult<Vec<Sequence>> {
     let page = pin.read();
     if page.kind() != kinds::LOGGED_AHEAD || page.special().len() != EMPTY_LIST.len() {
         let message = "the list of sequences that are logged ahead is damaged";
-        return Err(PgError::new(code::DATA_CORRUPTED, message));
+        return Err(PgError::damaged_data(message));
     }
     Ok(page.special().chunks(ENTRY_BYTES).filter_map(decode).collect())
 }

@@ -593,5 +593,5 @@ fn text(bytes: &[u8]) -> PgResult<Arc<str>> {
 
 #[cold]
 pub(crate) fn damaged(what: &str) -> PgError {
-    PgError::new(code::DATA_CORRUPTED, format!("a stored value is damaged: {what}"))
+    PgError::damaged_data(format!("a stored value is damaged: {what}"))
 }

@@ -390,5 +390,5 @@ impl Space {
 
 /// `XX001`: a page that storage vouches for does not hold what it should.
 pub(crate) fn damaged(page: PageId, what: &str) -> PgError {
-    PgError::new(code::DATA_CORRUPTED, format!("page {page} is damaged: {what}"))
+    PgError::damaged_data(format!("page {page} is damaged: {what}"))
 }

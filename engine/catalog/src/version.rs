@@ -22,7 +22,7 @@ pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
     let catalogs = engine.space().register(Register::CatalogVersion);
     if catalogs != 0 && !(OLDEST_VERSION..=CATALOG_VERSION).contains(&catalogs) {
         let message = format!("the catalogs are of version {catalogs}, this program needs {CATALOG_VERSION}");
-        return Err(PgError::new(code::DATA_CORRUPTED, message));
+        return Err(PgError::damaged_data(message));
     }
     let register = engine.space().register(Register::PostgresVersion);
     if register == 0 {

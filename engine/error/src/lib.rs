@@ -89,6 +89,9 @@ pub struct Report {
     pub internal_query: Option<(String, Option<usize>)>,
     /// It must end the statement even where bad input is tolerated.
     pub is_hard: bool,
+    /// Stored data are damaged. The SQLSTATE alone does not show that: RAISE and remote servers can give any code, and
+    /// temporary files are not stored data.
+    pub is_damage: bool,
     /// Where in the server's source it was made.
     pub source: Source,
 }
@@ -149,6 +152,7 @@ impl PgError {
             constraint: None,
             internal_query: None,
             is_hard: false,
+            is_damage: false,
             source: Source { location: Location::caller(), routine: None },
         }))
     }
@@ -163,6 +167,22 @@ impl PgError {
     #[track_caller]
     pub fn internal(message: impl Into<String>) -> Self {
         Self::new(code::INTERNAL_ERROR, message)
+    }
+
+    /// `XX001` for stored data. The server's status reports it.
+    #[track_caller]
+    pub fn damaged_data(message: impl Into<String>) -> Self {
+        let mut error = Self::new(code::DATA_CORRUPTED, message);
+        error.0.is_damage = true;
+        error
+    }
+
+    /// `XX002` for a stored index. The server's status reports it.
+    #[track_caller]
+    pub fn damaged_index(message: impl Into<String>) -> Self {
+        let mut error = Self::new(code::INDEX_CORRUPTED, message);
+        error.0.is_damage = true;
+        error
     }
 
     /// Names the routine of PostgreSQL's that reports the same, where drivers act on that name.

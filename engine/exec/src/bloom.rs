@@ -7,7 +7,7 @@ use crate::bitmap::Bitmap;
 use crate::exec::Exec;
 use crate::index_key::{hash_code, key_type};
 use redoubt_access::{BTreeScan, Direction, KeyRange};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Env, hash_words};
 use redoubt_plan::bloom::BloomLayout;
 use redoubt_plan::facts::IndexFacts;
@@ -106,7 +106,7 @@ impl Probe {
         let (mut bits, mut rest) = (Vec::new(), key);
         while bits.len() < columns {
             let &[count, each, _, ..] = rest else {
-                return Err(PgError::new(code::INDEX_CORRUPTED, "an entry of a bloom index is damaged"));
+                return Err(PgError::damaged_index("an entry of a bloom index is damaged"));
             };
             bits.extend(std::iter::repeat_n(each, count.into()));
             rest = &rest[2..];

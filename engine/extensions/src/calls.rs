@@ -67,7 +67,7 @@ pub fn stored_text(bytes: &[u8]) -> PgResult<&str> {
 
 /// `XX001`, for stored bytes that no input makes.
 pub fn damaged() -> PgError {
-    PgError::new(code::DATA_CORRUPTED, "a value of an extension's type is damaged")
+    PgError::damaged_data("a value of an extension's type is damaged")
 }
 
 /// `22023`.

@@ -2,7 +2,7 @@
 
 use crate::GistClass;
 use md5::{Digest, Md5};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use std::ops::RangeInclusive;
 
 /// A bound is moved beyond a new value by this part of the width.
@@ -182,7 +182,7 @@ impl BrinLayout {
         });
         columns
             .collect::<Option<_>>()
-            .ok_or_else(|| PgError::new(code::INDEX_CORRUPTED, "a summary of a BRIN index is damaged"))
+            .ok_or_else(|| PgError::damaged_index("a summary of a BRIN index is damaged"))
     }
 }
 

@@ -204,7 +204,7 @@ fn take<const N: usize>(key: &mut &[u8]) -> PgResult<[u8; N]> {
 
 #[cold]
 pub(crate) fn damaged() -> PgError {
-    PgError::new(code::INDEX_CORRUPTED, "an index key is damaged")
+    PgError::damaged_index("an index key is damaged")
 }
 
 fn flip64(value: i64) -> u64 {

@@ -270,7 +270,7 @@ fn read_row(env: &StatementEnv<'_>, sequence: &LockedRelation) -> PgResult<Seque
     let mut found = FetchBuf::default();
     if !env.scope.heap_of(sequence)?.fetch_any(ROW, &mut found)? {
         let message = format!("sequence \"{}\" has no row", sequence.name);
-        return Err(PgError::new(code::DATA_CORRUPTED, message));
+        return Err(PgError::damaged_data(message));
     }
     SequenceRow::read(found.tuple())
 }

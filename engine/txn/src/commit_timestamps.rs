@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use redoubt_buffer::fields::{u32_at, u64_at};
 use redoubt_buffer::{BlockNo, COMMIT_TIMESTAMPS_NODE, Fork, Mtr, PinnedPage, RelKey, Relation, Space, kinds};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Op, Page, PatchTarget};
 
 use crate::manager::TxnManager;
@@ -341,5 +341,5 @@ fn max_patch_bytes(xids: &[Xid]) -> usize {
 }
 
 fn damaged() -> PgError {
-    PgError::new(code::DATA_CORRUPTED, "a page of commit timestamps is damaged")
+    PgError::damaged_data("a page of commit timestamps is damaged")
 }

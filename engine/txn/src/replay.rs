@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redoubt_buffer::{Ceiling, Lsn};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 
 use crate::backend::{Backend, BackendId};
 use crate::journal::Outcomes;
@@ -37,7 +37,7 @@ impl TxnManager {
         for (xid, lsn) in &outcomes.commits {
             if !is_running(xid) || lsn.cast_signed() <= 0 {
                 let message = format!("transaction {xid} cannot commit at LSN {lsn}");
-                return Err(PgError::new(code::DATA_CORRUPTED, message));
+                return Err(PgError::damaged_data(message));
             }
             inner.table.set_committed(*xid, Lsn::new(*lsn));
         }

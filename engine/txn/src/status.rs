@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use redoubt_buffer::{
     BlockNo, Lsn, Mtr, PinnedPage, RelKey, Relation, Space, TRANSACTION_STATUS_NODE, kinds,
 };
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::{MAX_MTR_PAGES, Op, Page, PatchTarget};
 
 use crate::changes::NewItem;
@@ -192,7 +192,7 @@ fn is_committed(bits: &[u8], index: u16) -> bool {
 
 fn damaged(block: BlockNo) -> PgError {
     let first = u64::from(block) * PAGE_XIDS;
-    PgError::new(code::DATA_CORRUPTED, format!("could not access status of transaction {first}"))
+    PgError::damaged_data(format!("could not access status of transaction {first}"))
 }
 
 /// Whether one mini-transaction can record transactions that lie so far apart.

@@ -2,7 +2,7 @@
 //! going right, as Lehman and Yao have it. Nodes above the wanted level are read without pin or latch.
 
 use redoubt_buffer::{BlockNo, PinnedPage};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::Page;
 
 use crate::btree::node::{NONE, Node};
@@ -116,7 +116,7 @@ impl BTree {
         if root_level >= level {
             return Ok((block, root_level));
         }
-        Err(PgError::new(code::INDEX_CORRUPTED, format!("an index has no level {level}, only {root_level}")))
+        Err(PgError::damaged_index(format!("an index has no level {level}, only {root_level}")))
     }
 }
 

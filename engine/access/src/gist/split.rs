@@ -87,7 +87,7 @@ impl Gist {
         entry: Entry<'_>,
         blocks: &[(BlockNo, PinnedPage)],
     ) -> PgResult<usize> {
-        let damaged = |what: &str| PgError::new(code::INDEX_CORRUPTED, format!("an index {what}"));
+        let damaged = |what: &str| PgError::damaged_index(format!("an index {what}"));
         // Nobody else changes inner nodes now.
         let path = self.descend(columns, entry.0)?;
         let path = path.ok_or_else(|| damaged("leads to a node that is not in it"))?;

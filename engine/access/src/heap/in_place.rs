@@ -53,7 +53,7 @@ impl Heap {
         let mut mtr = self.pool().begin_mtr(1, max_bytes + 64)?;
         let page = mtr.latch(&pin);
         let old = tuple(mtr.page(page), tid.slot)
-            .ok_or_else(|| PgError::new(code::DATA_CORRUPTED, format!("there is no row at {tid}")))?;
+            .ok_or_else(|| PgError::damaged_data(format!("there is no row at {tid}")))?;
         let Some(row) = change(old)? else { return Ok(None) };
         let room = mtr.page(page).reclaimable_free_bytes() + old.bytes().len();
         if row.len() > room.min(max_bytes) {

@@ -1,6 +1,6 @@
 //! What stands in the way of changing or locking a row version, and waiting for it.
 
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::Lsn;
 use redoubt_txn::{
     CommandId, Isolation, LockMode, LockTag, LockWait, RowKey, RowLockMode, StatusMissing, TupleLock, Txn,
@@ -255,5 +255,5 @@ impl Heap {
 
 /// `XX001`: something points to a row that is not there.
 pub(super) fn no_such_row(tid: Tid) -> Stop {
-    Stop::Failed(PgError::new(code::DATA_CORRUPTED, format!("there is no row at {tid}")))
+    Stop::Failed(PgError::damaged_data(format!("there is no row at {tid}")))
 }

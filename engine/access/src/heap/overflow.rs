@@ -301,5 +301,5 @@ fn next_of(piece: TupleRef<'_>) -> PgResult<Tid> {
 
 #[cold]
 fn missing_piece() -> PgError {
-    PgError::new(code::DATA_CORRUPTED, "a piece of a long value is missing")
+    PgError::damaged_data("a piece of a long value is missing")
 }

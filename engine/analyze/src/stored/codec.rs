@@ -123,7 +123,7 @@ pub(crate) struct Reader<'r, 'a> {
 impl<'r> Reader<'r, '_> {
     pub(super) fn damaged(&self) -> PgError {
         let place: String = self.rest.chars().take(40).collect();
-        PgError::new(code::DATA_CORRUPTED, format!("a stored definition cannot be read at \"{place}\""))
+        PgError::damaged_data(format!("a stored definition cannot be read at \"{place}\""))
     }
 
     fn eat(&mut self, sign: char) -> bool {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_client::{ReaderCore, StreamError};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Lsn, RecordRef, apply};
 
 use super::BufferPool;
@@ -115,5 +115,5 @@ fn latch_all(pins: &mut [PinnedPage]) -> Vec<WriteLatch> {
 }
 
 pub(super) fn broken(error: StreamError) -> PgError {
-    PgError::new(code::DATA_CORRUPTED, format!("the writer's records cannot be applied: {error}"))
+    PgError::damaged_data(format!("the writer's records cannot be applied: {error}"))
 }

@@ -15,7 +15,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Page, PageId};
 
 use crate::fields::{u32_at, u64_at};
@@ -274,7 +274,7 @@ impl Relation {
         let RelNode(node) = self.key.node;
         let message =
             format!("block {block} of relation storage {node} does not exist ({} blocks)", self.nblocks());
-        PgError::new(code::DATA_CORRUPTED, message)
+        PgError::damaged_data(message)
     }
 }
 

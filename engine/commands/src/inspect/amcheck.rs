@@ -78,7 +78,7 @@ fn check_unique(Target { scope, relation, table }: &Target<'_>, nulls_not_distin
     })?;
     found.map_or(Ok(()), |tid| {
         let message = format!("index uniqueness is violated for index \"{}\"", relation.name);
-        Err(PgError::new(code::INDEX_CORRUPTED, message)
+        Err(PgError::damaged_index(message)
             .detail(format!("Row {tid} has the key of another row.")))
     })
 }
@@ -94,7 +94,7 @@ fn check_all_indexed(Target { scope, relation, table }: &Target<'_>, tree: &BTre
         let message = format!(
             "heap tuple {tid} from table \"{table}\" lacks matching index tuple within index \"{index}\""
         );
-        Err(PgError::new(code::DATA_CORRUPTED, message))
+        Err(PgError::damaged_data(message))
     })
 }
 

@@ -2,7 +2,7 @@
 //! transaction describes each table before it changes it, so that decoding needs no catalogs of the past.
 
 use redoubt_access::value::{Values, encode};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
@@ -205,7 +205,7 @@ pub fn encoded(kind: u8, change: &impl Logged) -> PgResult<Vec<u8>> {
 
 /// `XX001`.
 pub fn damaged() -> PgError {
-    PgError::new(code::DATA_CORRUPTED, "a change in the log of logical replication is damaged")
+    PgError::damaged_data("a change in the log of logical replication is damaged")
 }
 
 impl Logged for Datum {

@@ -6,7 +6,7 @@ use redoubt_buffer::fields::{u32_at, u64_at};
 use redoubt_buffer::{
     Access, BlockNo, CHANGE_LOG_NODE, Lsn, Mtr, PinnedPage, RelKey, Relation, Space, kinds,
 };
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Op, Page, PatchTarget, SLOT_BYTES};
 use serde::{Deserialize, Serialize};
 
@@ -214,7 +214,7 @@ pub(super) fn links(page: &Page) -> PgResult<(u64, BlockNo)> {
 }
 
 pub(super) fn damaged() -> PgError {
-    PgError::new(code::DATA_CORRUPTED, "the change log of logical replication is damaged")
+    PgError::damaged_data("the change log of logical replication is damaged")
 }
 
 fn next_block(checked: &PinnedPage) -> BlockNo {

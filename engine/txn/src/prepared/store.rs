@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{BlockNo, Lsn, PREPARED_TRANSACTIONS_NODE, RelKey, Space, kinds};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_page::Op;
 use serde::{Deserialize, Serialize};
 
@@ -121,7 +121,7 @@ pub(super) struct Contents {
 }
 
 pub(super) fn damaged(xid: Xid) -> PgError {
-    PgError::new(code::DATA_CORRUPTED, format!("the record of prepared transaction {xid} is damaged"))
+    PgError::damaged_data(format!("the record of prepared transaction {xid} is damaged"))
 }
 
 fn put(space: &Space, block: BlockNo, special: &[u8]) -> PgResult<Lsn> {

@@ -150,7 +150,7 @@ fn sequence_row(scope: &StatementScope<'_>, sequence: &LockedRelation) -> PgResu
     let mut found = FetchBuf::default();
     if !heap.fetch_any(ROW, &mut found)? {
         let message = format!("sequence \"{}\" has no row", sequence.name);
-        return Err(PgError::new(code::DATA_CORRUPTED, message));
+        return Err(PgError::damaged_data(message));
     }
     SequenceRow::read(found.tuple())
 }

@@ -198,7 +198,7 @@ impl ModifyTableState {
     fn fetch_old(&self, x: &mut Exec<'_>, node: &ModifyTable, target: &mut Target, tid: Tid) -> PgResult<()> {
         let (heap, desc) = (&target.table.table.heap, &target.table.desc);
         if !heap.fetch_partial(tid, |column| node.unread.get(column) != Some(&true), &mut target.old)? {
-            return Err(PgError::new(code::DATA_CORRUPTED, format!("there is no row at {tid}")));
+            return Err(PgError::damaged_data(format!("there is no row at {tid}")));
         }
         node.old_row.ok_or_else(|| PgError::internal("UPDATE and DELETE keep the old row"))?;
         x.deform_partial((heap, desc), target.old.tuple(), &target.old_columns, &|_| true)?;
