@@ -3,13 +3,15 @@
 use crate::admin::status::Status;
 use crate::backup::cloning::{LOOK, State, StateStore, wish_detached};
 use crate::cluster::Awake;
+use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
 use std::path::Path;
 use std::thread;
 
 /// Returns when the volume has all of its pages.
 pub(crate) fn detach(dir: &Path) -> Result<()> {
-    if Status::of(dir)?.standby.is_some() {
+    let directory = DataDirectory::read(dir)?;
+    if Status::ask(&directory)?.standby.is_some() {
         return Err("a standby is detached by redoubt ctl promote".into());
     }
     let _awake = Awake::keep(dir, None)?;
@@ -21,7 +23,7 @@ pub(crate) fn detach(dir: &Path) -> Result<()> {
         match store.get()? {
             State::Detached => return Ok(()),
             State::Detaching { error: Some(error) } => return Err(Error::Refused(error)),
-            _ if Status::of(dir)?.writer.is_none() => {
+            _ if Status::ask(&directory)?.writer.is_none() => {
                 return Err(Error::Unavailable(
                     "the writer is not running; the next one goes on detaching".into(),
                 ));

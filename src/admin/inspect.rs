@@ -2,8 +2,8 @@
 
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::encryption;
-use crate::datadir::members::{Cluster, MemberLock};
-use crate::datadir::topology::Topology;
+use crate::datadir::members::MemberLock;
+use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
 use redoubt_io::portable::{PortableOptions, PortableStorage};
 use redoubt_io::{DirectoryLock, LockError, block_on};
@@ -29,7 +29,7 @@ enum Held {
 
 /// Describes what was asked for.
 pub(crate) fn run(directory: &Path, id: u16, subject: Subject) -> Result<String> {
-    let (_held, files) = take(directory, id)?;
+    let (_held, files) = take(&DataDirectory::read(directory)?, id)?;
     let cipher = encryption::cipher_of(directory)?;
     let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
     let storage = PortableStorage::open(&files, options).context(format!("\"{}\"", files.display()))?;
@@ -59,22 +59,21 @@ pub(crate) fn run(directory: &Path, id: u16, subject: Subject) -> Result<String>
 }
 
 /// Takes the files of a node for reading: a running server changes them under a reader it does not know of.
-fn take(directory: &Path, node: u16) -> Result<(Held, PathBuf)> {
-    match Topology::of(directory)?.mode() {
+fn take(directory: &DataDirectory, node: u16) -> Result<(Held, PathBuf)> {
+    match directory.topology().mode() {
         Mode::Embedded => {
-            let files = directory::volume_dir(directory);
+            let files = directory::volume_dir(directory.path());
             let lock = DirectoryLock::acquire(&files).map_err(|error| match error {
                 LockError::Held { .. } => {
-                    format!("a server is running in \"{}\"; stop it first", directory.display())
+                    format!("a server is running in \"{}\"; stop it first", directory.path().display())
                 }
                 other => other.to_string(),
             })?;
             Ok((Held::Directory { _lock: lock }, files))
         }
         Mode::Processes => {
-            let cluster = Cluster::read(directory)?;
-            let member = MemberName::Node(cluster.node(node)?.node());
-            let home = cluster.member_dir(member);
+            let member = MemberName::Node(directory.cluster()?.node(node)?.node());
+            let home = directory.home(member);
             let lock =
                 MemberLock::exclusive(&home, member).map_err(|error| format!("{error}; stop it first"))?;
             Ok((Held::Member { _lock: lock }, home.join("data")))

@@ -3,7 +3,7 @@
 use crate::backup::{cloning, location};
 use crate::datadir::encryption;
 use crate::datadir::shared_config::{Scope, SharedConfig};
-use crate::datadir::topology::Topology;
+use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
 use redoubt_archive::master_keys_in;
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ pub(crate) struct KeyStatus {
 impl KeyStatus {
     pub(crate) fn of(dir: &Path) -> Result<Self> {
         let own = encryption::master_key_of(dir)?.to_string();
-        let is_standby = matches!(Topology::of(dir)?, Topology::Standby(..));
+        let is_standby = DataDirectory::read(dir)?.is_standby();
         let read = |folder: &Path| {
             folder.is_dir().then(|| master_keys_in(folder)).transpose().context(folder.display())
         };

@@ -8,11 +8,10 @@ use crate::backup::restore::RecoveryTarget;
 use crate::backup::{archiving, branch};
 use crate::cluster::waiting::{self, LOOK};
 use crate::cluster::{Awake, Overview, Recipient, standby};
-use crate::datadir::members::Cluster;
 use crate::datadir::owner::{self, Description, MAINTENANCE_FILE, Request};
 use crate::datadir::running::{self, ProcessKind};
 use crate::datadir::settings;
-use crate::datadir::topology::Topology;
+use crate::datadir::topology::{DataDirectory, Topology};
 use crate::error::{Class, Context, Error, Result};
 use crate::progress;
 use redoubt_archive::{CatalogSource, Stop};
@@ -31,16 +30,16 @@ pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[Strin
     archiving::open(place, CatalogSource::SavedListing)?;
     let check = || {
         backups::flush(place);
-        backtrack::rehearse(place, target, cluster.topology.mode())
+        backtrack::rehearse(place, target, &cluster.directory)
     };
-    let run = |stop| backtrack::run(place, target, cluster.topology.mode(), &cluster.settings, stop);
-    let done = cluster.while_stopped(dir, Purpose::Backtrack, check, run)?;
+    let run = |stop| backtrack::run(place, target, cluster.directory.topology().mode(), &cluster.settings, stop);
+    let done = cluster.while_stopped(Purpose::Backtrack, check, run)?;
     branch::check_files(dir).map(|()| done)
 }
 
 /// A cluster whose volume a command is going to write.
 pub(super) struct Maintenance {
-    pub(super) topology: Topology,
+    pub(super) directory: DataDirectory,
     pub(super) running: Option<Description>,
     /// For the storage nodes.
     pub(super) settings: Settings,
@@ -48,8 +47,8 @@ pub(super) struct Maintenance {
 
 impl Maintenance {
     pub(super) fn of(dir: &Path, overrides: &[String]) -> Result<Self> {
-        let topology = Topology::of(dir)?;
-        if matches!(&topology, Topology::Machine(machine) if machine.is_node) {
+        let directory = DataDirectory::read(dir)?;
+        if directory.member().is_some_and(|machine| machine.is_node) {
             return Err("a storage node may not write the volume; name the directory of an instance".into());
         }
         let running = match owner::ask::<Description>(dir, &Request::Describe) {
@@ -58,19 +57,18 @@ impl Maintenance {
         };
         let given = running.as_ref().map_or(&[][..], |running| &running.settings);
         let settings = settings::load_for_node(dir, &[given, overrides].concat())?;
-        Ok(Self { topology, running, settings })
+        Ok(Self { directory, running, settings })
     }
 
     /// Does `work` while no instance runs. `check` comes before any is stopped: a slip in the command costs no session.
     pub(super) fn while_stopped<T>(
         &self,
-        dir: &Path,
         purpose: Purpose,
         check: impl FnOnce() -> Result<()>,
         work: impl FnOnce(Stop) -> Result<T>,
     ) -> Result<T> {
-        let pid = self.running.as_ref().map(|running| running.pid);
-        match (&self.topology, pid) {
+        let (dir, pid) = (self.directory.path(), self.running.as_ref().map(|running| running.pid));
+        match (self.directory.topology(), pid) {
             (Topology::Machine(_), _) => {
                 let instances =
                     Overview::of(dir).ok().and_then(|overview| overview.instances).unwrap_or_default();
@@ -78,7 +76,7 @@ impl Maintenance {
                     rehearse(dir, Some(member.id)).context(member.name())?;
                 }
                 check()?;
-                let done = while_reserved(dir, purpose, || work(Stop::Resign))?;
+                let done = while_reserved(&self.directory, purpose, || work(Stop::Resign))?;
                 let pid = pid.or_else(|| waiting_server(dir));
                 if pid.is_none() && instances.is_empty() { done } else { once_restarted(dir, pid, done) }
             }
@@ -126,15 +124,15 @@ fn once_restarted<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T>
 
 /// Does `work` while the instances of all machines are stopped. After the outer error none starts: they could not open half of
 /// a backtrack, and would try for ever.
-fn while_reserved<T>(dir: &Path, purpose: Purpose, work: impl FnOnce() -> Result<T>) -> Result<Result<T>> {
-    let metadata = Cluster::read(dir)?.metadata()?;
+fn while_reserved<T>(directory: &DataDirectory, purpose: Purpose, work: impl FnOnce() -> Result<T>) -> Result<Result<T>> {
+    let metadata = directory.cluster()?.metadata()?;
     let was_unfinished = Reservation::read(&*metadata)?.purpose == Some(Purpose::Backtrack);
     if was_unfinished && purpose != Purpose::Backtrack {
         return Err("a backtrack is under way or was interrupted; finish or undo it first".into());
     }
     let (reservation, begun) = (Reservation::take(&*metadata, purpose)?, std::time::Instant::now());
     // A writer that takes longer to notice is fenced, and no other can open the volume.
-    while begun.elapsed() < 3 * reservation::POLL || owner::is_there(dir) {
+    while begun.elapsed() < 3 * reservation::POLL || owner::is_there(directory.path()) {
         std::thread::park_timeout(LOOK);
     }
     progress::step("cluster-stopped");
@@ -166,6 +164,7 @@ fn while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
 fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
     let lives =
         |pid| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
+    // The directory is read again each time, because a promotion changes what it is.
     let has_writer = |_awake| Status::of(directory).is_ok_and(|status| status.writer.is_some());
     // Twice: a process seems dead for a moment when it starts itself again.
     let has_ended = |pid| {

@@ -9,7 +9,6 @@ use crate::backup::reservation::Purpose;
 use crate::backup::{archiving, cloning, location, offline};
 use crate::cluster::Awake;
 use crate::datadir::directory;
-use crate::datadir::topology::Topology;
 use crate::error::{Context, Error, Result};
 use crate::instance::catalog_copy::{self, CatalogCopy};
 use crate::instance::rehearsal;
@@ -45,19 +44,17 @@ pub(crate) fn run(
 ) -> Result<Outcome> {
     let dir = Path::new(place);
     let cluster = Maintenance::of(dir, overrides)?;
-    let home = match cluster.topology {
-        Topology::Standby(..) => return Err("a standby follows the upgrade of its primary".into()),
-        Topology::Embedded => dir.to_owned(),
-        _ => dir.join(MemberName::Writer.to_string()),
-    };
+    if cluster.directory.is_standby() {
+        return Err("a standby follows the upgrade of its primary".into());
+    }
     if cluster.running.as_ref().is_some_and(|running| running.formats != super::upgrade::formats()) {
         return Err("the cluster runs another release of Redoubt; restart it with this one first".into());
     }
     rehearsal::check_files(dir, cluster.arguments(), to)
         .context(format!("the cluster could not start as PostgreSQL {to}"))?;
     let _awake = Awake::keep(dir, None)?;
-    let copy = match CatalogCopy::ask(&home)? {
-        None if only_checks => Some(copy_of_stopped(dir, &cluster)?),
+    let copy = match CatalogCopy::ask(&cluster.directory.home(MemberName::Writer))? {
+        None if only_checks => Some(copy_of_stopped(&cluster)?),
         copy => copy,
     };
     if let Some(copy) = copy {
@@ -68,7 +65,7 @@ pub(crate) fn run(
         }
     }
     let (mode, is_archiving_off) =
-        (cluster.topology.mode(), cluster.settings.text(Parameter::ArchiveMode) == "off");
+        (cluster.directory.topology().mode(), cluster.settings.text(Parameter::ArchiveMode) == "off");
     let check_room = |is_archived| offline::check_room(dir, mode, CATALOG_BYTES, is_archived);
     let check = || check_room(!is_archiving_off && has_archive(place, false)?);
     let work = |stop: Stop| {
@@ -88,7 +85,7 @@ pub(crate) fn run(
             Ok(Outcome { before: Some(before), ..outcome? })
         })
     };
-    cluster.while_stopped(dir, Purpose::Upgrade, check, work)
+    cluster.while_stopped(Purpose::Upgrade, check, work)
 }
 
 /// Whether the cluster's last archive can take the upgrade. One that does not answer may have standbys, so that is an error.
@@ -105,8 +102,9 @@ fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
     Ok(archive.departure().is_none())
 }
 
-fn copy_of_stopped(dir: &Path, cluster: &Maintenance) -> Result<CatalogCopy> {
-    if cluster.running.is_some() || matches!(cluster.topology, Topology::Machine(_)) {
+fn copy_of_stopped(cluster: &Maintenance) -> Result<CatalogCopy> {
+    let (dir, mode) = (cluster.directory.path(), cluster.directory.topology().mode());
+    if cluster.running.is_some() || cluster.directory.member().is_some() {
         return Err(Error::Unavailable("no writer runs in this directory; check where it runs".into()));
     }
     if directory::is_of_older_format(dir) {
@@ -114,7 +112,7 @@ fn copy_of_stopped(dir: &Path, cluster: &Maintenance) -> Result<CatalogCopy> {
             "reading this directory would convert it to the present format; start it once first".into()
         );
     }
-    offline::with_volume(dir, cluster.topology.mode(), None, &cluster.settings, |volume| {
+    offline::with_volume(dir, mode, None, &cluster.settings, |volume| {
         volume.inherit(&cloning::opener(dir))?;
         let engine = open_engine(volume, &Settings::default())?;
         redoubt_catalog::postgres_version(&engine)?.ok_or("the cluster has no catalogs yet")?.make_current();

@@ -3,12 +3,11 @@
 use crate::datadir::joining::Machine;
 use crate::datadir::members::NodeEntry;
 use crate::datadir::registry::Registry;
-use crate::datadir::topology::Topology;
+use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
 use redoubt_client::{MirroredMetadata, Placement};
 use redoubt_protocol::NodeId;
 use serde::{Deserialize, Serialize};
-use std::path::Path;
 use std::time::Duration;
 
 /// How often `drain` looks how far the writer is.
@@ -60,11 +59,9 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    pub(crate) fn of(directory: &Path) -> Result<Self> {
-        match Topology::of(directory)? {
-            Topology::Machine(machine) => Ok(Self { store: machine.store()?, machine }),
-            _ => Err("only a cluster made with redoubt cluster init can change its nodes".into()),
-        }
+    pub(crate) fn of(directory: &DataDirectory) -> Result<Self> {
+        let machine = directory.member().ok_or("only a cluster made with redoubt cluster init can change its nodes")?;
+        Ok(Self { store: machine.store()?, machine: machine.clone() })
     }
 
     pub(crate) fn list(&self) -> Result<Vec<NodeRow>> {

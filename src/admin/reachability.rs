@@ -1,21 +1,20 @@
 //! Which storage nodes answer this machine now. It needs no writer.
 
 use crate::datadir::endpoints::Endpoints;
-use crate::datadir::members::Cluster;
+use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
 use redoubt_client::Receiver;
 use redoubt_protocol::NodeId;
 use redoubt_quic::{Addresses, MemberName, NodeAddress, QuicTransport};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// The nodes that do not complete a handshake, which the threads that serve their segments make.
-pub(crate) fn unreachable_nodes(dir: &Path) -> Result<Vec<NodeId>> {
-    let cluster = Cluster::read(dir)?;
+pub(crate) fn unreachable_nodes(directory: &DataDirectory) -> Result<Vec<NodeId>> {
+    let cluster = directory.cluster()?;
     let own_node = cluster.machine.as_ref().filter(|machine| machine.is_node);
     let name = own_node.map_or(MemberName::Writer, |node| MemberName::Node(NodeId::new(node.id)));
     let endpoints = cluster.endpoints()?;

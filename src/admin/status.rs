@@ -7,8 +7,8 @@ use crate::cluster::Overview;
 use crate::cluster::standby::{self, StandbyStatus};
 use crate::datadir::control;
 use crate::datadir::damage::Damage;
-use crate::datadir::members::{Cluster, NodeEntry};
-use crate::datadir::topology::Topology;
+use crate::datadir::members::NodeEntry;
+use crate::datadir::topology::{DataDirectory, Topology};
 use crate::error::{Error, Result};
 use crate::instance::reports::{NodeStatus, WriterStatus};
 use redoubt_protocol::NodeId;
@@ -76,13 +76,14 @@ impl Status {
         if has_server && !self.router_hangs { crate::cluster::pending_restart(dir) } else { Vec::new() }
     }
 
-    /// Asks the members of the cluster that a directory is a part of.
+    /// [`Status::ask`] for a caller that has not read the directory.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
-        Self::of_topology(dir, &Topology::of(dir)?)
+        Self::ask(&DataDirectory::read(dir)?)
     }
 
-    fn of_topology(dir: &Path, topology: &Topology) -> Result<Self> {
-        let mut status = Self::as_reported(dir, topology)?;
+    /// Asks the members of the cluster that a directory is a part of.
+    pub(crate) fn ask(directory: &DataDirectory) -> Result<Self> {
+        let mut status = Self::as_reported(directory)?;
         let down: Vec<_> =
             status.nodes.iter().filter(|node| node.running == Some(false)).map(|node| node.node).collect();
         status.writer = status.writer.map(|writer| writer.assessed(&down));
@@ -92,11 +93,11 @@ impl Status {
 
     /// The same, but a writer that runs in another directory is `remote_writer`. Scripts tell by `writer` whether it is
     /// here, and send signals to its process id.
-    pub(crate) fn seen_from(dir: &Path, topology: &Topology) -> Result<Self> {
-        let mut status = Self::of_topology(dir, topology)?;
+    pub(crate) fn seen_from(directory: &DataDirectory) -> Result<Self> {
+        let mut status = Self::ask(directory)?;
         if status.mode == Kind::Machine {
             status.remote_writer = status.writer.take_if(|writer| {
-                control::ask::<WriterStatus>(&dir.join(MemberName::Writer.to_string()))
+                control::ask::<WriterStatus>(&directory.home(MemberName::Writer))
                     .is_none_or(|own| own.volume_epoch != writer.volume_epoch)
             });
         }
@@ -113,10 +114,10 @@ impl Status {
         Self { members, ..self }
     }
 
-    fn as_reported(dir: &Path, topology: &Topology) -> Result<Self> {
-        let home = |member: MemberName| dir.join(member.to_string());
+    fn as_reported(directory: &DataDirectory) -> Result<Self> {
+        let (dir, home) = (directory.path(), |member| directory.home(member));
         let mut router_hangs = false;
-        let (mode, Overview { instances, writer }, nodes) = match topology {
+        let (mode, Overview { instances, writer }, nodes) = match directory.topology() {
             Topology::Standby(..) => {
                 return Ok(Self {
                     mode: Kind::Standby,
@@ -149,7 +150,7 @@ impl Status {
                 let overview = Overview::of(dir);
                 router_hangs = matches!(overview, Err(Error::NoAnswer(_)));
                 let overview = if router_hangs { Overview::default() } else { overview? };
-                (Kind::Processes, overview, ask_all(&Cluster::read(dir)?.nodes, ask))
+                (Kind::Processes, overview, ask_all(&directory.cluster()?.nodes, ask))
             }
         };
         let instances = Some(instances.unwrap_or_default());

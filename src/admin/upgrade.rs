@@ -6,9 +6,8 @@ use crate::cluster::waiting::{LOOK, Sign, heartbeat, poll, processor_time, start
 use crate::cluster::{Awake, Overview, Recipient, manifests, restart, standby};
 use crate::datadir::members::Cluster;
 use crate::datadir::owner::{Description, Request};
-use crate::datadir::registry::Registry;
 use crate::datadir::requests::Call;
-use crate::datadir::topology::Topology;
+use crate::datadir::topology::{DataDirectory, Topology};
 use crate::datadir::{control, directory};
 use crate::error::{Class, Context, Error, Result};
 use crate::instance::rehearsal;
@@ -76,31 +75,28 @@ pub(crate) fn check_server() -> Result<String> {
 /// Nodes, then readers, then the writer, each before its supervisor. It stops at the first member that does not come back.
 /// Members finish by themselves what they are asked, so this can be killed anywhere and repeated.
 pub(crate) fn run(dir: &Path, tell: &dyn Fn(Event<'_>) -> Result<()>) -> Result<Upgraded> {
-    let (topology, upgrade) = (Topology::of(dir)?, Upgrade { dir, tell });
-    if matches!(topology, Topology::Standby(..)) {
+    let (directory, upgrade) = (DataDirectory::read(dir)?, Upgrade { dir, tell });
+    if directory.is_standby() {
         return upgrade.standby().map(|version| Upgraded { version, silent: Vec::new() });
     }
     let owner = describe(dir, None)?;
     // An owner of release 0.2.0 cannot check its binary. Another machine's file may have another path.
-    let is_machine = matches!(topology, Topology::Machine(_));
+    let is_machine = directory.member().is_some();
     check(&if is_machine { program::binary()? } else { owner.binary }, &owner.formats)?;
     let version = installed_version(dir, None)?;
-    if matches!(topology, Topology::Embedded) {
+    if matches!(directory.topology(), Topology::Embedded) {
         return upgrade.server(dir).map(|()| Upgraded { version, silent: Vec::new() });
     }
     for member in Overview::of(dir)?.instances.unwrap_or_default() {
         expect_version(&member.name(), installed_version(dir, Some(member.id)), &version)?;
     }
-    upgrade.nodes(&version)?;
-    let (instances, mut silent) = (Overview::of(dir)?.instances, Vec::new());
-    if let Topology::Machine(machine) = &topology {
-        silent.extend(Registry::read(&machine.store()?)?.instances());
-        silent.retain(|id| instances.iter().flatten().all(|member| member.id != *id));
-    }
+    upgrade.nodes(directory.cluster()?, &version)?;
+    let (instances, mut silent) = (Overview::of(dir)?.instances, directory.registered_instances()?);
+    silent.retain(|id| instances.iter().flatten().all(|member| member.id != *id));
     match instances {
         Some(instances) => upgrade.instances(instances, is_machine)?,
         None => upgrade
-            .server(&dir.join(MemberName::Writer.to_string()))
+            .server(&directory.home(MemberName::Writer))
             .and_then(|()| tell(Event::Upgraded("writer")))?,
     }
     if !is_machine {
@@ -190,8 +186,7 @@ impl Upgrade<'_> {
         }
     }
 
-    fn nodes(&self, version: &str) -> Result<()> {
-        let cluster = Cluster::read(self.dir)?;
+    fn nodes(&self, cluster: &Cluster, version: &str) -> Result<()> {
         let mut nodes = NodeUpgrade::begin(cluster.metadata()?)?;
         let members =
             || cluster.nodes.iter().map(|entry| (entry.id, MemberName::Node(entry.node()).to_string()));

@@ -6,7 +6,7 @@ use crate::datadir::joining::{Joining, Machine};
 use crate::datadir::new_cluster::NewCluster;
 use crate::datadir::registry::Registry;
 use crate::datadir::shared_config::Declared;
-use crate::datadir::topology::Topology;
+use crate::datadir::topology::DataDirectory;
 use crate::datadir::{join_token, metadata};
 use crate::error::Result;
 use redoubt_protocol::Copies;
@@ -130,8 +130,6 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
 }
 
 fn member(place: &Place) -> Result<Machine> {
-    match Topology::of(&place.directory)? {
-        Topology::Machine(machine) => Ok(machine),
-        _ => Err("this needs a cluster made with redoubt cluster init".into()),
-    }
+    let directory = DataDirectory::read(&place.directory)?;
+    Ok(directory.member().ok_or("this needs a cluster made with redoubt cluster init")?.clone())
 }

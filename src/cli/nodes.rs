@@ -3,6 +3,7 @@
 use crate::admin::nodes::{NodeRow, Nodes};
 use crate::admin::reachability::unreachable_nodes;
 use crate::cli::output;
+use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
 use std::path::PathBuf;
 
@@ -40,6 +41,7 @@ pub(super) fn run(Arguments { action, node, directory, no_wait }: Arguments) -> 
     if no_wait && action != Action::Drain {
         return Err("--no-wait is for drain".into());
     }
+    let directory = DataDirectory::read(&directory)?;
     let nodes = Nodes::of(&directory)?;
     if let Some(id) = node {
         match action {

@@ -104,7 +104,12 @@ impl Cluster {
 
     /// Reads the description.
     pub fn read(directory: &Path) -> Result<Self> {
-        if let Some(machine) = Machine::read(directory)? {
+        Self::of(directory, Machine::read(directory)?)
+    }
+
+    /// The same for a caller that knows whether the directory has joined a cluster on several machines.
+    pub(super) fn of(directory: &Path, machine: Option<Machine>) -> Result<Self> {
+        if let Some(machine) = machine {
             let nodes = Registry::read(&machine.store()?)?.nodes;
             return Ok(Self { directory: directory.to_path_buf(), nodes, machine: Some(machine) });
         }

@@ -2,8 +2,12 @@
 
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::joining::Machine;
+use crate::datadir::members::Cluster;
+use crate::datadir::registry::Registry;
 use crate::error::{Error, Result};
-use std::path::Path;
+use redoubt_quic::MemberName;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 /// Makes a directory a standby's, and says which archive it follows. It is not PostgreSQL's `standby.signal`, which
 /// people make by hand: a promotion replaces whatever volume it finds.
@@ -20,6 +24,62 @@ pub(crate) enum Topology {
     Machine(Machine),
     /// It follows an archive, and gets a volume of this mode when it is promoted. It may have joined a cluster for that.
     Standby(Mode, Option<Machine>),
+}
+
+/// A directory that holds a cluster. A command reads it once and passes it on, so that all its steps see the same members.
+pub(crate) struct DataDirectory {
+    path: PathBuf,
+    topology: Topology,
+    /// Read at the first use: on several machines it takes the metadata store, and some commands must work without that.
+    cluster: OnceLock<Cluster>,
+}
+
+impl DataDirectory {
+    /// Fails as [`Topology::of`] does.
+    pub(crate) fn read(path: &Path) -> Result<Self> {
+        Ok(Self { path: path.into(), topology: Topology::of(path)?, cluster: OnceLock::new() })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn topology(&self) -> &Topology {
+        &self.topology
+    }
+
+    pub(crate) fn is_standby(&self) -> bool {
+        matches!(self.topology, Topology::Standby(..))
+    }
+
+    /// Which member of a cluster on several machines it is. A standby is none until it is promoted.
+    pub(crate) fn member(&self) -> Option<&Machine> {
+        if let Topology::Machine(machine) = &self.topology { Some(machine) } else { None }
+    }
+
+    /// Where a member that runs here has its sockets. The writer's place is the same whichever instance has that role.
+    pub(crate) fn home(&self, member: MemberName) -> PathBuf {
+        match self.topology {
+            Topology::Embedded => self.path.clone(),
+            _ => self.path.join(member.to_string()),
+        }
+    }
+
+    /// The storage nodes, and how to reach them. Fails for an embedded cluster, whose nodes are no members.
+    pub(crate) fn cluster(&self) -> Result<&Cluster> {
+        if let Some(cluster) = self.cluster.get() {
+            return Ok(cluster);
+        }
+        let cluster = Cluster::of(&self.path, self.topology.machine().cloned())?;
+        Ok(self.cluster.get_or_init(|| cluster))
+    }
+
+    /// On several machines, the instances that have joined, whether they run or not. Elsewhere instances do not register.
+    pub(crate) fn registered_instances(&self) -> Result<Vec<u16>> {
+        let Some(machine) = self.member() else { return Ok(Vec::new()) };
+        let registry = Registry::read(&machine.store()?)?;
+        Ok(registry.instances().collect())
+    }
 }
 
 impl Topology {

@@ -13,7 +13,7 @@ use crate::datadir::owner::{self, Description};
 use crate::datadir::requests::Call;
 use crate::datadir::running;
 use crate::datadir::shared_config::SharedConfig;
-use crate::datadir::topology::Topology;
+use crate::datadir::topology::{DataDirectory, Topology};
 use crate::error::{Class, Error, Result};
 use crate::instance::reports::{ArchiverStatus, WriterStatus};
 use crate::program::quoted;
@@ -76,11 +76,12 @@ impl Diagnosis {
     /// Fails only if the directory holds no cluster that can be read. It does not end a pause.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
         let running = running::is_running(dir);
-        let topology = match Topology::of(dir) {
+        let directory = match DataDirectory::read(dir) {
             Err(Error::NoCluster(_)) if running => return Ok(Self::of_first_start(dir)),
-            topology => topology?,
+            directory => directory?,
         };
-        let mut status = match Status::seen_from(dir, &topology) {
+        let topology = directory.topology().clone();
+        let mut status = match Status::seen_from(&directory) {
             Err(error) if error.class() == Class::Unavailable => {
                 Status { mode: Kind::of(&topology), ..Status::default() }
             }
