@@ -4,11 +4,11 @@ use crate::datadir::joining::Machine;
 use crate::datadir::members::NodeEntry;
 use crate::datadir::registry::Registry;
 use crate::datadir::topology::DataDirectory;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use redoubt_client::{MirroredMetadata, Placement};
 use redoubt_protocol::NodeId;
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How often `drain` looks how far the writer is.
 const LOOK: Duration = Duration::from_millis(250);
@@ -103,12 +103,20 @@ impl Nodes {
     }
 
     /// Returns when the node holds no segment. `report` gets the number that are left whenever it changes.
-    pub(crate) fn drain(&self, id: u16, report: impl Fn(usize)) -> Result<()> {
-        let (node, mut said) = (NodeId::new(id), None);
+    /// Fails if that number stays the same for `limit`. The writer goes on with the drain then.
+    pub(crate) fn drain(&self, id: u16, limit: Duration, report: impl Fn(usize)) -> Result<()> {
+        let (node, mut said, mut changed) = (NodeId::new(id), None, Instant::now());
         self.begin_drain(id)?;
         while let Some(left) = Placement::read(&self.store)?.segments.remove(&node) {
             if said.replace(left) != Some(left) {
                 report(left);
+                changed = Instant::now();
+            } else if changed.elapsed() >= limit {
+                return Err(Error::Unavailable(format!(
+                    "no segment has left node {id} within {} s; the drain goes on while a writer runs. \
+                     See redoubt status, and run this again to wait longer",
+                    limit.as_secs()
+                )));
             }
             std::thread::park_timeout(LOOK);
         }

@@ -6,6 +6,10 @@ use crate::cli::output;
 use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
 use std::path::PathBuf;
+use std::time::Duration;
+
+/// Copying one large segment over a slow network can take a good part of this.
+const DRAIN_TIMEOUT_S: u64 = 3600;
 
 /// Arguments of `redoubt ctl node`.
 #[derive(clap::Args)]
@@ -22,6 +26,9 @@ pub(crate) struct Arguments {
     /// With drain: returns at once. The node is a spare when its segments have moved.
     #[arg(long)]
     no_wait: bool,
+    /// With drain: fails if no segment leaves the node for so long, by default an hour. The drain itself goes on.
+    #[arg(short, long, value_name = "SECONDS", conflicts_with = "no_wait")]
+    timeout: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -37,10 +44,14 @@ enum Action {
 }
 
 /// Prints the table of nodes as it is afterwards.
-pub(super) fn run(Arguments { action, node, directory, no_wait }: Arguments) -> Result<()> {
+pub(super) fn run(Arguments { action, node, directory, no_wait, timeout }: Arguments) -> Result<()> {
     if no_wait && action != Action::Drain {
         return Err("--no-wait is for drain".into());
     }
+    if timeout.is_some() && action != Action::Drain {
+        return Err("--timeout is for drain".into());
+    }
+    let limit = Duration::from_secs(timeout.unwrap_or(DRAIN_TIMEOUT_S));
     let directory = DataDirectory::read(&directory)?;
     let nodes = Nodes::of(&directory)?;
     if let Some(id) = node {
@@ -48,7 +59,7 @@ pub(super) fn run(Arguments { action, node, directory, no_wait }: Arguments) -> 
             Action::List => _ = nodes.find(id)?,
             Action::Add => nodes.add(id)?,
             Action::Drain if no_wait => nodes.begin_drain(id)?,
-            Action::Drain => nodes.drain(id, |left| eprintln!("node {id}: segments left: {left}"))?,
+            Action::Drain => nodes.drain(id, limit, |left| eprintln!("node {id}: segments left: {left}"))?,
             Action::Remove => nodes.remove(id)?,
         }
     }

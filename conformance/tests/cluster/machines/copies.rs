@@ -105,6 +105,9 @@ fn machines_with_fewer_copies_move_segments_and_start_again() {
         refused(site.run("ctl node drain 1 -D i1"), "every zone needs an active node");
         site.start(&format!("n{}", copies + 1));
         site.run(&format!("ctl node add {} -D i1", copies + 1)).expect("added");
+        site.stop("i1");
+        refused(site.run("ctl node drain 1 --timeout 1 -D i1"), "no segment has left node 1 within 1 s");
+        site.start("i1");
         site.run("ctl node drain 1 -D i1").expect("drained");
         site.stop("i1 n1");
         site.run("ctl node remove 1 -D i1").expect("removed");
