@@ -5,6 +5,8 @@ use crate::admin::{clones, console, upgrade};
 use crate::cli::output;
 use crate::cluster;
 use crate::datadir::options::parse_instance;
+use crate::datadir::last_start::{self, LastStart};
+use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
 use clap::Subcommand;
 use std::path::PathBuf;
@@ -36,6 +38,12 @@ pub(crate) enum Command {
     /// The configuration that the members of a cluster on several machines share.
     #[command(subcommand)]
     Config(config::Arguments),
+    /// Ends the warning that the last start lacks options of an earlier one.
+    ForgetOptions {
+        /// The directory that was started.
+        #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+        directory: PathBuf,
+    },
     /// Prints a short-lived token, which is the password where pg_hba.conf says `token`.
     Token(credentials::TokenArguments),
     /// Access keys of the Data API.
@@ -87,6 +95,13 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Failover { directory, to, .. } => super::switchover::failover(&directory, to),
         Command::Node(arguments) => nodes::run(arguments),
         Command::Config(arguments) => config::run(arguments),
+        Command::ForgetOptions { directory } => {
+            let dropped = LastStart::forget_dropped(DataDirectory::read(&directory)?.path())?;
+            output::line(match last_start::join(&dropped) {
+                options if options.is_empty() => "no option was dropped".to_owned(),
+                options => format!("forgotten: {options}"),
+            })
+        }
         Command::Token(arguments) => credentials::token(arguments),
         Command::AccessKey(arguments) => credentials::access_key(arguments),
         Command::Inspect(arguments) => inspect::run(arguments),

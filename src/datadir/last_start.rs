@@ -7,6 +7,7 @@ use crate::datadir::config;
 use crate::datadir::directory::write_durably;
 use crate::datadir::options::Start;
 use crate::datadir::settings;
+use crate::error::{Context, Result};
 use crate::program::{self, quoted};
 use redoubt_session::settings::Parameter;
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,8 @@ const READERS: &str = "--readers";
 #[serde(default)]
 pub(crate) struct LastStart {
     pub(crate) options: Vec<StartOption>,
-    /// Those of the start before that this one lacks.
+    /// Those of earlier starts that this one lacks. They stay until they are given again or forgotten, since a restart after
+    /// a crash shows no intent.
     pub(crate) dropped: Vec<StartOption>,
 }
 
@@ -75,7 +77,8 @@ impl LastStart {
         if program::is_restarted() && before.is_some() {
             return;
         }
-        let mut dropped = before.as_ref().map(|before| before.options.clone()).unwrap_or_default();
+        let earlier = before.iter().flat_map(|before| before.dropped.iter().chain(&before.options));
+        let mut dropped = Vec::from_iter(earlier.cloned());
         dropped.retain(|old| old.text != "--readers 0" && options.iter().all(|new| new.name != old.name));
         let files = settings::assignments_in_files(dir);
         let file_value = |name: &str| {
@@ -88,15 +91,29 @@ impl LastStart {
             option.overrides_file = file_value(&option.name).is_some_and(|value| !option.has_value(value));
         }
         if !dropped.is_empty() {
-            tracing::warn!("this start lacks options of the one before: {}", join(&dropped));
+            tracing::warn!("this start lacks options of an earlier one: {}", join(&dropped));
         }
         let this = Self { options, dropped };
-        let text = serde_json::to_string_pretty(&this).expect("texts are JSON") + "\n";
-        if before != Some(this)
-            && let Err(error) = write_durably(&dir.join(FILE), &text)
+        if before.as_ref() != Some(&this)
+            && let Err(error) = this.write(dir)
         {
             tracing::warn!(%error, "the options of this start are not recorded");
         }
+    }
+
+    /// Ends the warning about dropped options, and returns them.
+    pub(crate) fn forget_dropped(dir: &Path) -> Result<Vec<StartOption>> {
+        let mut last = Self::read(dir).unwrap_or_default();
+        let dropped = std::mem::take(&mut last.dropped);
+        if !dropped.is_empty() {
+            last.write(dir)?;
+        }
+        Ok(dropped)
+    }
+
+    fn write(&self, dir: &Path) -> Result<()> {
+        let (path, text) = (dir.join(FILE), serde_json::to_string_pretty(self).expect("texts are JSON") + "\n");
+        write_durably(&path, &text).context(format!("could not write \"{}\"", path.display()))
     }
 }
 
@@ -180,7 +197,12 @@ mod tests {
         ] {
             assert_eq!(start(before, &["archive_mode=on"]), "");
             assert_eq!(start(after, &[]), dropped, "{before:?} {after:?}");
+            assert_eq!(start(after, &[]), dropped, "a second start: {before:?} {after:?}");
         }
+        assert_eq!(start(off, &["work_mem=1MB"]), "");
+        assert_eq!(start(off, &[]), "-c work_mem=1MB");
+        assert_eq!(join(&LastStart::forget_dropped(dir.path()).expect("written")), "-c work_mem=1MB");
+        assert_eq!(start(off, &[]), "");
         Ok(())
     }
 

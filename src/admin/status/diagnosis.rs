@@ -230,10 +230,10 @@ impl Findings {
             return;
         }
         let problem =
-            format!("the last start lacks options of the one before: {}", last_start::join(dropped));
+            format!("the last start lacks options of an earlier one: {}", last_start::join(dropped));
         let whole = start_command(&self.dir, &self.topology, &[&options[..], &dropped[..]].concat());
-        let remedy =
-            format!("if that was meant, this ends with the next start. Otherwise restart with: {whole}");
+        let forget = command("ctl forget-options", &self.dir);
+        let remedy = format!("if that was meant, run {forget}. Otherwise restart with: {whole}");
         if dropped.iter().any(StartOption::protects_cluster) {
             self.degrade(problem, remedy);
         } else {

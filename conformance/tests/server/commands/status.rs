@@ -94,13 +94,16 @@ fn a_start_that_drops_options_is_reported() {
     shell.check("echo work_mem=9MB >>data/postgresql.conf", 0, "");
 
     let server = shell.start("data", "");
-    let lacks = "lacks options of the one before: -c archive_mode=on -c app.key=<hidden>\n";
+    let lacks = "lacks options of an earlier one: -c archive_mode=on -c app.key=<hidden>\n";
     assert!(shell.check("redoubt status", 0, lacks).starts_with("degraded"));
     assert!(Server::log(&server.dir).contains(lacks));
     shell.check("grep -c hunter2 data/last_start.json", 1, "0");
     assert_eq!(server.stop(), Some(0));
 
     let server = shell.start("data", "");
+    assert!(shell.check("redoubt status", 0, lacks).contains("redoubt ctl forget-options -D data"));
+    shell.check("redoubt ctl forget-options", 0, "forgotten: -c archive_mode=on -c app.key=<hidden>\n");
+    shell.check("redoubt ctl forget-options", 0, "no option was dropped");
     assert_eq!(shell.check("redoubt status -s", 0, ""), "");
     server.psql("ALTER SYSTEM SET archive_mode = on");
     assert!(shell.check("redoubt status", 0, "wait for a restart: archive_mode\n").starts_with("healthy"));
