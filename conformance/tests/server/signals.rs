@@ -40,9 +40,10 @@ impl Starting {
     fn wait_until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) {
         let begun = Instant::now();
         while !is_so(self) {
-            let is_running = self.child.try_wait().expect("a child").is_none();
+            // It may have got there just before it ended.
+            let may_get_there = self.child.try_wait().expect("a child").is_none() || is_so(self);
             assert!(
-                is_running && begun.elapsed() < Duration::from_secs(120),
+                may_get_there && begun.elapsed() < Duration::from_secs(120),
                 "never: {what}\n{}",
                 Server::log(&self.dir)
             );
@@ -102,5 +103,15 @@ fn a_stop_during_the_start_succeeds() {
         let mut server = Starting::new(&[]);
         server.signal(signal);
         assert_eq!(server.child.wait().expect("it ends").code(), Some(0), "{signal}");
+    }
+}
+
+#[test]
+fn a_supervisor_stops_with_a_writer_that_is_still_starting() {
+    for (arguments, writer) in [(&["--processes"][..], "writer"), (&["--processes", "--readers=1"][..], "instance-1")] {
+        let mut server = Starting::new(arguments);
+        members::signal(&server.dir, writer, "-TERM");
+        server.wait_until("the stop", |server| Server::log(&server.dir).contains("was stopped while the cluster"));
+        assert_eq!(server.child.wait().expect("it ends").code(), Some(0), "{writer}");
     }
 }
