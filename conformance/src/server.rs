@@ -45,6 +45,16 @@ pub fn pgbench() -> PathBuf {
     fetched("").join("pgbench")
 }
 
+/// Options of `openssl s_client` for each cipher suite that a server with an ECDSA key offers. The first three are of TLS 1.3.
+pub const CIPHER_SUITES: [&str; 6] = [
+    "-ciphersuites TLS_AES_128_GCM_SHA256",
+    "-ciphersuites TLS_AES_256_GCM_SHA384",
+    "-ciphersuites TLS_CHACHA20_POLY1305_SHA256",
+    "-tls1_2 -cipher ECDHE-ECDSA-AES128-GCM-SHA256",
+    "-tls1_2 -cipher ECDHE-ECDSA-AES256-GCM-SHA384",
+    "-tls1_2 -cipher ECDHE-ECDSA-CHACHA20-POLY1305",
+];
+
 /// The path of openssl: Debian 12's, which still makes certificates of version 1.
 pub fn openssl() -> PathBuf {
     fetched("openssl").join("usr/bin/openssl")

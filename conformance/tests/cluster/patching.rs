@@ -146,15 +146,7 @@ fn half_records_and_key_updates_outlast_an_upgrade_with_every_cipher() {
     let mut command = Server::command(&dir, port, &["--copies=1", "-credoubt.switchover_wait_ms=60s"]);
     command.args(certificates.settings());
     let server = Server::start_by(command, &dir, port);
-    let ciphers = [
-        "-ciphersuites TLS_AES_128_GCM_SHA256",
-        "-ciphersuites TLS_AES_256_GCM_SHA384",
-        "-ciphersuites TLS_CHACHA20_POLY1305_SHA256",
-        "-tls1_2 -cipher ECDHE-ECDSA-AES128-GCM-SHA256",
-        "-tls1_2 -cipher ECDHE-ECDSA-AES256-GCM-SHA384",
-        "-tls1_2 -cipher ECDHE-ECDSA-CHACHA20-POLY1305",
-    ];
-    let mut clients = ciphers.map(|cipher| OpensslClient::connect(port, cipher));
+    let mut clients = redoubt_conformance::CIPHER_SUITES.map(|cipher| OpensslClient::connect(port, cipher));
     clients[..3].iter_mut().for_each(OpensslClient::update_keys);
     clients.iter_mut().for_each(OpensslClient::begin_query);
     let _holder = Client::connect(port).after("SELECT pg_advisory_lock(1, 2)");

@@ -2,20 +2,12 @@
 
 use crate::authentication::make_certificate;
 use redoubt_conformance::raw_client::{message, packet, startup};
-use redoubt_conformance::{Server, openssl, project_path, say_skipped, scratch_dir, unused_port};
+use redoubt_conformance::{CIPHER_SUITES, Server, openssl, project_path, say_skipped, scratch_dir, unused_port};
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 
 const LOGIN: &[u8] = b"user\0postgres\0\0";
 const CANCEL_REQUEST: u32 = 80_877_102;
-const CIPHERS: [&str; 6] = [
-    "-ciphersuites TLS_AES_128_GCM_SHA256",
-    "-ciphersuites TLS_AES_256_GCM_SHA384",
-    "-ciphersuites TLS_CHACHA20_POLY1305_SHA256",
-    "-tls1_2 -cipher ECDHE-ECDSA-AES128-GCM-SHA256",
-    "-tls1_2 -cipher ECDHE-ECDSA-AES256-GCM-SHA384",
-    "-tls1_2 -cipher ECDHE-ECDSA-CHACHA20-POLY1305",
-];
 
 fn start() -> Server {
     let dir = scratch_dir("tls");
@@ -59,7 +51,7 @@ fn assert_last_alert(transcript: &str, expect: &str) {
 fn check_with_openssl(server: &Server) {
     let session = |rest: &[u8]| [&startup(LOGIN), rest].concat();
     let query = [message(b'Q', b"SELECT repeat('ab', 20000) || upper('answered')\0"), message(b'X', b"")];
-    for cipher in CIPHERS {
+    for cipher in CIPHER_SUITES {
         let printed = transcript(server, cipher, &session(&query.concat()));
         assert!(printed.contains("ANSWERED"), "{cipher}: {printed:.9000}");
         assert_last_alert(&printed, "warning close_notify");
