@@ -174,7 +174,7 @@ class Backups(Tenant):
         self.condition("snapshot/early", "Ready", "Refused", "has no archive")
         late.change(archive=archive, deletionPolicy="DeleteAll").settled()
         self.condition("snapshot/early", "Ready")
-        brief = Cluster(self, "brief", source={"clone": {"cluster": "late"}}, zones=[], deletionPolicy="DeleteVolumes").settled()
+        brief = Cluster(self, "brief", source={"clone": {"cluster": "late", "onDemand": True}}, zones=[], deletionPolicy="DeleteVolumes").settled()
         self.assertEqual(brief.sql("TABLE t"), "1")
         self.assertIn("clone-", late.run("redoubt", "ctl", "backup", "list", "-D", "/var/lib/redoubt/data"))
         late.delete("--wait=false")

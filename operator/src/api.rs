@@ -252,6 +252,9 @@ pub struct Origin {
     /// Has a clone copy the shared pages, after which it no longer needs its source.
     #[serde(default)]
     pub detach: bool,
+    /// Has a clone read the shared pages from the archive, and not copy them first.
+    #[serde(default)]
+    pub on_demand: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -383,6 +386,10 @@ impl ClusterSpec {
 
     pub fn is_clone(&self) -> bool {
         matches!(self.source, Some(Source::Clone(_)))
+    }
+
+    pub fn is_clone_on_demand(&self) -> bool {
+        matches!(&self.source, Some(Source::Clone(origin)) if origin.on_demand)
     }
 
     /// Redoubt's own names of the zones that hold copies.

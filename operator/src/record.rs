@@ -46,7 +46,7 @@ pub struct Progress {
     pub restarts: u32,
     /// Digests of the Secrets that are in use, by their purpose.
     pub secrets: BTreeMap<String, String>,
-    /// The snapshot that the server has made for a clone in its source's archive.
+    /// The name of the snapshot or the hold that the server has made for a clone in its source's archive.
     pub origin_snapshot: Option<String>,
     pub import: ImportStage,
     /// Up to when the schedule of snapshots has been followed, in seconds since 1970.

@@ -55,6 +55,10 @@ pub fn check_spec(spec: &ClusterSpec) -> Result {
         matches!(&spec.source, Some(Source::Restore(origin)) if origin.detach),
         "source: only a clone can detach",
     )?;
+    refuse_if(
+        matches!(&spec.source, Some(Source::Restore(origin)) if origin.on_demand),
+        "source: only a clone can read on demand",
+    )?;
     spec.snapshots.iter().try_for_each(|snapshots| schedule::parse(&snapshots.schedule).map(drop))
 }
 
@@ -168,6 +172,7 @@ mod tests {
             ("zones: [a], copies: 1", ""),
             ("snapshots: {schedule: nightly}", "snapshots.schedule"),
             ("source: {restore: {cluster: c, detach: true}}", "only a clone"),
+            ("source: {restore: {cluster: c, onDemand: true}}", "only a clone"),
         ] {
             expect(check_spec(&spec_with(fields)), reason);
         }

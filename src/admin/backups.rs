@@ -161,6 +161,28 @@ pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
     if is_released { Ok(()) } else { Err(format!("hold {id} does not exist").into()) }
 }
 
+/// Frees what an archive keeps for a clone on several machines: its holds, or the snapshot that was made instead of one.
+/// Returns whether there was any.
+pub(crate) fn release_clone(place: &str, name: &str) -> Result<bool> {
+    let archive = archiving::open(place, CatalogSource::Store)?;
+    let release = |archive: &Archive| -> Result<bool> {
+        let mut is_released = false;
+        for hold in archive.holds()?.iter().filter(|hold| hold.clone.as_deref() == Some(name)) {
+            is_released |= archive.release_hold(hold.time)?;
+        }
+        Ok(is_released)
+    };
+    let (mut is_released, snapshots) = (release(&archive)?, archive.snapshots()?);
+    for snapshot in snapshots.iter().flat_map(|name| archive.snapshot(name)) {
+        is_released |= release(&snapshot)?;
+    }
+    if snapshots.iter().any(|snapshot| snapshot == name) {
+        archive.drop_snapshot(name)?;
+        is_released = true;
+    }
+    Ok(is_released)
+}
+
 pub(crate) fn verify(place: &str) -> Result<Verified> {
     let check = |archive: &Archive| {
         progress::show("verifying", |progress| archive.verify(&std::env::temp_dir(), progress))

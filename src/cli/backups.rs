@@ -1,6 +1,7 @@
 //! `redoubt ctl backup` and `snapshot`.
 
 use crate::admin::backups::{self, Listing, Snapshot, Verified};
+use crate::backup::cloning::machines;
 use crate::cli::output::{self, size};
 use crate::error::{Error, Result};
 use crate::instance::reports::{ArchivedMoment, ArchiverStatus};
@@ -22,8 +23,9 @@ pub(crate) enum Arguments {
     Claim(Which),
     /// Releases the hold of a clone on demand that was deleted. A clone that still needs it loses its data.
     Release {
-        /// The hold's number, as `list` shows it.
-        id: i64,
+        /// The hold's number, as `list` shows it. The name `clone-ID` of a clone on several machines also drops its snapshot.
+        #[arg(value_parser = parse_hold)]
+        id: Hold,
         #[command(flatten)]
         which: Which,
     },
@@ -35,6 +37,20 @@ pub(crate) enum Arguments {
         #[arg(short = 'D', long = "from", value_name = "LOCATION")]
         place: String,
     },
+}
+
+/// What `release` is to release.
+#[derive(Clone)]
+pub(crate) enum Hold {
+    Number(i64),
+    OfClone(String),
+}
+
+fn parse_hold(text: &str) -> Result<Hold, &'static str> {
+    if machines::is_origin(text) {
+        return Ok(Hold::OfClone(text.into()));
+    }
+    text.parse().map(Hold::Number).map_err(|_| "expected a hold's number, or clone- and 16 hexadecimal digits")
 }
 
 #[derive(Args)]
@@ -93,7 +109,12 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
                 &format!("base backup done; archived up to LSN {lsn}\n"),
             )
         }
-        Arguments::Release { id, which } => {
+        Arguments::Release { id: Hold::OfClone(name), which } => {
+            let is_released = backups::release_clone(&which.place, &name)?;
+            let text = format!("the archive {} for {name}\n", if is_released { "no longer keeps anything" } else { "has nothing" });
+            output::either(which.json, &json!({ "clone": name, "released": is_released }), &text)
+        }
+        Arguments::Release { id: Hold::Number(id), which } => {
             backups::release_hold(&which.place, id)?;
             output::either(which.json, &json!({ "id": id }), &format!("hold {id} is released\n"))
         }

@@ -433,6 +433,10 @@ spec:
                         description: A position, as `pg_current_wal_lsn()` gives it.
                         nullable: true
                         type: string
+                      onDemand:
+                        default: false
+                        description: Has a clone read the shared pages from the archive, and not copy them first.
+                        type: boolean
                       restorePoint:
                         description: A name given to `pg_create_restore_point()`.
                         nullable: true
@@ -519,6 +523,10 @@ spec:
                         description: A position, as `pg_current_wal_lsn()` gives it.
                         nullable: true
                         type: string
+                      onDemand:
+                        default: false
+                        description: Has a clone read the shared pages from the archive, and not copy them first.
+                        type: boolean
                       restorePoint:
                         description: A name given to `pg_create_restore_point()`.
                         nullable: true

@@ -91,8 +91,11 @@ impl Manifests<'_> {
 
     pub fn release_origin_task(&self) -> Option<Value> {
         let (archive, folder) = self.record.origin.as_ref()?;
-        let snapshot = self.record.progress.origin_snapshot.as_ref()?;
-        Some(self.final_task("release-origin", &["snapshot", "drop", snapshot], archive, folder))
+        let name = self.record.progress.origin_snapshot.as_deref()?;
+        // Before release 0.6.0, `backup release` takes no name.
+        let [command, action] =
+            if self.record.spec.is_clone_on_demand() { ["backup", "release"] } else { ["snapshot", "drop"] };
+        Some(self.final_task("release-origin", &[command, action, name], archive, folder))
     }
 
     pub(super) fn node(&self, zone: usize) -> Value {
@@ -151,6 +154,7 @@ impl Manifests<'_> {
             if self.record.spec.is_clone() { &["ctl", "clone", DATA] } else { &["restore", "-D", DATA] };
         let mut pod = self.member(Kind::Instance, command);
         pod.arguments(["--if-missing"]);
+        pod.arguments(self.record.spec.is_clone_on_demand().then_some("--on-demand"));
         pod.option("from", Some(archive.location(folder)));
         pod.option("join", Some(self.metadata_url()));
         for (name, value) in [
