@@ -4,6 +4,7 @@ mod addresses;
 mod archive;
 mod aurora_drivers;
 mod beside_ddl;
+mod commit_timestamps;
 mod configuration;
 mod divided;
 mod extensions;

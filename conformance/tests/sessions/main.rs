@@ -1,5 +1,6 @@
 //! Sessions as drivers and operators meet them: beside each other, through the protocol, under their settings.
 
+mod commit_timestamps;
 mod configuration;
 mod neighbours;
 mod newer_dumps;

@@ -1,6 +1,7 @@
 //! Locks and visibility.
 
 mod age;
+mod commit_timestamps;
 mod locks;
 mod row_locks;
 mod visibility;

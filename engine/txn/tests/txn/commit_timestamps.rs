@@ -1,0 +1,107 @@
+//! Commit timestamps survive crashes, and are trimmed.
+
+use redoubt_buffer::{COMMIT_TIMESTAMPS_NODE, MemVolume, RelKey};
+use redoubt_txn::{CommitOrigin, CommitTimestamp, Isolation, TxnManager, Xid, XidState};
+
+use crate::visibility::{begin, open};
+
+const PAGE_XIDS: u64 = 672;
+
+fn open_tracking(volume: &MemVolume, kept_xids: Option<u64>) -> TxnManager {
+    let txns = open(volume);
+    txns.track_commit_timestamps(kept_xids).unwrap();
+    txns
+}
+
+/// Commits transactions whose timestamps are their numbers.
+fn commit(txns: &TxnManager, count: u64) -> Vec<Xid> {
+    let backend = txns.connect(1);
+    let one = |_| {
+        let txn = txns.begin(&backend, Isolation::ReadCommitted);
+        let xid = txn.xid().unwrap();
+        backend.set_origin(CommitOrigin { id: 7, time_us: Some(xid.get().cast_signed()) });
+        txn.commit().unwrap();
+        xid
+    };
+    (0..count).map(one).collect()
+}
+
+fn has_timestamp(txns: &TxnManager, xid: Xid) -> bool {
+    let found = txns.commit_timestamp(xid).unwrap();
+    assert!(found.is_none_or(|found| found == CommitTimestamp { time_us: xid.get().cast_signed(), origin: 7 }));
+    found.is_some()
+}
+
+/// Returns the pages that are left.
+fn trim(txns: &TxnManager) -> u32 {
+    while txns.trim_commit_timestamps().unwrap() {}
+    let entries = txns.space().existing_relation(RelKey::main(COMMIT_TIMESTAMPS_NODE)).unwrap();
+    entries.nblocks() - entries.first_block()
+}
+
+#[test]
+fn nothing_is_stored_while_tracking_is_off() {
+    let txns = open_tracking(&MemVolume::new(), None);
+    assert!(!has_timestamp(&txns, commit(&txns, 1)[0]));
+    assert!(txns.tracked_commits().unwrap().is_none());
+    assert!(txns.space().forks_of(COMMIT_TIMESTAMPS_NODE).is_empty());
+}
+
+#[test]
+fn after_any_crash_exactly_the_committed_subtransactions_have_the_timestamp() {
+    let volume = MemVolume::new();
+    drop(open(&volume));
+    let start = volume.last_lsn();
+    let txns = open_tracking(&volume, Some(u64::MAX));
+    let txn = begin(&txns);
+    let mut xids = vec![txn.xid().unwrap()];
+    for number in 0..3 * PAGE_XIDS {
+        txn.begin_sub().unwrap();
+        xids.push(txn.xid().unwrap());
+        if number % 5 == 0 { txn.abort_sub() } else { txn.commit_sub() }
+    }
+    txn.commit().unwrap();
+    volume.assert_pool_matches(txns.space().pool());
+    let timestamp = txns.commit_timestamp(xids[0]).unwrap().expect("it has committed");
+    for cpl in volume.cpls().into_iter().filter(|cpl| *cpl > start) {
+        let txns = open_tracking(&volume.crashed_at(cpl), Some(u64::MAX));
+        let expected = |xid| matches!(txns.state_blocking(xid).unwrap(), XidState::Committed(_)).then_some(timestamp);
+        for &xid in &xids {
+            assert_eq!(txns.commit_timestamp(xid).unwrap(), expected(xid), "{xid} at {cpl:?}");
+        }
+        let last = txns.tracked_commits().unwrap().unwrap().last;
+        assert_eq!(last, expected(xids[0]).map(|timestamp| (xids[0], timestamp)));
+        assert!(has_timestamp(&txns, commit(&txns, 1)[0]));
+    }
+}
+
+#[test]
+fn old_timestamps_are_trimmed_unless_a_transaction_is_still_running() {
+    let volume = MemVolume::new();
+    let txns = open_tracking(&volume, Some(2 * PAGE_XIDS));
+    let running = begin(&txns);
+    running.xid().unwrap();
+    let mut xids = commit(&txns, 35 * PAGE_XIDS);
+    assert_eq!(trim(&txns), 36);
+    running.commit().unwrap();
+    assert_eq!(trim(&txns), 3);
+    // These get the pages that were trimmed.
+    xids.extend(commit(&txns, 15 * PAGE_XIDS));
+    let txns = open_tracking(&volume, Some(u64::MAX));
+    let oldest = txns.tracked_commits().unwrap().unwrap().oldest;
+    assert_eq!(oldest, xids[33 * PAGE_XIDS as usize - 1]);
+    assert!(xids.iter().all(|xid| has_timestamp(&txns, *xid) == (*xid >= oldest)));
+}
+
+#[test]
+fn turning_tracking_off_discards_the_timestamps() {
+    let volume = MemVolume::new();
+    let first = commit(&open_tracking(&volume, Some(u64::MAX)), 3 * PAGE_XIDS);
+    let off = open_tracking(&volume, None);
+    let untracked = commit(&off, 1);
+    assert_eq!(trim(&off), 1);
+    let txns = open_tracking(&volume, Some(u64::MAX));
+    assert_eq!(txns.tracked_commits().unwrap().unwrap().last, None);
+    assert!(has_timestamp(&txns, commit(&txns, 1)[0]));
+    assert!(!first.iter().chain(&untracked).any(|xid| has_timestamp(&txns, *xid)));
+}
