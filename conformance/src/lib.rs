@@ -60,7 +60,8 @@ pub use reference::{Reference, copy_with_modules, copy_with_postgis, readable_co
 pub use regress::{FileRun, Run, SpecRun};
 pub use score::{FileScore, Score, judge};
 pub use server::{
-    CIPHER_SUITES, Exit, Server, etcd, openssl, pgbench, psql_version, redoubt_binary, scratch_dir, unused_port,
+    CIPHER_SUITES, Exit, Server, etcd, openssl, pgbench, psql_version, redoubt_binary, scratch_dir,
+    unused_port,
 };
 pub use session::OpenSession;
 pub use shifted_clock::ShiftedClock;

@@ -32,7 +32,8 @@ pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[Strin
         backups::flush(place);
         backtrack::rehearse(place, target, &cluster.directory)
     };
-    let run = |stop| backtrack::run(place, target, cluster.directory.topology().mode(), &cluster.settings, stop);
+    let run =
+        |stop| backtrack::run(place, target, cluster.directory.topology().mode(), &cluster.settings, stop);
     let done = cluster.while_stopped(Purpose::Backtrack, check, run)?;
     branch::check_files(dir).map(|()| done)
 }
@@ -124,7 +125,11 @@ fn once_restarted<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T>
 
 /// Does `work` while the instances of all machines are stopped. After the outer error none starts: they could not open half of
 /// a backtrack, and would try for ever.
-fn while_reserved<T>(directory: &DataDirectory, purpose: Purpose, work: impl FnOnce() -> Result<T>) -> Result<Result<T>> {
+fn while_reserved<T>(
+    directory: &DataDirectory,
+    purpose: Purpose,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<Result<T>> {
     let metadata = directory.cluster()?.metadata()?;
     let was_unfinished = Reservation::read(&*metadata)?.purpose == Some(Purpose::Backtrack);
     if was_unfinished && purpose != Purpose::Backtrack {

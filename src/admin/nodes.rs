@@ -60,7 +60,8 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     pub(crate) fn of(directory: &DataDirectory) -> Result<Self> {
-        let machine = directory.member().ok_or("only a cluster made with redoubt cluster init can change its nodes")?;
+        let machine =
+            directory.member().ok_or("only a cluster made with redoubt cluster init can change its nodes")?;
         Ok(Self { store: machine.store()?, machine: machine.clone() })
     }
 

@@ -8,8 +8,8 @@ use crate::backup::reservation::{Purpose, Reservation};
 use crate::backup::restore::{self, AsOf, RecoveryTarget};
 use crate::backup::{archiving, cloning, offline};
 use crate::datadir::directory::{self, Mode};
-use crate::datadir::topology::DataDirectory;
 use crate::datadir::room;
+use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Error, Result};
 use crate::progress;
 use redoubt_archive::{Archiver, Backtrack, CatalogSource, Position, Request, Stop, Target};
@@ -53,7 +53,8 @@ pub(crate) fn run(
 
 /// Reads all that a backtrack would need now, and looks for room, while the cluster runs or waits for an interrupted one.
 pub(crate) fn rehearse(place: &str, target: &RecoveryTarget, directory: &DataDirectory) -> Result<()> {
-    let (dir, mode, machine) = (directory.path(), directory.topology().mode(), directory.topology().machine());
+    let (dir, mode, machine) =
+        (directory.path(), directory.topology().mode(), directory.topology().machine());
     let reservation = machine.map(|machine| Reservation::read(&machine.store()?)).transpose()?;
     let is_resumed = reservation.is_some_and(|found| found.purpose == Some(Purpose::Backtrack));
     // Under one name, so that each attempt clears away what a killed one has left.

@@ -50,7 +50,9 @@ fn parse_hold(text: &str) -> Result<Hold, &'static str> {
     if machines::is_origin(text) {
         return Ok(Hold::OfClone(text.into()));
     }
-    text.parse().map(Hold::Number).map_err(|_| "expected a hold's number, or clone- and 16 hexadecimal digits")
+    text.parse()
+        .map(Hold::Number)
+        .map_err(|_| "expected a hold's number, or clone- and 16 hexadecimal digits")
 }
 
 #[derive(Args)]
@@ -111,7 +113,10 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         }
         Arguments::Release { id: Hold::OfClone(name), which } => {
             let is_released = backups::release_clone(&which.place, &name)?;
-            let text = format!("the archive {} for {name}\n", if is_released { "no longer keeps anything" } else { "has nothing" });
+            let text = format!(
+                "the archive {} for {name}\n",
+                if is_released { "no longer keeps anything" } else { "has nothing" }
+            );
             output::either(which.json, &json!({ "clone": name, "released": is_released }), &text)
         }
         Arguments::Release { id: Hold::Number(id), which } => {

@@ -4,8 +4,8 @@ use super::{backups, check, config, credentials, inspect, keys, nodes, restore, 
 use crate::admin::{clones, console, upgrade};
 use crate::cli::output;
 use crate::cluster;
-use crate::datadir::options::parse_instance;
 use crate::datadir::last_start::{self, LastStart};
+use crate::datadir::options::parse_instance;
 use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
 use clap::Subcommand;

@@ -112,7 +112,8 @@ impl LastStart {
     }
 
     fn write(&self, dir: &Path) -> Result<()> {
-        let (path, text) = (dir.join(FILE), serde_json::to_string_pretty(self).expect("texts are JSON") + "\n");
+        let (path, text) =
+            (dir.join(FILE), serde_json::to_string_pretty(self).expect("texts are JSON") + "\n");
         write_durably(&path, &text).context(format!("could not write \"{}\"", path.display()))
     }
 }

@@ -207,7 +207,9 @@ impl Members<'_> {
                     Owned::Instance(_) if wanted.is_some() && status.success() => self.was_ready = true,
                     // Until there has been a writer no other member is started, so nothing could ever serve.
                     Owned::Writer | Owned::Instance(_) if status.success() && !self.was_ready => {
-                        tracing::info!("{member} was stopped while the cluster was starting; stopping the cluster");
+                        tracing::info!(
+                            "{member} was stopped while the cluster was starting; stopping the cluster"
+                        );
                         return Ok(());
                     }
                     _ => self.on_ended(member, status)?,

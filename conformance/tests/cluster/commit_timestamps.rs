@@ -8,10 +8,13 @@ const LAST: &str = "SELECT n FROM t, pg_last_committed_xact() l WHERE t.xmin = l
 
 #[test]
 fn readers_and_the_next_writer_know_the_commit_timestamps() {
-    let arguments = ["--copies=1", "-ctrack_commit_timestamp=on", "-cmax_prepared_transactions=1", "-cautovacuum=off"];
+    let arguments =
+        ["--copies=1", "-ctrack_commit_timestamp=on", "-cmax_prepared_transactions=1", "-cautovacuum=off"];
     let cluster = Cluster::start_with(1, |_| arguments.map(String::from).into());
     let mut writer = cluster.writer().after("CREATE TABLE t (n int)");
-    writer.run("BEGIN; INSERT INTO t VALUES (1); SAVEPOINT s; INSERT INTO t VALUES (2); PREPARE TRANSACTION 'p'");
+    writer.run(
+        "BEGIN; INSERT INTO t VALUES (1); SAVEPOINT s; INSERT INTO t VALUES (2); PREPARE TRANSACTION 'p'",
+    );
     writer.run("BEGIN; INSERT INTO t VALUES (3); SAVEPOINT s; INSERT INTO t VALUES (4); COMMIT");
     let (before, mut reader) = (writer.run(TIMES), cluster.reader());
     reader.check(TIMES, &before);

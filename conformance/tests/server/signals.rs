@@ -108,10 +108,14 @@ fn a_stop_during_the_start_succeeds() {
 
 #[test]
 fn a_supervisor_stops_with_a_writer_that_is_still_starting() {
-    for (arguments, writer) in [(&["--processes"][..], "writer"), (&["--processes", "--readers=1"][..], "instance-1")] {
+    for (arguments, writer) in
+        [(&["--processes"][..], "writer"), (&["--processes", "--readers=1"][..], "instance-1")]
+    {
         let mut server = Starting::new(arguments);
         members::signal(&server.dir, writer, "-TERM");
-        server.wait_until("the stop", |server| Server::log(&server.dir).contains("was stopped while the cluster"));
+        server.wait_until("the stop", |server| {
+            Server::log(&server.dir).contains("was stopped while the cluster")
+        });
         assert_eq!(server.child.wait().expect("it ends").code(), Some(0), "{writer}");
     }
 }

@@ -2,7 +2,9 @@
 
 use crate::authentication::make_certificate;
 use redoubt_conformance::raw_client::{message, packet, startup};
-use redoubt_conformance::{CIPHER_SUITES, Server, openssl, project_path, say_skipped, scratch_dir, unused_port};
+use redoubt_conformance::{
+    CIPHER_SUITES, Server, openssl, project_path, say_skipped, scratch_dir, unused_port,
+};
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 

@@ -26,14 +26,26 @@ fn commits_have_timestamps_from_turning_the_setting_on_until_turning_it_off() {
     check("SELECT count(pg_xact_commit_timestamp(x)) FROM unnest('{1,2,4000000000}'::xid[]) x", "0");
     check("BEGIN; INSERT INTO t VALUES (1); SAVEPOINT s; INSERT INTO t VALUES (2)", "");
     check("SELECT count(pg_xact_commit_timestamp(xmin)) FROM t; COMMIT", "0");
-    check("SELECT count(DISTINCT pg_xact_commit_timestamp(xmin)) FROM t WHERE n > 0 HAVING count(pg_xact_commit_timestamp(xmin)) = 2", "1");
-    check("SELECT n FROM t, pg_last_committed_xact() l WHERE t.xmin = l.xid AND l.roident = 0 AND now() - l.timestamp BETWEEN '0' AND '1 hour'", "1");
-    check("BEGIN; INSERT INTO t VALUES (4); SAVEPOINT s; INSERT INTO t VALUES (5); PREPARE TRANSACTION 'p'", "");
+    check(
+        "SELECT count(DISTINCT pg_xact_commit_timestamp(xmin)) FROM t WHERE n > 0 HAVING count(pg_xact_commit_timestamp(xmin)) = 2",
+        "1",
+    );
+    check(
+        "SELECT n FROM t, pg_last_committed_xact() l WHERE t.xmin = l.xid AND l.roident = 0 AND now() - l.timestamp BETWEEN '0' AND '1 hour'",
+        "1",
+    );
+    check(
+        "BEGIN; INSERT INTO t VALUES (4); SAVEPOINT s; INSERT INTO t VALUES (5); PREPARE TRANSACTION 'p'",
+        "",
+    );
     check("SELECT pg_xact_commit_timestamp(transaction) IS NULL FROM pg_prepared_xacts", "t");
     check("SELECT pg_replication_origin_create('tool')", "1");
     check("SELECT pg_replication_origin_session_setup('tool')", "");
     check("SELECT pg_replication_origin_xact_setup('0/1', '2020-01-01Z'); INSERT INTO t VALUES (3)", "");
-    check("SELECT n FROM t, pg_xact_commit_timestamp_origin(t.xmin) o WHERE o.timestamp = '2020-01-01Z' AND o.roident = 1", "3");
+    check(
+        "SELECT n FROM t, pg_xact_commit_timestamp_origin(t.xmin) o WHERE o.timestamp = '2020-01-01Z' AND o.roident = 1",
+        "3",
+    );
     let before = server.psql(TIMES);
 
     let server = Server::start(&server.kill());
@@ -59,7 +71,9 @@ fn a_subscriber_records_the_publishers_commit_times() {
     publisher.psql("CREATE TABLE t (n int); CREATE PUBLICATION p FOR TABLE t");
     subscriber.psql("CREATE TABLE t (n int)");
     let connection = format!("host=127.0.0.1 port={} user=postgres dbname=postgres", publisher.port);
-    subscriber.psql(&format!("CREATE SUBSCRIPTION s CONNECTION '{connection}' PUBLICATION p WITH (copy_data = off)"));
+    subscriber.psql(&format!(
+        "CREATE SUBSCRIPTION s CONNECTION '{connection}' PUBLICATION p WITH (copy_data = off)"
+    ));
     // More than a worker applies singly in any case.
     publisher.psql("DO $$ BEGIN FOR n IN 1..400 LOOP INSERT INTO t VALUES (n); COMMIT; END LOOP; END $$");
     let applied = "SELECT count(*) FROM t, pg_subscription s WHERE (pg_xact_commit_timestamp_origin(t.xmin)).roident = s.oid";

@@ -46,10 +46,10 @@ pub use mtr::{Latched, Mtr, last_appended};
 pub use pool::{Access, BufferPool, BufferState, PoolStats};
 pub use read_ahead::{ColdReads, ReadAhead};
 pub use space::{
-    BlockNo, CHANGE_LOG_NODE, COMMIT_TIMESTAMPS_NODE, Ceiling, EVENTS_NODE, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork,
-    HISTORY_NODE, LOGGED_AHEAD_NODE, PREPARED_TRANSACTIONS_NODE, REPLICATION_STATE_NODE, Register, RelKey,
-    RelNode, Relation, Space, TABLE_COUNTERS_NODE, TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack,
-    pages_in_use, time_mark_us,
+    BlockNo, CHANGE_LOG_NODE, COMMIT_TIMESTAMPS_NODE, Ceiling, EVENTS_NODE, EXTENT_PAGES,
+    FIRST_ORDINARY_NODE, Fate, Fork, HISTORY_NODE, LOGGED_AHEAD_NODE, PREPARED_TRANSACTIONS_NODE,
+    REPLICATION_STATE_NODE, Register, RelKey, RelNode, Relation, Space, TABLE_COUNTERS_NODE,
+    TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack, pages_in_use, time_mark_us,
 };
 pub use usage::{Count, Reads, Usage};
 pub use volume::{Appended, Budget, PageChange, PageVolume, PendingPages};

@@ -82,7 +82,9 @@ impl Session {
             self.check_may_finish(info)
         };
         let lsn =
-            shared.engine.txns().finish_prepared(gid, commit, self.facts.backend.origin(), check, |lsn| shared.catalog.invalidate(lsn))?;
+            shared.engine.txns().finish_prepared(gid, commit, self.facts.backend.origin(), check, |lsn| {
+                shared.catalog.invalidate(lsn)
+            })?;
         self.facts.backend.acknowledge(lsn);
         if commit {
             shared.measures.committed();

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use redoubt_buffer::fields::{u32_at, u64_at};
-use redoubt_buffer::{BlockNo, COMMIT_TIMESTAMPS_NODE, Fork, Mtr, PinnedPage, RelKey, Relation, Space, kinds};
+use redoubt_buffer::{
+    BlockNo, COMMIT_TIMESTAMPS_NODE, Fork, Mtr, PinnedPage, RelKey, Relation, Space, kinds,
+};
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::{Op, Page, PatchTarget};
 

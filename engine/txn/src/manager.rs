@@ -436,8 +436,11 @@ impl Inner {
             effects.locks.extend(backend.held.lock().exclusive());
         }
         let append = |logged: Option<&NewItem<'_>>| {
-            let extras =
-                CommitExtras { is_exclusive: !effects.locks.is_empty(), logged, timestamp: timestamp.as_ref() };
+            let extras = CommitExtras {
+                is_exclusive: !effects.locks.is_empty(),
+                logged,
+                timestamp: timestamp.as_ref(),
+            };
             self.status.commit(&self.space, xids, time_us, extras, |lsn| {
                 if effects.changes_catalog {
                     self.last_catalog_commit.store(lsn.get(), Ordering::Release);

@@ -46,8 +46,11 @@ fn a_restore_takes_its_target_as_text_and_its_end_restarts_nothing() {
 
 #[test]
 fn a_clone_on_demand_copies_nothing_and_releases_its_hold() {
-    for (is_on_demand, release) in [(true, r#""backup","release","s""#), (false, r#""snapshot","drop","s""#)] {
-        let mut record = record(&format!("archive: {{claim: c}}, source: {{clone: {{cluster: old, onDemand: {is_on_demand}}}}}"));
+    for (is_on_demand, release) in [(true, r#""backup","release","s""#), (false, r#""snapshot","drop","s""#)]
+    {
+        let mut record = record(&format!(
+            "archive: {{claim: c}}, source: {{clone: {{cluster: old, onDemand: {is_on_demand}}}}}"
+        ));
         record.origin = record.spec.archive.clone().zip(Some("old".into()));
         record.progress.origin_snapshot = Some("s".into());
         let instances = with(&record, |manifests| manifests.stateful_sets(true, 1)[3].to_string());

@@ -84,7 +84,8 @@ impl Pass<'_> {
     /// A clone of a snapshot needs no other, but on demand it has a hold. The name has to be known after the last member has gone.
     pub(super) async fn note_origin_snapshot(&mut self) -> Result {
         let spec = &self.record.spec;
-        let has_one = spec.is_clone() && spec.origin().is_some_and(|origin| origin.snapshot.is_none() || origin.on_demand);
+        let has_one = spec.is_clone()
+            && spec.origin().is_some_and(|origin| origin.snapshot.is_none() || origin.on_demand);
         if has_one && self.record.progress.origin_snapshot.is_none() {
             let command = ["cat", &format!("{DATA}/machine.json")];
             let text = self.namespace.exec(&self.any_member()?, &command, None, COMMAND_LIMIT).await?;

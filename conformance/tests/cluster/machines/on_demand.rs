@@ -154,6 +154,21 @@ fn a_clone_outlasts_kills_and_its_parents_retention() {
     (1..=3).for_each(|instance| expect_same(&site, instance, &old));
 }
 
+/// As the operator does it when such a clone is deleted.
+#[test]
+fn a_hold_is_released_by_the_clones_name() {
+    let (site, _old) = site_with_parent("archive", 10);
+    site.run(&clone_command(&site, "old")).expect("cloned");
+    let list = site.run("ctl backup list -D old").expect("a list");
+    let name = &list[list.find("clone-").expect("the clone's name")..][.."clone-".len() + 16];
+    let release = |name: &str| site.run(&format!("ctl backup release {name} -D old/archive"));
+    refused(release("clone-x"), "expected a hold's number");
+    assert!(release("clone-0123456789abcdef").expect("no error").contains("has nothing"));
+    assert_eq!(hold_count(&site), 1);
+    assert!(release(name).expect("released").contains("no longer keeps"));
+    assert_eq!(hold_count(&site), 0);
+}
+
 #[test]
 fn a_damaged_head_that_a_clone_holds_is_made_again_once() {
     let (site, old) = site_with_parent("archive", 3000);

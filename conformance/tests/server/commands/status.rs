@@ -161,6 +161,49 @@ fn commands_work_with_each_instance_as_the_writer() {
     stop_after_failovers(&[2, 1, 3], |shell, _server| drop(shell.check("redoubt stop", 0, "server stopped")));
 }
 
+/// Commands that read the archive or the catalogs, and those that start members again.
+#[test]
+fn maintenance_works_with_each_instance_as_the_writer() {
+    let shell = Shell::new();
+    let server = shell.start("data", ROUTED);
+    let _added = Member::run(&server.dir, &["reader", "--id=3"]);
+    shell.check("redoubt backup", 0, "");
+    for id in [2, 1, 3] {
+        shell.wait_for(&format!("redoubt ctl failover --to {id}"), &format!("instance-{id} is the writer"));
+        shell.wait_for("redoubt status | grep -c '^instance-.  *reader'", "2");
+        shell.wait_for("redoubt status", "healthy");
+        server.psql(&format!("CREATE TABLE t{id} AS SELECT 1"));
+        for words in [
+            "ctl status --json",
+            "ctl forget-options",
+            "ctl token postgres",
+            "ctl access-key list",
+            "ctl backup list",
+            "ctl backup drill",
+            "ctl backup verify",
+            "ctl snapshot create s",
+            "ctl snapshot list",
+            "ctl snapshot drop s",
+            &format!("ctl clone clone{id} --copies 1"),
+            "ctl detach",
+            "upgrade-postgres --to 18 --check",
+        ] {
+            shell.check(&format!("redoubt {words}"), 0, "");
+        }
+        shell.check("redoubt ctl node list", 1, "only a cluster made with redoubt cluster init");
+    }
+    shell.check("redoubt ctl upgrade", 0, "all members run");
+    shell.wait_for(
+        "redoubt ctl failover --to 3 >/dev/null; redoubt status | grep -c '^instance-3  *writer'",
+        "1",
+    );
+    shell.check("redoubt upgrade-postgres --to 18", 0, "");
+    assert_eq!(
+        server.psql("SELECT current_setting('server_version_num')::int / 10000 FROM t1, t2, t3"),
+        "18"
+    );
+}
+
 #[test]
 fn a_signal_to_the_server_stops_an_added_writer_cleanly() {
     stop_after_failovers(&[3], |_, server| assert_eq!(server.stop(), Some(0)));

@@ -78,8 +78,7 @@ fn check_unique(Target { scope, relation, table }: &Target<'_>, nulls_not_distin
     })?;
     found.map_or(Ok(()), |tid| {
         let message = format!("index uniqueness is violated for index \"{}\"", relation.name);
-        Err(PgError::damaged_index(message)
-            .detail(format!("Row {tid} has the key of another row.")))
+        Err(PgError::damaged_index(message).detail(format!("Row {tid} has the key of another row.")))
     })
 }
 

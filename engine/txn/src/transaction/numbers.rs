@@ -37,7 +37,9 @@ impl Txn {
             return Ok(state.xids[state.xids.len() - 1 - state.spare_xids]);
         }
         let (inner, top) = (&self.txns.inner, self.backend.top_xid());
-        if top.is_some_and(|top| !fits_one_commit(top, self.txns.next_xid(), inner.timestamp_tracker().is_some())) {
+        if top.is_some_and(|top| {
+            !fits_one_commit(top, self.txns.next_xid(), inner.timestamp_tracker().is_some())
+        }) {
             return Err(too_many_subtransactions());
         }
         let xid = inner.assign(self.backend.id())?;

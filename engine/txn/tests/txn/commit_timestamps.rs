@@ -28,7 +28,9 @@ fn commit(txns: &TxnManager, count: u64) -> Vec<Xid> {
 
 fn has_timestamp(txns: &TxnManager, xid: Xid) -> bool {
     let found = txns.commit_timestamp(xid).unwrap();
-    assert!(found.is_none_or(|found| found == CommitTimestamp { time_us: xid.get().cast_signed(), origin: 7 }));
+    assert!(
+        found.is_none_or(|found| found == CommitTimestamp { time_us: xid.get().cast_signed(), origin: 7 })
+    );
     found.is_some()
 }
 
@@ -65,7 +67,8 @@ fn after_any_crash_exactly_the_committed_subtransactions_have_the_timestamp() {
     let timestamp = txns.commit_timestamp(xids[0]).unwrap().expect("it has committed");
     for cpl in volume.cpls().into_iter().filter(|cpl| *cpl > start) {
         let txns = open_tracking(&volume.crashed_at(cpl), Some(u64::MAX));
-        let expected = |xid| matches!(txns.state_blocking(xid).unwrap(), XidState::Committed(_)).then_some(timestamp);
+        let expected =
+            |xid| matches!(txns.state_blocking(xid).unwrap(), XidState::Committed(_)).then_some(timestamp);
         for &xid in &xids {
             assert_eq!(txns.commit_timestamp(xid).unwrap(), expected(xid), "{xid} at {cpl:?}");
         }
