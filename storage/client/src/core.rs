@@ -319,7 +319,8 @@ impl Core {
 
     /// A follower's hold on the read floor has changed.
     pub(crate) fn note_holds(&self, writing: &mut Writing) {
-        let lowest = writing.tail.followers.values().map(|wants| wants.floor).min();
+        let floors = writing.tail.followers.values().map(|wants| wants.floor);
+        let lowest = floors.chain(writing.tail.compared_at.iter().copied()).min();
         self.held_floor.store(lowest.unwrap_or(Lsn::MAX).get(), Ordering::SeqCst);
         self.announce_if_wanted(writing);
     }

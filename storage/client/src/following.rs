@@ -31,8 +31,13 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Numbers followers and their requests.
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
-/// Requests for records that are under way.
+/// Requests for records, or for copies to compare, that are under way.
 pub(crate) type Fetches = Mutex<HashMap<RequestId, mpsc::Sender<Message>>>;
+
+/// A request whose answer goes to its entry in [`Fetches`].
+pub(crate) fn next_fetch_request() -> RequestId {
+    RequestId::new(FETCH_REQUEST | NEXT.fetch_add(1, Ordering::Relaxed))
+}
 
 /// Whole mini-transactions that follow one another.
 #[derive(Debug)]
@@ -199,7 +204,7 @@ impl Follower {
             Err(VolumeError::Unavailable(format!("no segment of group {pg} gives its records")));
         for (node, view) in sources {
             let to = Address { pg, segment: view.segment };
-            let request = RequestId::new(FETCH_REQUEST | NEXT.fetch_add(1, Ordering::Relaxed));
+            let request = next_fetch_request();
             match self
                 .ask(node, FetchRecords { to, request, volume_epoch, after, upto, max_bytes: FETCH_BYTES })?
             {

@@ -5,6 +5,7 @@
 //! messages over a [`Transport`], wakes those who wait, and asks a second segment when the first is slow. It
 //! knows nothing of disks, and nothing of what the engine keeps in its pages. See this crate's README.
 
+mod comparison;
 mod confirmation;
 mod core;
 mod decompression;
@@ -29,6 +30,7 @@ mod transport;
 mod volume;
 mod waiters;
 
+pub use comparison::{COMPARED_PAGES, ComparedPage, Comparison, Uncompared};
 pub use decompression::decompress;
 pub use disk_full::FreeingSpace;
 pub use error::{MetadataError, OpenError, VolumeError};

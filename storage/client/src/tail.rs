@@ -30,6 +30,8 @@ pub(crate) struct Wants {
 #[derive(Default)]
 pub(crate) struct Tail {
     pub(crate) followers: BTreeMap<u64, Wants>,
+    /// The read points of the comparisons under way. They hold the read floor as followers do.
+    pub(crate) compared_at: Vec<Lsn>,
     chunks: VecDeque<Chunk>,
     bytes: usize,
     /// All that was ever appended.

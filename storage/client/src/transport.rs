@@ -29,6 +29,11 @@ pub trait Transport: Send + Sync {
         false
     }
 
+    /// False if the node with this group is of a release that serves ranges only as pages.
+    fn reports_copies(&self, _node: NodeId, _pg: PgId) -> bool {
+        true
+    }
+
     /// There is something to fetch with [`crate::Receiver::load`]. The transport fetches it when it can really
     /// send: until then it gathers.
     fn ring(&self);

@@ -7,6 +7,7 @@
 
 mod chains;
 mod coalesce;
+mod comparison;
 mod create;
 mod disk_full;
 mod giving;

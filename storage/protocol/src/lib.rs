@@ -14,6 +14,7 @@ mod backoff;
 mod batch;
 mod bytes;
 mod codec;
+mod comparison;
 mod control;
 mod election;
 pub mod fuzz;
@@ -51,6 +52,7 @@ pub use backoff::Backoff;
 pub use batch::{BatchBuilder, BatchError, BatchSummary, LsnRun, MAX_BATCH_BYTES, RecordBatch};
 pub use bytes::SharedBytes;
 pub use codec::DecodeError;
+pub use comparison::{CopyReport, Difference, PageCopy, PageReplay, RangeForm, UnappliedRecord};
 pub use control::ControlState;
 pub use election::{
     Announcement, Appointment, Candidate, Election, ElectionRecord, ElectionRequest, RoleChange,

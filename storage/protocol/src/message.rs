@@ -9,6 +9,7 @@ use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 
 use crate::batch::{LsnRun, RecordBatch};
 use crate::bytes::SharedBytes;
+use crate::comparison::RangeForm;
 use crate::geometry::Membership;
 use crate::held::{AskHeld, Held};
 use crate::history::History;
@@ -119,6 +120,8 @@ pub struct ReadRange {
     pub wanted: u64,
     /// Which of their rows are wanted, if not all.
     pub filter: Option<Arc<RowFilter>>,
+    /// What is wanted of them. Only `Pages` goes with a filter.
+    pub form: RangeForm,
 }
 
 impl ReadRange {
@@ -138,7 +141,7 @@ pub struct RangeReply {
     /// The request answered.
     pub request: RequestId,
     /// For each page a `u16` and so many bytes: the sealed page, or, if they are fewer, what the filter left of it.
-    /// Without a filter, fewer are its [`crate::PageParts`].
+    /// Without a filter, fewer are its [`crate::PageParts`]. For the other forms, a [`crate::CopyReport`].
     pub parts: SharedBytes,
 }
 

@@ -17,6 +17,7 @@ use redoubt_page::{Lsn, PAGE_BYTES, PageId};
 use crate::batch::{LsnRun, RecordBatch};
 use crate::bytes::SharedBytes;
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::comparison::RangeForm;
 use crate::held::{AskHeld, Held};
 use crate::ids::RequestId;
 use crate::message::*;
@@ -124,12 +125,13 @@ impl Message {
             Message::Status(_) => 18,
             Message::AskImages(_) => 19,
             Message::Images(Images { images: PageImages::Whole(_), .. }) => 20,
-            Message::ReadRange(_) => 21,
+            Message::ReadRange(ReadRange { form: RangeForm::Pages, .. }) => 21,
             Message::RangeReply(_) => 22,
             Message::PackedAppend(_) => 23,
             Message::AskHeld(_) => 24,
             Message::Held(_) => 25,
             Message::Images(_) => 26,
+            Message::ReadRange(_) => 27,
         }
     }
 
@@ -396,7 +398,7 @@ fn decode_body(
             first_page: read_page_id(r)?,
         }),
         20 | 26 => read_images(kind, address, r, body)?,
-        21 => data::read_range(address, r, body)?,
+        21 | 27 => data::read_range(kind, address, r, body)?,
         22 => Message::RangeReply(RangeReply {
             from: address,
             request: r.request()?,

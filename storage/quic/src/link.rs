@@ -23,9 +23,10 @@ use crate::frames::{FrameReader, FrameWriter};
 use crate::tls::{MemberName, agreed_version, names, peer_chain};
 
 const MAGIC: [u8; 4] = *b"RdQL";
-/// The versions of a connection that brought compressed frames, and pages in parts.
+/// The versions of a connection that brought compressed frames, pages in parts, and reports of copies.
 const COMPRESSION_VERSION: u8 = 4;
 const PAGE_PARTS_VERSION: u8 = 5;
+const COPY_REPORTS_VERSION: u8 = 6;
 const GREETING_BYTES: usize = 32;
 /// How long a member may take to connect and say who it is.
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
@@ -89,6 +90,7 @@ pub(crate) struct Link {
     /// A node of release 0.3.0 or before has no third stream.
     pub(crate) lane_for_ranges: Lane,
     pub(crate) reads_page_parts: bool,
+    pub(crate) reports_copies: bool,
 }
 
 #[derive(Default)]
@@ -116,6 +118,7 @@ impl Link {
             streams: Default::default(),
             lane_for_ranges: Lane::Reads,
             reads_page_parts: false,
+            reports_copies: false,
         }
     }
 
@@ -200,6 +203,7 @@ impl Link {
         let version = agreed_version(&self.connection);
         self.streams.iter_mut().for_each(|stream| stream.writer.compresses = version >= COMPRESSION_VERSION);
         self.reads_page_parts = version >= PAGE_PARTS_VERSION;
+        self.reports_copies = version >= COPY_REPORTS_VERSION;
         self.stage = Stage::Open;
         self.news.push_back(News::Opened(other));
         Ok(())

@@ -186,6 +186,13 @@ impl Transport for QuicTransport {
         true
     }
 
+    fn reports_copies(&self, node: NodeId, pg: redoubt_page::PgId) -> bool {
+        let connections = self.shared.connections.lock();
+        let dialler = connections.nodes.iter().find(|(dialler, _)| dialler.node == node);
+        let link = dialler.and_then(|(dialler, _)| connections.endpoint.links.get(dialler.link_for(pg)?));
+        link.is_none_or(|link| link.reports_copies || !link.is_open())
+    }
+
     fn is_distant(&self) -> bool {
         self.shared.pace() != Pace::Leading
     }
@@ -319,6 +326,9 @@ impl Connections {
         let link = dialler.link_for(message.address().pg).and_then(|link| self.endpoint.links.get_mut(link));
         match (link, &message) {
             (Some(link), Message::ReadPage(_)) => link.send(Lane::Reads, &message),
+            // An older node would end the connection.
+            (Some(link), Message::ReadRange(range))
+                if range.form != redoubt_protocol::RangeForm::Pages && !link.reports_copies => {}
             (Some(link), Message::ReadRange(_)) => link.send(link.lane_for_ranges, &message),
             (Some(link), _) => link.send(Lane::Changes, &message),
             // Asked elsewhere, or again; by the time there is a connection nobody waits for the answer.

@@ -6,7 +6,8 @@ use std::rc::Rc;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
-use redoubt_page::{ApplyError, Lsn, Page, PageId, PgId, RecordRef, apply, decode_record_prefix, records};
+use redoubt_page::{ApplyError, Lsn, Page, PageId, PgId, RecordRef, decode_record_prefix, records};
+use redoubt_protocol::PageReplay;
 
 use super::{CachedPage, Shard};
 use crate::error::ShardError;
@@ -188,25 +189,43 @@ impl<S: Storage> Shard<S> {
         work: &PageWork,
         slot: usize,
         pg: PgId,
-        mut page: Page,
-        mut found: &[Found],
+        page: Page,
+        found: &[Found],
     ) -> Result<(Page, usize), MakeError> {
-        let mut count = 0;
+        let (replay, count) = self.replay_found(work, slot, pg, page, found).await?;
+        Ok((replay.finish().ok_or(MakeError::BrokenChain)?, count))
+    }
+
+    /// As `apply_found`, but a record that does not apply is no error.
+    pub(super) async fn replay_found(
+        &self,
+        work: &PageWork,
+        slot: usize,
+        pg: PgId,
+        page: Page,
+        mut found: &[Found],
+    ) -> Result<(PageReplay, usize), MakeError> {
+        let (mut replay, mut count) = (PageReplay::new(page), 0);
         while work.is_shared() && found.len() >= MIN_SHARED_RECORDS {
             // The places of one record stay together.
             let places = found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn).take(RECORDS_PER_TURN);
             let (some, rest) = found.split_at(places.map(<[Found]>::len).sum());
             let (bytes, gathered) = self.gather_records(slot, pg, some).await?;
             let job = move || {
-                records(&bytes)
-                    .try_for_each(|record| apply(&mut page, &record.ok()?).ok().map(drop))
-                    .map(|()| page)
+                for record in records(&bytes) {
+                    replay.apply(&record.ok()?);
+                }
+                Some(replay)
             };
-            page = work.run(job).await.ok_or(MakeError::BrokenChain)?;
+            replay = work.run(job).await.ok_or(MakeError::BrokenChain)?;
             (count, found) = (count + gathered, rest);
         }
-        count += self.for_each_record(slot, pg, found, |record| apply(&mut page, record).map(drop)).await?;
-        Ok((page, count))
+        let apply = |record: &RecordRef<'_>| {
+            replay.apply(record);
+            Ok(())
+        };
+        count += self.for_each_record(slot, pg, found, apply).await?;
+        Ok((replay, count))
     }
 
     /// The bytes of those of these records that are not voided, and their number.

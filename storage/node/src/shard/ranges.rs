@@ -4,7 +4,7 @@ use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::filter::RowFilter;
 use redoubt_page::{PAGE_BYTES, Page, PageId};
-use redoubt_protocol::{Message, Origin, RangeReply, ReadPage, ReadRange, Refusal};
+use redoubt_protocol::{Message, Origin, RangeForm, RangeReply, ReadPage, ReadRange, Refusal};
 
 use super::Shard;
 use super::read_loop::Job;
@@ -35,7 +35,11 @@ impl<S: Storage> Shard<S> {
         to: Origin,
         range: ReadRange,
     ) -> Result<(), ShardError> {
-        let ReadRange { first, wanted, filter } = range;
+        if range.form != RangeForm::Pages {
+            // Boxed, so that its size does not add to every read.
+            return Box::pin(self.report_copies(slot, to, range)).await;
+        }
+        let ReadRange { first, wanted, filter, .. } = range;
         let work = &self.handle.work;
         let part_of = async |page| match filter.clone() {
             Some(filter) => {

@@ -20,7 +20,7 @@ use redoubt_page::{
 };
 use redoubt_protocol::{
     Address, Append, AskImages, AskStatus, BatchBuilder, CreateSegment, Epochs, Fill, FillSource, History,
-    Images, Member, Membership, Message, NodeId, Origin, PageImages, ReadPage, ReadRange, RecordBatch,
+    Images, Member, Membership, Message, NodeId, Origin, PageImages, RangeForm, ReadPage, ReadRange, RecordBatch,
     RequestId, Seal, SegmentId, VolumeId, WriteHistory, Zone,
 };
 
@@ -423,7 +423,7 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
     };
     for from in [WRITER, OLD_READER] {
         for read in
-            [Message::ReadPage(first), Message::ReadRange(ReadRange { first, wanted: 1, filter: None })]
+            [Message::ReadPage(first), Message::ReadRange(ReadRange { first, wanted: 1, filter: None, form: RangeForm::Pages })]
         {
             nodes.handle.send(from, read);
             nodes.go_on();

@@ -228,9 +228,12 @@ fn longer_forms(message: &Message) -> Vec<Message> {
     let filter = Arc::new(RowFilter::new(layout, vec![test], vec![5]).expect("sound"));
     let bytes = SharedBytes::from(vec![1, 0, 9]);
     match message.clone() {
-        Message::ReadPage(first) => [None, Some(filter)]
-            .map(|filter| Message::ReadRange(ReadRange { first, wanted: 5, filter }))
-            .into(),
+        Message::ReadPage(first) => {
+            use crate::RangeForm::{Digests, Images, Pages};
+            [(None, Pages), (Some(filter), Pages), (None, Digests), (None, Images)]
+                .map(|(filter, form)| Message::ReadRange(ReadRange { first, wanted: 5, filter, form }))
+                .into()
+        }
         Message::PageReply(PageReply { from, request, .. }) => {
             vec![Message::RangeReply(RangeReply { from, request, parts: bytes })]
         }
@@ -260,7 +263,7 @@ fn messages_survive_their_bytes() {
     }
     kinds.sort_unstable();
     kinds.dedup();
-    assert_eq!(kinds, (1..=26).collect::<Vec<u8>>(), "every kind is in the table");
+    assert_eq!(kinds, (1..=27).collect::<Vec<u8>>(), "every kind is in the table");
 }
 
 /// The encoded form is a promise to other builds: these bytes may change only with the version.
@@ -320,7 +323,7 @@ fn frames_are_checked() {
     let table = [
         (changed(0, 1), DecodeError::Version(1)),
         (changed(1, 0), DecodeError::Kind(0)),
-        (changed(1, 27), DecodeError::Kind(27)),
+        (changed(1, 28), DecodeError::Kind(28)),
         (changed(3, 1), DecodeError::OutOfRange { field: "reserved bytes", value: 256 }),
         (changed(4, 19), DecodeError::Trailing(1)),
         (changed(4, 21), DecodeError::Truncated),
@@ -407,7 +410,7 @@ fn control_states_survive_their_bytes() {
 }
 
 /// What `no_kind_has_changed_its_bytes` expects, in the order of `messages`.
-const GOLDEN: [(u8, usize, u32); 48] = [
+const GOLDEN: [(u8, usize, u32); 50] = [
     (1, 170, 0x82135cbc),
     (1, 60, 0xde3321fe),
     (2, 36, 0x81ca0958),
@@ -451,6 +454,8 @@ const GOLDEN: [(u8, usize, u32); 48] = [
     (23, 63, 0xccf56951),
     (21, 76, 0x798d9f20),
     (21, 347, 0x4007062d),
+    (27, 77, 0x4f8eaf89),
+    (27, 77, 0x4e8eadf6),
     (22, 31, 0x8860960f),
     (26, 135, 0x1b0335e9),
     (24, 30, 0x6e782143),

@@ -21,6 +21,10 @@ pub(super) fn read(w: &mut Writer<'_>, m: &ReadPage) {
 pub(super) fn range(w: &mut Writer<'_>, m: &ReadRange) -> Option<SharedBytes> {
     read(w, &m.first);
     w.u64(m.wanted);
+    if m.form != RangeForm::Pages {
+        w.bool(m.form == RangeForm::Images);
+        return None;
+    }
     let mut program = Vec::new();
     m.filter.as_ref()?.encode(&mut program);
     Some(program.into())
@@ -60,15 +64,21 @@ pub(super) fn read_read(to: Address, r: &mut Reader<'_>) -> Result<ReadPage, Dec
 }
 
 pub(super) fn read_range(
+    kind: u8,
     to: Address,
     r: &mut Reader<'_>,
     body: &SharedBytes,
 ) -> Result<Message, DecodeError> {
-    let (first, wanted, program) = (read_read(to, r)?, r.u64()?, read_rest(r, body)?);
+    let (first, wanted) = (read_read(to, r)?, r.u64()?);
     if wanted & 1 == 0 {
         return Err(DecodeError::OutOfRange { field: "wanted pages", value: wanted });
     }
+    if kind == 27 {
+        let form = if r.bool("with images")? { RangeForm::Images } else { RangeForm::Digests };
+        return Ok(Message::ReadRange(ReadRange { first, wanted, filter: None, form }));
+    }
+    let program = read_rest(r, body)?;
     let unsound = DecodeError::OutOfRange { field: "row filter", value: program.len() as u64 };
     let filter = (!program.is_empty()).then(|| RowFilter::decode(&program).map(Arc::new).ok_or(unsound));
-    Ok(Message::ReadRange(ReadRange { first, wanted, filter: filter.transpose()? }))
+    Ok(Message::ReadRange(ReadRange { first, wanted, filter: filter.transpose()?, form: RangeForm::Pages }))
 }

@@ -1,0 +1,248 @@
+//! Asks every full segment of a group for its own copy of some pages, all as of one LSN (decision 95).
+
+use std::collections::BTreeMap;
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use redoubt_page::{Lsn, PageId, PgId};
+use redoubt_protocol::{
+    Address, CopyReport, Difference, Message, NodeId, PageCopy, RangeForm, ReadPage, ReadRange, Refusal,
+};
+
+use crate::core::Core;
+use crate::error::VolumeError;
+use crate::following::next_fetch_request;
+use crate::reads::Source;
+use crate::volume::Volume;
+
+/// The most pages that one call compares.
+pub const COMPARED_PAGES: u64 = 64;
+/// The read floor is held for no longer than this.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// For how long a segment that is behind is asked again.
+const RETRY_LIMIT: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// How often a wait looks whether an answer can still come.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Why a node's copies were not compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Uncompared {
+    /// The writer has no connection to it.
+    #[error("it is not connected")]
+    Unreachable,
+    /// It does not know the request.
+    #[error("it runs release 0.5.0 or earlier, which cannot compare pages")]
+    OlderRelease,
+    /// It was waited for in vain.
+    #[error("it is catching up, or does not answer in time")]
+    Slow,
+    /// A page or an answer fails its checksum.
+    #[error("some of its pages cannot be read")]
+    Unreadable,
+    /// Its segment serves no reads.
+    #[error("it refuses: {0}")]
+    Refused(Refusal),
+}
+
+/// The copies of one page that could be read.
+#[derive(Debug)]
+pub struct ComparedPage {
+    /// The page.
+    pub page: PageId,
+    /// In the order of the nodes' numbers.
+    pub copies: Vec<(NodeId, PageCopy)>,
+}
+
+impl ComparedPage {
+    /// Nothing if the copies are equal.
+    pub fn difference(&self) -> Option<Difference> {
+        Difference::between(self.copies.iter().map(|(_, copy)| copy))
+    }
+}
+
+/// What the full segments have reported of neighbouring pages.
+#[derive(Debug)]
+pub struct Comparison {
+    /// The read point of all copies.
+    pub at: Lsn,
+    /// The pages that were asked for.
+    pub pages: Vec<ComparedPage>,
+    /// The nodes whose copy of some or all pages is missing from `pages`.
+    pub uncompared: BTreeMap<NodeId, Uncompared>,
+    /// Where to go on. No node that answered stores a page between the last of `pages` and this one.
+    pub next_page: u64,
+}
+
+impl Volume {
+    /// The digests of up to [`COMPARED_PAGES`] pages from `first` on. The `slow` nodes are not asked. Blocks.
+    ///
+    /// # Errors
+    /// When the page lies beyond the volume's end, the volume is not open yet, or this writer is fenced.
+    pub fn compare_copies(&self, first: PageId, slow: &[NodeId]) -> Result<Comparison, VolumeError> {
+        self.ask_full_segments(first, COMPARED_PAGES, RangeForm::Digests, slow)
+    }
+
+    /// As [`Volume::compare_copies`] for one page, with its images.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn read_copies(&self, page: PageId, slow: &[NodeId]) -> Result<Comparison, VolumeError> {
+        self.ask_full_segments(page, 1, RangeForm::Images, slow)
+    }
+
+    fn ask_full_segments(
+        &self,
+        first: PageId,
+        count: u64,
+        form: RangeForm,
+        slow: &[NodeId],
+    ) -> Result<Comparison, VolumeError> {
+        if self.is_recovering() {
+            return Err(VolumeError::Unavailable("its recovery is not finished".into()));
+        }
+        if first.get() >= self.page_count() {
+            return Err(VolumeError::Unavailable(format!("page {first} lies beyond its end")));
+        }
+        let pg = first.get() / self.core.segment_pages;
+        let group_end = (pg + 1) * self.core.segment_pages;
+        let end = group_end.min(first.get() + count);
+        let wanted = u64::MAX >> (COMPARED_PAGES - (end - first.get()));
+        let query = Query::begin(&self.core, PgId::new(pg as u32), first, wanted, form);
+        let (at, answers) = (query.at, query.run(slow)?);
+        let pages = ReadRange::pages(first, wanted).map(|page| ComparedPage { page, copies: Vec::new() });
+        let mut comparison =
+            Comparison { at, pages: pages.collect(), uncompared: BTreeMap::new(), next_page: group_end };
+        for (node, answer) in answers {
+            match answer {
+                Ok(report) => comparison.add(node, report, end),
+                Err(reason) => drop(comparison.uncompared.insert(node, reason)),
+            }
+        }
+        comparison.pages.iter_mut().for_each(|page| page.copies.sort_by_key(|(node, _)| *node));
+        Ok(comparison)
+    }
+}
+
+impl Comparison {
+    fn add(&mut self, node: NodeId, report: CopyReport, end: u64) {
+        if let Some(next) = report.next_stored {
+            self.next_page = self.next_page.min(next.get().max(end));
+        }
+        let mut copies = report.copies.into_iter();
+        for page in &mut self.pages {
+            let is_this_page = |copy: &PageCopy| copy.image.as_ref().is_none_or(|image| image.page_id() == page.page);
+            match copies.next().flatten().filter(is_this_page) {
+                Some(copy) => page.copies.push((node, copy)),
+                None => drop(self.uncompared.insert(node, Uncompared::Unreadable)),
+            }
+        }
+    }
+}
+
+type Answer = (NodeId, Result<CopyReport, Uncompared>);
+
+/// One question to the full segments of a group. It holds the read floor while it lives.
+struct Query<'a> {
+    core: &'a Core,
+    at: Lsn,
+    pg_tail: Lsn,
+    first: PageId,
+    wanted: u64,
+    form: RangeForm,
+    /// The segments that have not given their last answer.
+    pending: Vec<(NodeId, Address)>,
+    answers: Vec<Answer>,
+}
+
+impl<'a> Query<'a> {
+    fn begin(core: &'a Core, pg: PgId, first: PageId, wanted: u64, form: RangeForm) -> Self {
+        let mut writing = core.writing.lock();
+        let (at, pg_tail) = (writing.writer.vdl(), writing.writer.pg_tail(pg).unwrap_or(Lsn::ZERO));
+        let mut pending = Vec::new();
+        if let Some(membership) = writing.writer.membership(pg) {
+            let full = membership.members().iter().filter(|member| membership.is_full(member.segment));
+            pending.extend(full.map(|member| (member.node, Address { pg, segment: member.segment })));
+        }
+        writing.tail.compared_at.push(at);
+        core.note_holds(&mut writing);
+        Self { core, at, pg_tail, first, wanted, form, pending, answers: Vec::new() }
+    }
+
+    fn run(mut self, slow: &[NodeId]) -> Result<Vec<Answer>, VolumeError> {
+        let (begun, core) = (Instant::now(), self.core);
+        self.give_up(Uncompared::Slow, |node, _| slow.contains(&node));
+        loop {
+            self.give_up_unreachable();
+            self.give_up(Uncompared::OlderRelease, |node, pg| !core.transport.reports_copies(node, pg));
+            self.ask_pending(begun + TIMEOUT);
+            if let Some(error) = core.waiters.ended() {
+                return Err(error);
+            }
+            self.give_up(Uncompared::Slow, |_, _| begun.elapsed() >= RETRY_LIMIT);
+            if self.pending.is_empty() {
+                return Ok(std::mem::take(&mut self.answers));
+            }
+            std::thread::park_timeout(RETRY_INTERVAL);
+        }
+    }
+
+    /// Asks each pending segment once. Those that are behind or silent stay pending.
+    fn ask_pending(&mut self, deadline: Instant) {
+        let ((sender, replies), mut asked) = (mpsc::channel(), Vec::new());
+        for (node, to) in self.pending.iter().copied() {
+            let Some(epochs) = self.core.writing.lock().writer.epochs(to) else { continue };
+            let (request, page) = (next_fetch_request(), self.first);
+            let first = ReadPage { to, request, epochs, page, read_point: self.at, pg_tail: self.pg_tail };
+            let range = ReadRange { first, wanted: self.wanted, filter: None, form: self.form };
+            self.core.fetches.lock().insert(request, sender.clone());
+            self.core.transport.send(node, Message::ReadRange(range));
+            asked.push((to, request));
+        }
+        let mut awaited: Vec<Address> = asked.iter().map(|(to, _)| *to).collect();
+        while !awaited.is_empty() && Instant::now() < deadline && self.core.waiters.ended().is_none() {
+            match replies.recv_timeout(POLL_INTERVAL) {
+                Ok(reply) => {
+                    awaited.retain(|to| *to != reply.address());
+                    self.take_reply(&reply);
+                }
+                Err(_) => {
+                    self.give_up_unreachable();
+                    awaited.retain(|to| self.pending.iter().any(|(_, pending)| pending == to));
+                }
+            }
+        }
+        self.core.fetches.lock().retain(|request, _| asked.iter().all(|(_, own)| own != request));
+    }
+
+    fn take_reply(&mut self, reply: &Message) {
+        let answer = match reply {
+            Message::RangeReply(reply) => CopyReport::decode(&reply.parts).map_err(|_| Uncompared::Unreadable),
+            Message::Refused(refused) if !Core::will_pass(refused.reason) => Err(Uncompared::Refused(refused.reason)),
+            _ => return,
+        };
+        if let Some(index) = self.pending.iter().position(|(_, to)| *to == reply.address()) {
+            self.answers.push((self.pending.remove(index).0, answer));
+        }
+    }
+
+    fn give_up_unreachable(&mut self) {
+        let core = self.core;
+        self.give_up(Uncompared::Unreachable, |node, _| core.writing.lock().unreachable.contains(&node));
+    }
+
+    fn give_up(&mut self, reason: Uncompared, applies: impl Fn(NodeId, PgId) -> bool) {
+        let given_up = self.pending.extract_if(.., |(node, to)| applies(*node, to.pg));
+        self.answers.extend(given_up.map(|(node, _)| (node, Err(reason))));
+    }
+}
+
+impl Drop for Query<'_> {
+    fn drop(&mut self) {
+        let mut writing = self.core.writing.lock();
+        if let Some(index) = writing.tail.compared_at.iter().position(|at| *at == self.at) {
+            writing.tail.compared_at.swap_remove(index);
+        }
+        self.core.note_holds(&mut writing);
+    }
+}

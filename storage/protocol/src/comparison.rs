@@ -1,0 +1,235 @@
+//! Comparing the full copies of a page (decision 95): what a segment reports of its copy, and what the reports prove.
+
+use alloc::vec::Vec;
+use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, RecordRef, apply, page_checksum};
+
+use crate::codec::{DecodeError, Reader, Writer};
+
+/// What the answer to a [`crate::ReadRange`] holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RangeForm {
+    /// The pages, for a reader.
+    Pages,
+    /// A [`CopyReport`] without images.
+    Digests,
+    /// A [`CopyReport`] with images.
+    Images,
+}
+
+/// A record that a copy could not apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnappliedRecord {
+    /// Its LSN.
+    pub lsn: Lsn,
+    /// The version of the page that the writer changed.
+    pub follows: Lsn,
+}
+
+/// A page while records are applied to it. After a record that does not apply, only one that replaces the whole page counts.
+#[derive(Debug)]
+pub struct PageReplay {
+    /// The page after the last record that applied.
+    pub page: Page,
+    /// The record at which it has stopped.
+    pub unapplied: Option<UnappliedRecord>,
+}
+
+impl PageReplay {
+    /// Begins at an image.
+    pub fn new(page: Page) -> Self {
+        Self { page, unapplied: None }
+    }
+
+    /// Takes the page's next record.
+    #[inline]
+    pub fn apply(&mut self, record: &RecordRef<'_>) {
+        if self.unapplied.is_none() || record.stands_alone() {
+            let header = record.header();
+            let is_refused = apply(&mut self.page, record).is_err();
+            self.unapplied =
+                is_refused.then_some(UnappliedRecord { lsn: header.lsn, follows: header.prev_page_lsn });
+        }
+    }
+
+    /// The page, unless it lacks a record.
+    pub fn finish(self) -> Option<Page> {
+        self.unapplied.is_none().then_some(self.page)
+    }
+}
+
+/// One segment's copy of a page as of a read point.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PageCopy {
+    /// The last record in it. Zero if the segment lacks the page.
+    pub lsn: Lsn,
+    /// The checksum of its bytes.
+    pub digest: u32,
+    /// The record at which it has stopped short of the read point.
+    pub unapplied: Option<UnappliedRecord>,
+    /// Its bytes, for [`RangeForm::Images`].
+    pub image: Option<Page>,
+}
+
+impl PageCopy {
+    /// Describes the result of a replay.
+    pub fn new(PageReplay { page, unapplied }: PageReplay, form: RangeForm) -> Self {
+        let (lsn, digest) = (page.lsn(), page_checksum(page.bytes()));
+        Self { lsn, digest, unapplied, image: (form == RangeForm::Images).then_some(page) }
+    }
+}
+
+/// How the copies of a page differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Difference {
+    /// Some copies are older than others, and nothing shows that the writer has changed an old one.
+    Outdated,
+    /// The writer has changed an old copy, so each side has changes that the other lacks.
+    Diverged,
+}
+
+impl Difference {
+    /// Nothing if the copies are equal and lack no record.
+    pub fn between<'a>(copies: impl Iterator<Item = &'a PageCopy> + Clone) -> Option<Self> {
+        let first = copies.clone().next()?;
+        let has_twin =
+            |copy: &PageCopy| copies.clone().any(|other| other.lsn == copy.lsn && other.digest != copy.digest);
+        // A copy that merely lacks changes is older than the version that its unapplied record follows.
+        let was_passed_over = |copy: &PageCopy| copy.unapplied.is_some_and(|record| record.follows <= copy.lsn);
+        if copies.clone().any(|copy| has_twin(copy) || was_passed_over(copy)) {
+            return Some(Self::Diverged);
+        }
+        copies.clone().any(|copy| copy.lsn != first.lsn || copy.unapplied.is_some()).then_some(Self::Outdated)
+    }
+}
+
+/// A segment's answer about a range of pages. It travels in a [`crate::RangeReply`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CopyReport {
+    /// The group's first page above the range that the segment has in its page store.
+    pub next_stored: Option<PageId>,
+    /// One for each page that was asked for. Nothing for a page that fails its checksum.
+    pub copies: Vec<Option<PageCopy>>,
+}
+
+impl CopyReport {
+    /// The bytes that `storage/protocol/MESSAGES.md` describes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let mut w = Writer::new(&mut bytes);
+        w.u64(self.next_stored.map_or(u64::MAX, |page| page.get()));
+        w.count(self.copies.len());
+        for copy in &self.copies {
+            w.bool(copy.is_some());
+            let Some(copy) = copy else { continue };
+            w.lsn(copy.lsn);
+            w.u32(copy.digest);
+            w.bool(copy.unapplied.is_some());
+            if let Some(record) = copy.unapplied {
+                w.lsn(record.lsn);
+                w.lsn(record.follows);
+            }
+            w.bool(copy.image.is_some());
+            if let Some(image) = &copy.image {
+                w.bytes(image.bytes());
+            }
+        }
+        bytes
+    }
+
+    /// The reverse of [`CopyReport::encode`].
+    ///
+    /// # Errors
+    /// When the bytes are malformed, or an image does not match its digest.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut r = Reader::new(bytes);
+        let mut report = Self { next_stored: PageId::try_new(r.u64()?), copies: Vec::new() };
+        let count = r.count("copies", 1)?;
+        if count > u64::BITS as usize {
+            return Err(DecodeError::OutOfRange { field: "copies", value: count as u64 });
+        }
+        for _ in 0..count {
+            report.copies.push(if r.bool("is readable")? { Some(decode_copy(&mut r)?) } else { None });
+        }
+        r.finish().map(|()| report)
+    }
+}
+
+fn decode_copy(r: &mut Reader<'_>) -> Result<PageCopy, DecodeError> {
+    let mut copy = PageCopy { lsn: r.lsn()?, digest: r.u32()?, unapplied: None, image: None };
+    if r.bool("has an unapplied record")? {
+        copy.unapplied = Some(UnappliedRecord { lsn: r.lsn()?, follows: r.lsn()? });
+    }
+    if r.bool("has an image")? {
+        let image = Page::from_slice(r.take(PAGE_BYTES)?).map_err(|_| DecodeError::Truncated)?;
+        if page_checksum(image.bytes()) != copy.digest {
+            return Err(DecodeError::OutOfRange { field: "digest", value: copy.digest.into() });
+        }
+        copy.image = Some(image);
+    }
+    Ok(copy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::vec;
+    use redoubt_page::{Op, OpsBuf, PgId, RecordFlags, RecordHeader, decode_record, encode_record};
+
+    const PAGE: PageId = PageId::new(7);
+
+    /// A copy at LSN `lsn` after these records: LSN, the version that it follows, and its operation.
+    fn replayed(lsn: u64, records: &[(u64, u64, Op<'_>)]) -> PageCopy {
+        let image = if lsn == 0 { Page::absent(PAGE) } else { Page::blank(PAGE, Lsn::new(lsn)) };
+        let mut replay = PageReplay::new(image);
+        for (lsn, follows, op) in records {
+            let header = RecordHeader {
+                lsn: Lsn::new(*lsn),
+                page_id: PAGE,
+                pg: PgId::new(0),
+                prev_pg_lsn: Lsn::ZERO,
+                prev_page_lsn: Lsn::new(*follows),
+                prev_volume_lsn: Lsn::ZERO,
+                flags: RecordFlags::NONE,
+            };
+            let (mut ops, mut bytes) = (OpsBuf::new(), Vec::new());
+            ops.push(op);
+            encode_record(&header, ops.as_bytes(), &mut bytes);
+            replay.apply(&decode_record(&bytes).expect("a record"));
+        }
+        PageCopy::new(replay, RangeForm::Images)
+    }
+
+    #[test]
+    fn records_tell_outdated_copies_from_diverged_ones() {
+        let check = |images: [u64; 3], records: &[(u64, u64, Op<'_>)], expected: Option<Difference>| {
+            let copies = images.map(|lsn| replayed(lsn, records));
+            assert_eq!(Difference::between(copies.iter()), expected, "{images:?} {records:?}");
+        };
+        check([5, 5, 5], &[(9, 5, Op::Compact)], None);
+        check([0, 0, 0], &[], None);
+        check([5, 5, 3], &[], Some(Difference::Outdated));
+        check([5, 0, 5], &[], Some(Difference::Outdated));
+        check([5, 5, 3], &[(9, 5, Op::Compact)], Some(Difference::Outdated));
+        check([3, 3, 3], &[(9, 5, Op::Compact)], Some(Difference::Outdated));
+        check([5, 3, 3], &[(9, 3, Op::Compact), (10, 9, Op::Compact)], Some(Difference::Diverged));
+        // A repair makes them equal, whatever came before.
+        let image = Page::blank(PAGE, Lsn::new(5));
+        let repair = Op::FullImage { bytes: image.bytes() };
+        check([5, 0, 3], &[(9, 3, Op::Compact), (10, 0, repair), (11, 10, Op::Compact)], None);
+
+        let twins = [replayed(5, &[]), PageCopy { digest: 1, ..replayed(5, &[]) }];
+        assert_eq!(Difference::between(twins.iter()), Some(Difference::Diverged));
+    }
+
+    #[test]
+    fn a_report_survives_its_bytes() {
+        let stopped = PageCopy { image: None, ..replayed(5, &[(9, 3, Op::Compact)]) };
+        let report = CopyReport { next_stored: Some(PAGE), copies: vec![None, Some(stopped), Some(replayed(5, &[]))] };
+        let mut bytes = report.encode();
+        assert_eq!(CopyReport::decode(&bytes), Ok(report));
+        assert_eq!(CopyReport::decode(&CopyReport::default().encode()), Ok(CopyReport::default()));
+        assert!((0..bytes.len()).all(|length| CopyReport::decode(&bytes[..length]).is_err()));
+        *bytes.last_mut().expect("an image") ^= 1;
+        assert!(CopyReport::decode(&bytes).is_err());
+    }
+}
