@@ -4,6 +4,7 @@ pub(crate) mod backups;
 pub(crate) mod check;
 pub(crate) mod clones;
 pub(crate) mod console;
+pub(crate) mod copies;
 pub(crate) mod inspect;
 pub(crate) mod keys;
 pub(crate) mod maintenance;

@@ -16,6 +16,7 @@ mod nodes;
 mod output;
 mod parsing;
 mod reference;
+mod repair;
 mod restore;
 mod salvage;
 mod signalling;

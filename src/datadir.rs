@@ -24,6 +24,7 @@ pub(crate) mod registry;
 pub(crate) mod requests;
 pub(crate) mod room;
 pub(crate) mod running;
+pub(crate) mod saved_pages;
 pub(crate) mod settings;
 pub(crate) mod shared_config;
 pub(crate) mod staging;

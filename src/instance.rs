@@ -4,6 +4,7 @@ pub(crate) mod caches;
 pub(crate) mod capacity;
 pub(crate) mod catalog_copy;
 pub(crate) mod checks;
+pub(crate) mod copies;
 pub(crate) mod damage;
 pub(crate) mod events;
 pub(crate) mod group_commit;

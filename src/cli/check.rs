@@ -1,11 +1,14 @@
 //! `redoubt ctl check`.
 
-use crate::admin::check;
-use crate::cli::{escaping, output};
+use crate::admin::{check, copies};
+use crate::cli::{escaping, output, repair};
 use crate::error::{Error, Result};
 use clap::Args;
 use redoubt_session::check::{Counts, Finding, Report, Request};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+/// The kind of the finding that stands for all pages whose copies differ.
+const COPIES: &str = "copies";
 
 /// Arguments of `redoubt ctl check`.
 #[derive(Args)]
@@ -19,6 +22,9 @@ pub(crate) struct Arguments {
     /// Only this table, named as in SQL, with its partitions and children. Needs `--database`. May be repeated.
     #[arg(short, long = "table", value_name = "NAME", requires = "database")]
     tables: Vec<String>,
+    /// Only compares the storage nodes' copies of each page. Fails if a node cannot be compared.
+    #[arg(long, conflicts_with_all = ["database", "tables", "lock_timeout"])]
+    copies: bool,
     /// How long to wait for a table that is locked exclusively before reporting it as not checked; 0 is without limit.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     #[arg(value_parser = clap::value_parser!(u32).range(..=i64::from(i32::MAX / 1000)))]
@@ -28,16 +34,58 @@ pub(crate) struct Arguments {
     json: bool,
 }
 
-pub(super) fn run(Arguments { directory, database, tables, lock_timeout, json }: Arguments) -> Result<()> {
+pub(super) fn run(
+    Arguments { directory, database, tables, copies, lock_timeout, json }: Arguments,
+) -> Result<()> {
+    if copies {
+        return compare_only(&directory, json);
+    }
+    let is_whole = database.is_none();
     let mut report = check::run(&directory, Request { database, tables, lock_timeout_s: lock_timeout })?;
     for finding in &mut report.damaged {
         finding.repair = finding.repair.as_deref().map(escaping::sql);
     }
-    output::either(json, &report, &text(&report))?;
+    // Copies that cannot be compared do not fail the check: it has always passed while a node was away.
+    let (comparison, mut lines) = match if is_whole { copies::compare(&directory) } else { Ok(None) } {
+        Ok(Some(findings)) => {
+            report.damaged.splice(..0, finding_of(&findings.differing_pages));
+            (serde_json::to_value(&findings)?, repair::summary(&findings))
+        }
+        Ok(None) => (serde_json::Value::Null, String::new()),
+        Err(error) => (
+            serde_json::json!({ "error": error.to_string() }),
+            format!("NOT COMPARED: the copies of pages: {error}\n"),
+        ),
+    };
+    let mut document = serde_json::to_value(&report)?;
+    document[COPIES] = comparison;
+    lines += &text(&report);
+    output::either(json, &document, &lines)?;
     if !report.damaged.is_empty() {
         return Err(Error::DataDamaged);
     }
     if report.unchecked.is_empty() { Ok(()) } else { Err("not everything could be checked".into()) }
+}
+
+fn compare_only(directory: &Path, json: bool) -> Result<()> {
+    let findings = repair::compare(directory)?;
+    let mut text = repair::summary(&findings);
+    let finding = finding_of(&findings.differing_pages);
+    text.extend(
+        finding.iter().map(|finding| format!("DAMAGED: {}: {}\n", subject(finding), finding.problem)),
+    );
+    output::either(json, &serde_json::json!({ "copies": findings }), &text)?;
+    if finding.is_some() {
+        Err(Error::DataDamaged)
+    } else {
+        repair::require_all_compared(&findings.uncompared)
+    }
+}
+
+fn finding_of(differing_pages: &[u64]) -> Option<Finding> {
+    let (first, count) = (differing_pages.first()?, differing_pages.len());
+    let problem = format!("pages that differ: {count}, from page {first} on; redoubt ctl repair shows them");
+    Some(Finding { kind: COPIES.into(), problem, ..Finding::default() })
 }
 
 fn text(Report { checked, damaged, unchecked, skipped, unused }: &Report) -> String {
@@ -49,6 +97,7 @@ fn text(Report { checked, damaged, unchecked, skipped, unused }: &Report) -> Str
             text += &escaping::one_line(&format!("{verdict}: {}: {}", subject(finding), finding.problem));
             text += &match &finding.repair {
                 Some(repair) => format!("\n{repair}\n\n"),
+                None if finding.kind == COPIES => "\nRepair them first, and check again.\n\n".into(),
                 None if verdict == "DAMAGED" => "\nNo statement mends this. Restore a backup.\n\n".into(),
                 None => "\n".into(),
             };
@@ -64,6 +113,7 @@ fn text(Report { checked, damaged, unchecked, skipped, unused }: &Report) -> Str
 
 fn subject(Finding { database, table, kind, name, .. }: &Finding) -> String {
     match (table, name) {
+        (None, _) if kind == COPIES => "the storage nodes' copies".into(),
         (None, _) => format!("database {database}"),
         (Some(table), None) if kind == "table" => format!("table {table} in database {database}"),
         (Some(table), None) => format!("{kind} of {table} in database {database}"),

@@ -1,6 +1,6 @@
 //! The commands of `redoubt ctl`.
 
-use super::{backups, check, config, credentials, inspect, keys, nodes, restore, signalling, status};
+use super::{backups, check, config, credentials, inspect, keys, nodes, repair, restore, signalling, status};
 use crate::admin::{clones, console, upgrade};
 use crate::cli::output;
 use crate::cluster;
@@ -20,7 +20,11 @@ pub(crate) enum Command {
     /// The same as `redoubt reload`.
     Reload(signalling::ReloadArguments),
     /// Checks the indexes and constraints of a running cluster against its rows, and says how to mend what is damaged.
+    ///
+    /// Without `--database` it also compares the storage nodes' copies of each page.
     Check(check::Arguments),
+    /// Shows the pages whose copies differ between storage nodes. Changes nothing without `--keep` or `--restore`.
+    Repair(repair::Arguments),
     /// Makes a reader the writer. Sessions that are between transactions move with the role.
     Failover {
         /// The cluster's directory.
@@ -89,6 +93,7 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Stop(arguments) => signalling::stop(arguments),
         Command::Reload(arguments) => signalling::reload(arguments),
         Command::Check(arguments) => check::run(arguments),
+        Command::Repair(arguments) => repair::run(arguments),
         Command::Failover { directory, if_writer: true, .. } if !cluster::can_hand_over(&directory)? => {
             output::line("no writer with a reader runs here")
         }

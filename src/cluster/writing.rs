@@ -4,6 +4,7 @@ use crate::backup::{archiving, branch, cloning};
 use crate::datadir::control::Control;
 use crate::datadir::options::Start;
 use crate::error::{Context, Error, Result};
+use crate::instance::copies::Copies;
 use crate::instance::reclaimer::Reclaimer;
 use crate::instance::reload;
 use crate::instance::reports::{EmbeddedNodes, WriterStatus};
@@ -19,6 +20,7 @@ pub(crate) struct Writing {
     storage: Storage,
     control: Control,
     reclaimer: Reclaimer,
+    copies: Arc<Copies>,
 }
 
 impl Writing {
@@ -60,10 +62,12 @@ impl Writing {
         archiving::start(&volume, instance, &start.directory)?;
         cloning::attend(&volume, engine.pool(), &start.directory)?;
         crate::instance::catalog_copy::serve(home, engine);
-        crate::instance::checks::serve(start, instance);
+        let copies = Copies::start(&volume, engine.pool(), instance, &start.directory)?;
+        crate::instance::checks::serve(start, instance, Some(Arc::downgrade(&copies)));
         let (port, nodes) = (instance.settings().int(Parameter::Port), storage.nodes.clone());
         Ok(Self {
             storage,
+            copies,
             reclaimer: Reclaimer::start(engine.clone()).map_err(Error::Threads)?,
             control: Control::serve(home, move || WriterStatus {
                 io_method: io_method.clone(),
@@ -77,6 +81,7 @@ impl Writing {
     /// For when the sessions have ended.
     pub(crate) fn stop(self) -> Result<()> {
         drop(self.control);
+        drop(self.copies);
         self.reclaimer.stop();
         // Commits that were answered without waiting are in the log when a clean stop ends.
         self.storage.volume.send();

@@ -7,8 +7,10 @@ use crate::datadir::topology::Topology;
 use crate::error::{Context, Error, Result};
 use redoubt_client::{MetadataError, MetadataStore};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -17,6 +19,8 @@ const LOCK_FILE: &str = "damage.lock";
 const KEY: &str = "instances/damage";
 /// One further entry then stands for the rest.
 const MAX_ENTRIES: usize = 100;
+/// The most pages with differing copies that are listed one by one.
+const MAX_DIFFERING_PAGES: usize = 1000;
 /// How long another instance's change of the file is waited for.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -30,6 +34,17 @@ pub(crate) struct Damage {
     pub(crate) database: Option<String>,
     /// Known only for what `ctl check` has found.
     pub(crate) table: Option<String>,
+    /// Only in the one entry for all pages whose copies differ between storage nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) copies: Option<DifferingPages>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct DifferingPages {
+    pub(crate) pages: BTreeSet<u64>,
+    /// Where the pages lie that the list had no room for.
+    more_within: Option<Range<u64>>,
 }
 
 pub(crate) enum DamageRecord {
@@ -58,6 +73,53 @@ impl Damage {
         let is_new = !is_known(&entry);
         list.extend(is_new.then_some(entry));
         is_new
+    }
+}
+
+impl DifferingPages {
+    /// Changes their entry in the list. It exists only while there are such pages, and comes first: they may explain the rest.
+    pub(crate) fn change(list: &mut Vec<Damage>, change: impl FnOnce(&mut Self)) {
+        let entry = list.iter().position(|damage| damage.copies.is_some());
+        let mut differing = entry.and_then(|index| list.remove(index).copies).unwrap_or_default();
+        change(&mut differing);
+        if !differing.is_empty() {
+            let count = match differing.more_within {
+                Some(_) => format!("at least {}", differing.count()),
+                None => differing.count().to_string(),
+            };
+            let problem = format!("pages whose copies differ between storage nodes: {count}");
+            list.insert(0, Damage { copies: Some(differing), ..Damage::unlocated(&problem) });
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.pages.is_empty() && self.more_within.is_none()
+    }
+
+    /// A lower bound.
+    pub(crate) fn count(&self) -> usize {
+        self.pages.len() + usize::from(self.more_within.is_some())
+    }
+
+    pub(crate) fn contains(&self, page: u64) -> bool {
+        self.pages.contains(&page) || self.more_within.as_ref().is_some_and(|more| more.contains(&page))
+    }
+
+    pub(crate) fn insert(&mut self, page: u64) {
+        if self.pages.len() < MAX_DIFFERING_PAGES || self.pages.contains(&page) {
+            self.pages.insert(page);
+            return;
+        }
+        let (more, end) = (self.more_within.take(), page + 1);
+        self.more_within = Some(more.map_or(page..end, |more| more.start.min(page)..more.end.max(end)));
+    }
+
+    /// Comparisons go upwards, so the unlisted pages are resolved from the lowest on.
+    pub(crate) fn remove(&mut self, equal: &Range<u64>) {
+        self.pages.retain(|page| !equal.contains(page));
+        if let Some(more) = self.more_within.take_if(|more| equal.contains(&more.start)) {
+            self.more_within = (equal.end < more.end).then_some(equal.end..more.end);
+        }
     }
 }
 
@@ -132,6 +194,17 @@ fn lock_file(path: &Path) -> Result<File> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn differing_pages_stay_on_record_until_all_were_found_equal() {
+        let mut list = vec![Damage::unlocated("other")];
+        DifferingPages::change(&mut list, |pages| (0..3000).for_each(|page| pages.insert(page)));
+        assert!(list[0].problem.ends_with(": at least 1001"));
+        for (equal, entries) in [(0..1500, 2), (2000..3000, 2), (1500..2000, 2), (2000..4000, 1)] {
+            DifferingPages::change(&mut list, |pages| pages.remove(&equal));
+            assert_eq!(list.len(), entries, "{equal:?}");
+        }
+    }
 
     #[test]
     fn the_record_is_bounded_and_hides_nothing() -> Result<()> {

@@ -1,12 +1,13 @@
 //! The server's end of `redoubt ctl check`. Routers carry one answer to a request, so the command starts a check and
 //! then polls it. A check whose command has gone is cancelled.
 //!
-//! The same socket tells which settings wait for a restart.
+//! The same socket tells which settings wait for a restart, and takes the requests of `copies`.
 
 use crate::datadir::options::Start;
 use crate::datadir::requests::{self, Call};
 use crate::datadir::settings;
 use crate::error::{Error, Result};
+use crate::instance::copies::{self, Copies};
 use crate::instance::damage;
 use parking_lot::Mutex;
 use redoubt_session::Instance;
@@ -31,6 +32,8 @@ pub(crate) enum Request {
     },
     /// Answered with the names of settings, as the files are now. Releases before 0.6.0 do not answer.
     PendingRestart,
+    /// Releases before 0.6.0 do not answer.
+    Copies(copies::Request),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -43,7 +46,7 @@ pub(crate) enum Answer {
 type Running = Mutex<HashMap<u64, Sender<Call>>>;
 
 /// Takes requests in the cluster's directory, on the writer or a standby.
-pub(crate) fn serve(start: &Start, instance: &Arc<Instance>) {
+pub(crate) fn serve(start: &Start, instance: &Arc<Instance>, copies: Option<Weak<Copies>>) {
     let (directory, start) = (&start.directory, start.clone());
     let (instance, running) = (Arc::downgrade(instance), Arc::<Running>::default());
     let handle = move |request, call: Call| match request {
@@ -52,6 +55,7 @@ pub(crate) fn serve(start: &Start, instance: &Arc<Instance>) {
             Err(error) => call.refuse(error),
         },
         Request::PendingRestart => call.answer(pending_restart(&start, &instance)),
+        Request::Copies(request) => call.answer(copies::answer(copies.as_ref(), request)),
         Request::Poll { id } => match running.lock().get(&id) {
             Some(polls) => drop(polls.send(call)),
             None => call.refuse(Error::Unavailable("the check was broken off; run it again".into())),

@@ -1,8 +1,9 @@
 //! Puts the damage that this instance meets on record, and takes off what is resolved.
 //!
-//! A page that could not be read is tried again in the background. Everything else is resolved by a `ctl check` that covers it.
+//! A page that could not be read is tried again in the background. Copies that differ are resolved by a repair, or by a
+//! comparison that finds them equal. Everything else is resolved by a `ctl check` that covers it.
 
-use crate::datadir::damage::{Damage, DamageRecord};
+use crate::datadir::damage::{Damage, DamageRecord, DifferingPages};
 use crate::datadir::directory::Mode;
 use crate::datadir::topology::Topology;
 use crate::error::{Error, Result};
@@ -56,6 +57,11 @@ pub(crate) fn known() -> Vec<Damage> {
     KNOWN.lock().clone()
 }
 
+/// The pages whose copies are known to differ.
+pub(crate) fn differing_pages() -> DifferingPages {
+    KNOWN.lock().iter().find_map(|damage| damage.copies.clone()).unwrap_or_default()
+}
+
 /// For a check that begins: only what was found before can be resolved by it.
 pub(super) fn before_check() -> Vec<Damage> {
     let _reported_by_the_watcher = update(|_| ());
@@ -75,7 +81,7 @@ pub(super) fn after_check(
             let object = name.as_ref().map_or_else(|| kind.clone(), |name| format!("{kind} {name}"));
             let problem =
                 format!("ctl check has found damage in {}: {object}", table.as_deref().unwrap_or("it"));
-            Damage { problem, page: None, database: Some(database.clone()), table: table.clone() }
+            Damage { problem, database: Some(database.clone()), table: table.clone(), ..Damage::default() }
                 .add_to(list);
         }
     };
@@ -86,6 +92,9 @@ pub(super) fn after_check(
 
 /// Whether a check would have reported this damage if it were still there.
 fn is_covered(damage: &Damage, request: &Request, visited: &[(String, String)], report: &Report) -> bool {
+    if damage.copies.is_some() {
+        return false;
+    }
     let in_database =
         |finding: &&Finding| damage.database.as_ref().is_none_or(|name| *name == finding.database);
     let is_whole =
@@ -115,7 +124,7 @@ fn note(damage: impl FnOnce() -> Damage) {
 }
 
 /// Saves what this instance has met, then applies `change`.
-fn update(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
+pub(super) fn update(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
     let record = RECORD.lock();
     let Some(record) = record.as_ref() else { return Ok(()) };
     let add = |list: &mut Vec<Damage>, entries: &[Damage]| {

@@ -176,6 +176,7 @@ impl Sources {
     fn render(&self) -> String {
         gauge!("redoubt_sessions").set(self.instance.session_count() as f64);
         gauge!("redoubt_unresolved_damage").set(super::damage::known().len() as f64);
+        gauge!("redoubt_differing_pages").set(super::damage::differing_pages().count() as f64);
         let pool = self.engine.pool().stats();
         counter!("redoubt_mtrs_total").absolute(pool.mtrs);
         counter!("redoubt_buffer_hits_total").absolute(pool.hits);

@@ -17,6 +17,7 @@ use crate::volume::{Budget, PageChange};
 use crate::{Count, Wait};
 
 mod inherited;
+mod replace;
 
 /// A page latched by an [`Mtr`]; valid only with that one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

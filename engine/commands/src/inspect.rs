@@ -2,6 +2,7 @@
 
 pub mod amcheck;
 pub mod buffercache;
+pub mod page_owners;
 pub mod pgstattuple;
 pub mod prewarm;
 pub mod rowlocks;

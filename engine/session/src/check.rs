@@ -4,6 +4,7 @@ use crate::instance::Instance;
 use crate::session::{Session, SessionStart};
 use crate::{Lifeline, login};
 use parking_lot::Mutex;
+use redoubt_buffer::PageId;
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_commands::check::{self as work, Table};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -152,6 +153,21 @@ pub fn run(instance: &Arc<Instance>, request: &Request, handle: &Handle) -> PgRe
     // Mending a foreign key may cascade, and cascades go through indexes.
     run.report.damaged.sort_by_key(|finding| finding.kind != "index");
     Ok(run.report)
+}
+
+/// Describes what each of the sorted `pages` belongs to. The calling thread needs a session's stack.
+///
+/// # Errors
+/// When the catalogs cannot be read.
+pub fn page_owners(instance: &Arc<Instance>, pages: &[PageId]) -> PgResult<Vec<Option<String>>> {
+    let databases = login::read_shared(instance, |catalog| catalog.scan::<PgDatabase>())?;
+    let Some(database) = databases.iter().min_by_key(|row| (!row.datallowconn, row.oid)) else {
+        return Ok(Vec::new());
+    };
+    let request = Request { database: None, tables: Vec::new(), lock_timeout_s: 60 };
+    let run = Run { instance, request: &request, handle: &Handle::default(), report: Report::default() };
+    let mut session = run.connect(database.oid)?;
+    transaction(&mut session, "pages", |tx| redoubt_commands::inspect::page_owners::describe(tx, pages))
 }
 
 struct Run<'a> {

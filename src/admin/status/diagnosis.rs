@@ -254,16 +254,22 @@ impl Findings {
             }
         }
         let check = command("ctl check", &self.dir);
-        if let Some(Damage { problem, database, .. }) = status.damage.first() {
+        if let Some(Damage { problem, database, copies, .. }) = status.damage.first() {
             let place = database.as_ref().map(|name| format!(" in database {name}")).unwrap_or_default();
             let more = match status.damage.len() - 1 {
                 0 => String::new(),
                 count => format!(" ({count} more with --json)"),
             };
-            self.degrade(
-                format!("data are damaged{place}: {problem}{more}"),
-                format!("bring missing nodes back. Repair, drop or restore what this finds, and run it again: {check}"),
-            );
+            let remedy = match copies {
+                Some(_) => format!(
+                    "replace no node yet. Look at the copies, and choose: {}",
+                    command("ctl repair", &self.dir)
+                ),
+                None => format!(
+                    "bring missing nodes back. Repair, drop or restore what this finds, and run it again: {check}"
+                ),
+            };
+            self.degrade(format!("data are damaged{place}: {problem}{more}"), remedy);
         }
         let embedded = status.any_writer().and_then(|writer| writer.embedded_nodes.as_ref());
         if let Some(nodes) = embedded.filter(|nodes| nodes.unrepaired_segments > 0) {

@@ -54,7 +54,7 @@ pub(super) fn assemble(
         Box::new(Shown(following.clone())),
     )?;
     server.instance.join_cluster(following.clone());
-    crate::instance::checks::serve(start, &server.instance);
+    crate::instance::checks::serve(start, &server.instance, None);
     let replay = Replay { following: following.clone(), engine, catalog, instance: server.instance.clone() };
     let run = move || replay.run();
     Ok((server, thread::Builder::new().name("redoubt-replay".into()).spawn(run)?))

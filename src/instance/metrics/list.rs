@@ -42,6 +42,7 @@ pub(crate) const METRICS: &[(&str, &[Metric])] = &[
         ("redoubt_is_writer", Gauge, "Whether this instance is the writer: 1 or 0."),
         ("redoubt_metadata_writable", Gauge, "Whether the metadata store answers this instance and takes writes: 1 or 0."),
         ("redoubt_reader_lag_seconds", Gauge, "How long the writer's records take to show on this reader."),
+        ("redoubt_differing_pages", Gauge, "Pages whose copies are known to differ between storage nodes; up to 1,001 are counted."),
         ("redoubt_unresolved_damage", Gauge, "Lost pages and other damage that were found in the cluster's data and are not resolved."),
     ]),
     ("The archive, from a writer that has one", &[

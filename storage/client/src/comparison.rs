@@ -131,7 +131,8 @@ impl Comparison {
         }
         let mut copies = report.copies.into_iter();
         for page in &mut self.pages {
-            let is_this_page = |copy: &PageCopy| copy.image.as_ref().is_none_or(|image| image.page_id() == page.page);
+            let is_this_page =
+                |copy: &PageCopy| copy.image.as_ref().is_none_or(|image| image.page_id() == page.page);
             match copies.next().flatten().filter(is_this_page) {
                 Some(copy) => page.copies.push((node, copy)),
                 None => drop(self.uncompared.insert(node, Uncompared::Unreadable)),
@@ -217,8 +218,12 @@ impl<'a> Query<'a> {
 
     fn take_reply(&mut self, reply: &Message) {
         let answer = match reply {
-            Message::RangeReply(reply) => CopyReport::decode(&reply.parts).map_err(|_| Uncompared::Unreadable),
-            Message::Refused(refused) if !Core::will_pass(refused.reason) => Err(Uncompared::Refused(refused.reason)),
+            Message::RangeReply(reply) => {
+                CopyReport::decode(&reply.parts).map_err(|_| Uncompared::Unreadable)
+            }
+            Message::Refused(refused) if !Core::will_pass(refused.reason) => {
+                Err(Uncompared::Refused(refused.reason))
+            }
             _ => return,
         };
         if let Some(index) = self.pending.iter().position(|(_, to)| *to == reply.address()) {

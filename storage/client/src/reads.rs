@@ -9,7 +9,8 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_page::filter::RowFilter;
 use redoubt_page::{Lsn, Page, PageId};
 use redoubt_protocol::{
-    Address, Epochs, Message, NodeId, RangeForm, ReadBalancer, ReadPage, ReadRange, Refusal, RequestId, SharedBytes,
+    Address, Epochs, Message, NodeId, RangeForm, ReadBalancer, ReadPage, ReadRange, Refusal, RequestId,
+    SharedBytes,
 };
 
 use crate::core::{Core, READ_REQUEST};
@@ -268,7 +269,9 @@ pub(crate) trait Source {
             pg_tail: asking.question.pg_tail,
         };
         Some(match asking.range.clone() {
-            Some((wanted, filter)) => (*node, Message::ReadRange(ReadRange { first: read, wanted, filter, form: RangeForm::Pages })),
+            Some((wanted, filter)) => {
+                (*node, Message::ReadRange(ReadRange { first: read, wanted, filter, form: RangeForm::Pages }))
+            }
             None => (*node, Message::ReadPage(read)),
         })
     }

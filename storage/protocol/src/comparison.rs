@@ -91,10 +91,12 @@ impl Difference {
     /// Nothing if the copies are equal and lack no record.
     pub fn between<'a>(copies: impl Iterator<Item = &'a PageCopy> + Clone) -> Option<Self> {
         let first = copies.clone().next()?;
-        let has_twin =
-            |copy: &PageCopy| copies.clone().any(|other| other.lsn == copy.lsn && other.digest != copy.digest);
+        let has_twin = |copy: &PageCopy| {
+            copies.clone().any(|other| other.lsn == copy.lsn && other.digest != copy.digest)
+        };
         // A copy that merely lacks changes is older than the version that its unapplied record follows.
-        let was_passed_over = |copy: &PageCopy| copy.unapplied.is_some_and(|record| record.follows <= copy.lsn);
+        let was_passed_over =
+            |copy: &PageCopy| copy.unapplied.is_some_and(|record| record.follows <= copy.lsn);
         if copies.clone().any(|copy| has_twin(copy) || was_passed_over(copy)) {
             return Some(Self::Diverged);
         }
@@ -224,7 +226,8 @@ mod tests {
     #[test]
     fn a_report_survives_its_bytes() {
         let stopped = PageCopy { image: None, ..replayed(5, &[(9, 3, Op::Compact)]) };
-        let report = CopyReport { next_stored: Some(PAGE), copies: vec![None, Some(stopped), Some(replayed(5, &[]))] };
+        let report =
+            CopyReport { next_stored: Some(PAGE), copies: vec![None, Some(stopped), Some(replayed(5, &[]))] };
         let mut bytes = report.encode();
         assert_eq!(CopyReport::decode(&bytes), Ok(report));
         assert_eq!(CopyReport::decode(&CopyReport::default().encode()), Ok(CopyReport::default()));

@@ -30,7 +30,8 @@ use crate::admission::{Admitted, fingerprint};
 use crate::error::QuicError;
 
 /// The versions of a connection, newest first. Two members use the first that both have. 3 is release 0.3.0's.
-const ALPN: [&[u8]; 4] = [b"redoubt-storage/6", b"redoubt-storage/5", b"redoubt-storage/4", b"redoubt-storage/3"];
+const ALPN: [&[u8]; 4] =
+    [b"redoubt-storage/6", b"redoubt-storage/5", b"redoubt-storage/4", b"redoubt-storage/3"];
 const AUTHORITY: &str = "ca";
 const SEPARATOR: &str = "\x0c";
 

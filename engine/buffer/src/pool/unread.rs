@@ -8,7 +8,7 @@ use crate::latch::PinnedPage;
 use crate::mtr::Mtr;
 
 impl BufferPool {
-    /// Pins a page without fetching it: one that is not here is installed as absent. The caller must [`Mtr::discard`] it.
+    /// Pins a page without fetching it: one that is not here is installed as absent. The caller must discard or replace it.
     /// That cannot fail any more, since it has begun the mini-transaction. May block, so it has no latch yet.
     pub(crate) fn pin_unread(&self, _begun: &Mtr<'_>, id: PageId, access: Access) -> PinnedPage {
         loop {

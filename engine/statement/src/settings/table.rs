@@ -409,7 +409,7 @@ parameters! {
     RecheckAllRows "redoubt.recheck_all_rows" Kind::Bool, "off", Postmaster, [NotInSample], "Developer Options", "Whether every row that is changed or locked is first checked again, as after a concurrent update.";
     ReplaceAfter "redoubt.replace_after_s" Kind::Int(0, 31_536_000, Unit::S), "60", Postmaster, [], "Redoubt", "How long a storage node may be away before another of its zone takes its segments; 0 is for ever.";
     ScaleDownAfter "redoubt.scale_down_after_s" Kind::Int(1, 86_400, Unit::S), "20", Postmaster, [], "Redoubt", "How long capacity or a reader must have been spare before it is given up.";
-    ScrubDays "redoubt.scrub_days" Kind::Int(0, 3650, Unit::None), "7", Postmaster, [], "Redoubt", "Days within which storage nodes read and check every page image; 0 is never.";
+    ScrubDays "redoubt.scrub_days" Kind::Int(0, 3650, Unit::None), "7", Postmaster, [], "Redoubt", "Days within which storage nodes read and check every page image, and the writer compares their copies; 0 is never.";
     SessionHistorySamples "redoubt.session_history_samples" Kind::Int(0, 10_000_000, Unit::None), "100000", Sighup, [], "Redoubt", "Samples of active sessions that are kept; 0 takes none.";
     Shards "redoubt.shards" Kind::Int(0, 64, Unit::None), "0", Postmaster, [], "Redoubt", "Threads of a storage node, each with a log of its own; 0 is one for each core that the node has.";
     StatementMemory "redoubt.statement_memory" Kind::Int(1024, MAX_INT, Unit::KB), "1048576", Superuser, [], "Resource Usage / Memory", "Memory of a session's statements for what cannot be written to temporary files.";

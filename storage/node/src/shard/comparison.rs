@@ -28,8 +28,10 @@ impl<S: Storage> Shard<S> {
     ) -> Result<(), ShardError> {
         let ReadRange { first, wanted, form, .. } = range;
         let (pg, mut report, mut last) = (first.to.pg, CopyReport::default(), first.page);
-        let replay = async |page: PageId| (page, self.replay_own_copy(slot, pg, page, first.read_point).await);
-        let mut pages = stream::iter(ReadRange::pages(first.page, wanted)).map(replay).buffered(PAGES_AT_ONCE);
+        let replay =
+            async |page: PageId| (page, self.replay_own_copy(slot, pg, page, first.read_point).await);
+        let mut pages =
+            stream::iter(ReadRange::pages(first.page, wanted)).map(replay).buffered(PAGES_AT_ONCE);
         while let Some((page, replayed)) = pages.next().await {
             match replayed {
                 Ok(replay) => report.copies.push(Some(PageCopy::new(replay, form))),
@@ -85,7 +87,12 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    async fn next_stored_page(&self, slot: usize, pg: PgId, after: PageId) -> Result<Option<PageId>, MakeError> {
+    async fn next_stored_page(
+        &self,
+        slot: usize,
+        pg: PgId,
+        after: PageId,
+    ) -> Result<Option<PageId>, MakeError> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         let next = store.page_ids_in(after.get() + 1..u64::MAX, 1).await;
         let next = next.map_err(|error| self.store_failed(slot, error))?;

@@ -20,8 +20,8 @@ use redoubt_page::{
 };
 use redoubt_protocol::{
     Address, Append, AskImages, AskStatus, BatchBuilder, CreateSegment, Epochs, Fill, FillSource, History,
-    Images, Member, Membership, Message, NodeId, Origin, PageImages, RangeForm, ReadPage, ReadRange, RecordBatch,
-    RequestId, Seal, SegmentId, VolumeId, WriteHistory, Zone,
+    Images, Member, Membership, Message, NodeId, Origin, PageImages, RangeForm, ReadPage, ReadRange,
+    RecordBatch, RequestId, Seal, SegmentId, VolumeId, WriteHistory, Zone,
 };
 
 use crate::poll::{now, step};
@@ -422,9 +422,10 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
         pg_tail: at,
     };
     for from in [WRITER, OLD_READER] {
-        for read in
-            [Message::ReadPage(first), Message::ReadRange(ReadRange { first, wanted: 1, filter: None, form: RangeForm::Pages })]
-        {
+        for read in [
+            Message::ReadPage(first),
+            Message::ReadRange(ReadRange { first, wanted: 1, filter: None, form: RangeForm::Pages }),
+        ] {
             nodes.handle.send(from, read);
             nodes.go_on();
             let bytes = match &nodes.heard[..] {

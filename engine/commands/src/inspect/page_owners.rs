@@ -1,0 +1,39 @@
+//! Which relations some pages of the volume belong to, for `redoubt ctl repair`.
+
+use redoubt_buffer::{Fork, PageId, RelKey};
+use redoubt_catalog::database_relations;
+use redoubt_catalog::rows::PgDatabase;
+use redoubt_error::PgResult;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// For each of the sorted `pages`, its block, relation and database in words. Nothing for a page that is no relation's block.
+///
+/// # Errors
+/// When the catalogs cannot be read.
+pub fn describe(tx: Transaction<'_>, pages: &[PageId]) -> PgResult<Vec<Option<String>>> {
+    let (scope, engine) = (StatementScope::latest(tx)?, &tx.facts.shared.engine);
+    let mut owners = vec![None; pages.len()];
+    for database in scope.catalog().scan::<PgDatabase>()? {
+        for (class, node) in database_relations(scope.store(), database.oid)? {
+            let Some(node) = node else { continue };
+            for fork in Fork::ALL {
+                let Some(relation) = engine.space().relation(RelKey { node, fork })? else { continue };
+                let part = match fork {
+                    Fork::Main => "",
+                    Fork::FreeSpace => "the free space map of ",
+                    Fork::Visibility => "the visibility map of ",
+                    Fork::Overflow => "the long values of ",
+                };
+                for (index, block) in relation.blocks_among(engine.pool(), pages)? {
+                    let name = &*class.relname;
+                    owners[index] = Some(match class.relisshared {
+                        true => format!("block {block} of {part}{name}"),
+                        false => format!("block {block} of {part}{name} in database {}", &*database.datname),
+                    });
+                }
+            }
+        }
+    }
+    Ok(owners)
+}

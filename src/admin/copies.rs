@@ -1,0 +1,83 @@
+//! Comparing the storage nodes' copies of pages, and repairing those that differ. The writer does the work.
+
+use crate::cluster::Recipient;
+use crate::datadir::topology::Topology;
+use crate::error::{Error, Result};
+use crate::instance::checks;
+use crate::instance::copies::{Choice, Evidence, Findings, Outcome, Progress, Request};
+use crate::progress;
+use serde::de::DeserializeOwned;
+use std::path::Path;
+
+/// Pages in one request that reads or writes their images.
+const IMAGES_AT_ONCE: usize = 64;
+/// Pages in one request for their owners, which reads the catalogs of all databases.
+const OWNERS_AT_ONCE: usize = 16_384;
+
+/// Compares the whole volume, from any member's directory. Nothing for a standby, which has no storage nodes.
+pub(crate) fn compare(dir: &Path) -> Result<Option<Findings>> {
+    Topology::of(dir)?;
+    progress::show("comparing copies", |show| {
+        let (mut all, mut from) = (Findings::default(), 0);
+        loop {
+            let request = Request::Compare { from, slow: all.slow_nodes().collect() };
+            let Some(progress) = ask::<Option<Progress>>(dir, request)? else { return Ok(None) };
+            all.add(progress.findings);
+            from = progress.next_page;
+            if from >= progress.volume_pages {
+                return Ok(Some(all));
+            }
+            show(from, progress.volume_pages);
+        }
+    })
+}
+
+/// What each node has of the sorted `pages`.
+pub(crate) fn evidence(dir: &Path, pages: &[u64], with_items: bool) -> Result<Vec<Evidence>> {
+    let mut all: Vec<Evidence> =
+        ask_in_batches(dir, "reading copies", pages, |pages| Request::Evidence { pages, with_items })?;
+    for batch in all.chunks_mut(OWNERS_AT_ONCE) {
+        let request = Request::Owners { pages: batch.iter().map(|evidence| evidence.page).collect() };
+        // The catalogs may be among the damaged pages. The evidence is still wanted then.
+        let owners = ask::<Vec<Option<String>>>(dir, request).unwrap_or_else(|error| {
+            tracing::warn!(%error, "the tables that the pages belong to are unknown");
+            Vec::new()
+        });
+        batch.iter_mut().zip(owners).for_each(|(evidence, owner)| evidence.owner = owner);
+    }
+    Ok(all)
+}
+
+/// A page that cannot be repaired does not stop the others.
+pub(crate) fn repair(dir: &Path, pages: &[u64], choice: &Choice) -> Result<Vec<Outcome>> {
+    ask_in_batches(dir, "repairing", pages, |pages| Request::Repair { pages, choice: choice.clone() })
+}
+
+fn ask_in_batches<A: DeserializeOwned>(
+    dir: &Path,
+    label: &str,
+    pages: &[u64],
+    request: impl Fn(Vec<u64>) -> Request,
+) -> Result<Vec<A>> {
+    Topology::of(dir)?;
+    progress::show(label, |show| {
+        let mut answers = Vec::new();
+        for batch in pages.chunks(IMAGES_AT_ONCE) {
+            answers.extend(ask::<Vec<A>>(dir, request(batch.to_vec()))?);
+            show(answers.len() as u64, pages.len() as u64);
+        }
+        Ok(answers)
+    })
+}
+
+fn ask<A: DeserializeOwned>(dir: &Path, request: Request) -> Result<A> {
+    Recipient::Checker.ask(dir, &checks::Request::Copies(request), None).map_err(|error| {
+        // That is how a server treats a request that it does not know.
+        if error.to_string().starts_with("the server did not answer") {
+            return Error::Unavailable(format!(
+                "{error}; a writer of release 0.5.0 or earlier cannot compare copies"
+            ));
+        }
+        error
+    })
+}

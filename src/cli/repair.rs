@@ -1,0 +1,151 @@
+//! `redoubt ctl repair`, and the lines of `redoubt ctl check` about the copies of pages.
+
+use crate::admin::copies;
+use crate::cli::{escaping, output};
+use crate::datadir::saved_pages;
+use crate::error::{Error, Result};
+use crate::instance::copies::{Choice, CopyEvidence, Evidence, Findings, Outcome, UncomparedNode, Verdict};
+use clap::{ArgGroup, Args};
+use redoubt_archive::Position;
+use redoubt_page::Lsn;
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+/// Arguments of `redoubt ctl repair`.
+#[derive(Args)]
+#[command(group(ArgGroup::new("which").args(["pages", "all"])))]
+pub(crate) struct Arguments {
+    /// The cluster's directory.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: PathBuf,
+    /// Only this page of the volume. Also shows the items in which its copies differ. May be repeated.
+    #[arg(long = "page", value_name = "PAGE")]
+    pages: Vec<u64>,
+    /// With --keep: every page of which that node has the newest copy, unless the copies have diverged.
+    #[arg(long, requires = "keep")]
+    all: bool,
+    /// Saves all copies, and replaces them by that of this storage node. Needs --page or --all.
+    #[arg(long, value_name = "NODE", requires = "which")]
+    keep: Option<u16>,
+    /// Saves all copies, and replaces them by an image that an earlier repair has saved. Needs --page.
+    #[arg(long, value_name = "FILE", requires = "pages", conflicts_with_all = ["keep", "all"])]
+    restore: Option<String>,
+    /// One JSON document instead of text.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(Arguments { directory, mut pages, all, keep, restore, json }: Arguments) -> Result<()> {
+    let (are_named, mut uncompared) = (!pages.is_empty(), Vec::new());
+    if !are_named {
+        let findings = compare(&directory)?;
+        (pages, uncompared) = (findings.differing_pages, findings.uncompared);
+    }
+    pages.sort_unstable();
+    pages.dedup();
+    let choice = match keep {
+        Some(node) if all => Some(Choice::NodeIfNewest(node)),
+        Some(node) => Some(Choice::Node(node)),
+        None => restore.map(Choice::Saved),
+    };
+    match choice {
+        Some(choice) => repair(&directory, &pages, &choice, &uncompared, json)?,
+        None => show(&copies::evidence(&directory, &pages, are_named)?, &uncompared, json)?,
+    }
+    require_all_compared(&uncompared)
+}
+
+/// For a command that is about nothing else.
+pub(super) fn compare(directory: &Path) -> Result<Findings> {
+    copies::compare(directory)?.ok_or_else(|| "a standby has no storage nodes".into())
+}
+
+pub(super) fn require_all_compared(uncompared: &[UncomparedNode]) -> Result<()> {
+    if uncompared.is_empty() { Ok(()) } else { Err("not all copies could be compared".into()) }
+}
+
+pub(super) fn summary(findings: &Findings) -> String {
+    let (compared, differing) = (findings.compared_pages, findings.differing_pages.len());
+    uncompared_lines(&findings.uncompared)
+        + &format!("copies: {compared} stored pages compared, {differing} differ\n")
+}
+
+fn uncompared_lines(nodes: &[UncomparedNode]) -> String {
+    let line = |UncomparedNode { node, reason, .. }: &UncomparedNode| {
+        format!("NOT COMPARED: node {node}: {reason}\n")
+    };
+    nodes.iter().map(line).collect()
+}
+
+fn show(pages: &[Evidence], uncompared: &[UncomparedNode], json: bool) -> Result<()> {
+    let count = |verdict: Verdict| pages.iter().filter(|page| page.verdict == verdict).count();
+    let (outdated, diverged) = (count(Verdict::Outdated), count(Verdict::Diverged));
+    let mut text = String::from_iter(pages.iter().map(page_text)) + &uncompared_lines(uncompared);
+    text += &format!("pages with outdated copies: {outdated}, with diverged copies: {diverged}\n");
+    if outdated + diverged > 0 {
+        text += "Nothing was changed. Choose with --keep NODE, and --page PAGE or --all. \
+                 Neither a higher LSN nor a majority proves a copy right.\n";
+    }
+    output::either(json, &json!({ "pages": pages, "uncompared": uncompared }), &text)?;
+    if outdated + diverged > 0 {
+        return Err(Error::DataDamaged);
+    }
+    pages.iter().try_for_each(|page| require_all_compared(&page.uncompared))
+}
+
+fn page_text(Evidence { page, owner, verdict, copies, uncompared }: &Evidence) -> String {
+    let owner = owner.as_ref().map(|owner| format!(" ({})", escaping::one_line(owner))).unwrap_or_default();
+    let verdict = match verdict {
+        Verdict::Equal => "the copies are equal",
+        Verdict::Outdated => "OUTDATED: some copies lack changes",
+        Verdict::Diverged => "DIVERGED: an outdated copy was changed, so every choice loses changes",
+    };
+    let mut text = format!("page {page}{owner}: {verdict}\n");
+    text += &output::table(["node", "LSN", "digest", "items", "remark"], copies.iter().map(copy_row));
+    for copy in copies {
+        for (slot, item) in &copy.differing_items {
+            text += &format!("node {}, slot {slot}: {item}\n", copy.node);
+        }
+    }
+    text + &uncompared_lines(uncompared) + "\n"
+}
+
+fn copy_row(copy: &CopyEvidence) -> [String; 5] {
+    let position = |lsn: u64| Position(Lsn::new(lsn)).to_string();
+    let mut remarks = Vec::from_iter((copy.lsn == 0).then(|| String::from("lacks the page")));
+    if let Some((lsn, follows)) = copy.unapplied_lsn.zip(copy.unapplied_follows) {
+        remarks.push(format!(
+            "cannot apply record {}, which was made for {}",
+            position(lsn),
+            position(follows)
+        ));
+    }
+    let digest = format!("{:08x}", copy.digest);
+    [copy.node.to_string(), position(copy.lsn), digest, copy.items.to_string(), remarks.join("; ")]
+}
+
+fn repair(
+    directory: &Path,
+    pages: &[u64],
+    choice: &Choice,
+    uncompared: &[UncomparedNode],
+    json: bool,
+) -> Result<()> {
+    let outcomes = copies::repair(directory, pages, choice)?;
+    let line = |Outcome { page, saved, error }: &Outcome| match error {
+        Some(error) => format!("page {page}: NOT REPAIRED: {}\n", escaping::one_line(error)),
+        None => format!("page {page}: repaired; saved {}\n", saved.join(", ")),
+    };
+    let repaired = outcomes.iter().filter(|outcome| outcome.error.is_none()).count();
+    let mut text = String::from_iter(outcomes.iter().map(line)) + &uncompared_lines(uncompared);
+    text += &format!("{repaired} repaired, {} not repaired\n", outcomes.len() - repaired);
+    if repaired > 0 {
+        text += &format!(
+            "The old images are in {} of the writer's directory. Now restart the cluster, run ctl check, \
+             and make a full base backup.\n",
+            saved_pages::FOLDER
+        );
+    }
+    output::either(json, &json!({ "pages": outcomes, "uncompared": uncompared }), &text)?;
+    if repaired == outcomes.len() { Ok(()) } else { Err("not every page was repaired".into()) }
+}

@@ -1,0 +1,89 @@
+//! `DIR/saved_pages/`: the images that `ctl repair` has replaced. Each file is a sealed page, encrypted if the directory is.
+
+use crate::datadir::encryption;
+use crate::error::{Context, Result};
+use redoubt_crypto::{Cipher, TRAILER_BYTES};
+use redoubt_page::{Page, PageId, page_checksum};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+pub(crate) const FOLDER: &str = "saved_pages";
+
+pub(crate) struct SavedPages {
+    directory: PathBuf,
+    cipher: Option<Cipher>,
+}
+
+impl SavedPages {
+    pub(crate) fn of(directory: &Path) -> Result<Self> {
+        Ok(Self { directory: directory.into(), cipher: encryption::cipher_of(directory)? })
+    }
+
+    /// Stores a node's image durably. The name that is returned tells page, node, LSN and digest.
+    pub(crate) fn save(&self, node: u16, image: &Page) -> Result<String> {
+        let (id, lsn, digest) = (image.page_id(), image.lsn().get(), page_checksum(image.bytes()));
+        let name = format!("page-{}-node-{node}-{lsn:X}-{digest:08x}", id.get());
+        let mut sealed = image.clone();
+        sealed.seal(id);
+        let mut bytes = sealed.bytes().to_vec();
+        if let Some(cipher) = &self.cipher {
+            bytes.extend([0; TRAILER_BYTES]);
+            cipher.encrypt(FOLDER.as_bytes(), &mut bytes);
+        }
+        self.write(&name, &bytes).context(format!("{FOLDER}/{name}"))?;
+        Ok(name)
+    }
+
+    /// Of a path, only the file's name counts.
+    pub(crate) fn load(&self, path: &str, id: PageId) -> Result<Page> {
+        let path = self.directory.join(FOLDER).join(Path::new(path).file_name().unwrap_or_default());
+        let read = || -> Result<Page> {
+            let mut bytes = fs::read(&path)?;
+            let plain = match &self.cipher {
+                Some(cipher) => {
+                    cipher.decrypt(FOLDER.as_bytes(), &mut bytes).map_err(|error| error.to_string())?
+                }
+                None => bytes.as_mut_slice(),
+            };
+            let mut image = Page::from_slice(plain).map_err(|error| error.to_string())?;
+            image.unseal(id).map_err(|error| error.to_string())?;
+            Ok(image)
+        };
+        read().context(format!("\"{}\"", path.display()))
+    }
+
+    fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let folder = self.directory.join(FOLDER);
+        fs::create_dir_all(&folder)?;
+        let mut file = tempfile::NamedTempFile::new_in(&folder)?;
+        file.write_all(bytes)?;
+        file.persist(folder.join(name))?.sync_all()?;
+        [&folder, &self.directory].into_iter().try_for_each(|folder| File::open(folder)?.sync_all())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_page::Lsn;
+
+    #[test]
+    fn an_image_comes_back_only_whole_and_for_its_page() -> Result<()> {
+        let (id, dir) = (PageId::new(7), tempfile::tempdir()?);
+        let image = Page::blank(id, Lsn::new(5));
+        for cipher in [None, Some(Cipher::random())] {
+            let folder = SavedPages { directory: dir.path().into(), cipher };
+            let name = folder.save(3, &image)?;
+            assert_eq!(folder.load(&format!("data/{FOLDER}/{name}"), id)?, image);
+            assert!(folder.load(&name, PageId::new(8)).is_err());
+            let path = dir.path().join(FOLDER).join(&name);
+            let mut bytes = fs::read(&path)?;
+            assert_eq!(bytes[1000..2000] == [0; 1000], cipher.is_none());
+            bytes[100] ^= 1;
+            fs::write(&path, bytes)?;
+            assert!(folder.load(&name, id).is_err() && folder.load("..", id).is_err());
+        }
+        Ok(())
+    }
+}

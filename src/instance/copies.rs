@@ -1,0 +1,209 @@
+//! The writer's end of comparing the storage nodes' copies of pages, and of `redoubt ctl repair` (decision 95).
+//!
+//! No request leaves state behind. A command goes through the volume by asking again from where the last answer ended.
+
+mod repair;
+mod scrub;
+
+pub(crate) use repair::{Choice, CopyEvidence, Evidence, Outcome, Verdict};
+
+use crate::datadir::damage::{Damage, DifferingPages};
+use crate::error::{Error, Result};
+use crate::instance::damage;
+use redoubt_buffer::BufferPool;
+use redoubt_client::{Comparison, Uncompared, Volume};
+use redoubt_page::PageId;
+use redoubt_protocol::NodeId;
+use redoubt_session::Instance;
+use redoubt_session::settings::Parameter;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, to_value};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak, mpsc};
+use std::time::{Duration, Instant};
+
+/// How long one [`Request::Compare`] goes on.
+const COMPARE_FOR: Duration = Duration::from_millis(500);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Answered with a [`Progress`], or with null by a standby. The `slow` nodes are not waited for again.
+    Compare { from: u64, slow: Vec<u16> },
+    /// Answered with an [`Evidence`] for each page.
+    Evidence { pages: Vec<u64>, with_items: bool },
+    /// Answered with what each of the sorted pages belongs to, in words or null.
+    Owners { pages: Vec<u64> },
+    /// Answered with an [`Outcome`] for each page.
+    Repair { pages: Vec<u64>, choice: Choice },
+}
+
+/// What comparing a part of the volume has found.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Findings {
+    /// Pages that exist, and of which at least two copies were read.
+    pub(crate) compared_pages: u64,
+    pub(crate) differing_pages: Vec<u64>,
+    pub(crate) uncompared: Vec<UncomparedNode>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct UncomparedNode {
+    pub(crate) node: u16,
+    pub(crate) reason: String,
+    /// Asking it again would cost another timeout.
+    pub(crate) is_slow: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Progress {
+    pub(crate) findings: Findings,
+    pub(crate) next_page: u64,
+    pub(crate) volume_pages: u64,
+}
+
+/// It lives as long as the instance writes. The scrub ends with it.
+pub(crate) struct Copies {
+    volume: Volume,
+    pool: BufferPool,
+    instance: Weak<Instance>,
+    directory: PathBuf,
+    _stops_scrub: mpsc::Sender<()>,
+}
+
+impl Findings {
+    /// Keeps the first reason of each node.
+    pub(crate) fn add(&mut self, more: Self) {
+        self.compared_pages += more.compared_pages;
+        self.differing_pages.extend(more.differing_pages);
+        for new in more.uncompared {
+            match self.uncompared.iter_mut().find(|known| known.node == new.node) {
+                Some(known) => known.is_slow |= new.is_slow,
+                None => self.uncompared.push(new),
+            }
+        }
+    }
+
+    pub(crate) fn slow_nodes(&self) -> impl Iterator<Item = u16> {
+        self.uncompared.iter().filter(|node| node.is_slow).map(|node| node.node)
+    }
+
+    fn of(comparison: &Comparison) -> Self {
+        let exists = |page: &&redoubt_client::ComparedPage| {
+            page.copies.len() > 1 && page.copies.iter().any(|(_, copy)| copy.lsn.get() > 0)
+        };
+        let differing = comparison.pages.iter().filter(|page| page.difference().is_some());
+        let uncompared = comparison.uncompared.iter().map(|(node, reason)| UncomparedNode {
+            node: node.get(),
+            reason: reason.to_string(),
+            is_slow: *reason == Uncompared::Slow,
+        });
+        Self {
+            compared_pages: comparison.pages.iter().filter(exists).count() as u64,
+            differing_pages: differing.map(|page| page.page.get()).collect(),
+            uncompared: uncompared.collect(),
+        }
+    }
+}
+
+/// Carries out a request. A standby has no `copies`.
+pub(super) fn answer(copies: Option<&Weak<Copies>>, request: Request) -> Result<Value> {
+    let Some(copies) = copies else {
+        return match request {
+            Request::Compare { .. } => Ok(Value::Null),
+            _ => Err("a standby has no storage nodes".into()),
+        };
+    };
+    let copies = copies.upgrade().ok_or_else(stopping)?;
+    Ok(match request {
+        Request::Compare { from, slow } => to_value(copies.compare(from, &slow)?),
+        Request::Evidence { pages, with_items } => to_value(copies.evidence(&page_ids(&pages)?, with_items)?),
+        Request::Owners { pages } => to_value(copies.owners(page_ids(&pages)?)?),
+        Request::Repair { pages, choice } => to_value(copies.repair(&page_ids(&pages)?, &choice)),
+    }?)
+}
+
+impl Copies {
+    /// Also starts the scrub.
+    pub(crate) fn start(
+        volume: &Volume,
+        pool: &BufferPool,
+        instance: &Arc<Instance>,
+        directory: &Path,
+    ) -> Result<Arc<Self>> {
+        let (_stops_scrub, stop) = mpsc::channel();
+        let copies = Arc::new(Self {
+            volume: volume.clone(),
+            pool: pool.clone(),
+            instance: Arc::downgrade(instance),
+            directory: directory.into(),
+            _stops_scrub,
+        });
+        let days = instance.settings().int(Parameter::ScrubDays) as u64;
+        if days > 0 {
+            let (copies, period) = (Arc::downgrade(&copies), Duration::from_secs(days * 86_400));
+            let thread = std::thread::Builder::new().name("redoubt-scrub".into());
+            thread.spawn(move || scrub::run(&copies, period, &stop)).map_err(Error::Threads)?;
+        }
+        Ok(copies)
+    }
+
+    fn compare(&self, from: u64, slow: &[u16]) -> Result<Progress> {
+        let (begun, volume_pages) = (Instant::now(), self.volume.page_count());
+        let (mut findings, mut next_page, mut covered) = (Findings::default(), from, Vec::new());
+        while next_page < volume_pages && begun.elapsed() < COMPARE_FOR {
+            let slow = Vec::from_iter(slow.iter().copied().chain(findings.slow_nodes()).map(NodeId::new));
+            let (found, pages) = self.compare_next(next_page, &slow)?;
+            next_page = pages.end;
+            covered.extend(found.uncompared.is_empty().then_some(pages));
+            findings.add(found);
+        }
+        if let Err(error) = record(&covered, &findings.differing_pages) {
+            tracing::warn!(%error, "the result of the comparison is not recorded for the status");
+        }
+        Ok(Progress { findings, next_page, volume_pages })
+    }
+
+    /// One round trip. Also returns the pages that it accounts for.
+    fn compare_next(&self, first: u64, slow: &[NodeId]) -> Result<(Findings, Range<u64>)> {
+        let comparison = self.volume.compare_copies(page_id(first)?, slow)?;
+        Ok((Findings::of(&comparison), first..comparison.next_page))
+    }
+
+    fn owners(&self, pages: Vec<PageId>) -> Result<Vec<Option<String>>> {
+        let instance = self.instance.upgrade().ok_or_else(stopping)?;
+        let work = move || redoubt_session::check::page_owners(&instance, &pages).map_err(Error::from);
+        let thread = std::thread::Builder::new().name("redoubt-check".into());
+        let thread = thread.stack_size(redoubt_wire::STACK_BYTES).spawn(work).map_err(Error::Threads)?;
+        thread.join().unwrap_or_else(|_| Err("reading the catalogs failed; see the server's log".into()))
+    }
+}
+
+/// Takes the `covered` pages, of which all copies were read, off the record of damage, and puts the `differing` ones on it.
+fn record(covered: &[Range<u64>], differing: &[u64]) -> Result<()> {
+    let known = damage::differing_pages();
+    if known.is_empty() && differing.is_empty() {
+        return Ok(());
+    }
+    if let Some(page) = differing.iter().find(|page| !known.contains(**page)) {
+        tracing::error!(page, "the storage nodes' copies of a page differ; see redoubt ctl repair");
+    }
+    damage::update(|list: &mut Vec<Damage>| {
+        DifferingPages::change(list, |pages| {
+            covered.iter().for_each(|range| pages.remove(range));
+            differing.iter().for_each(|page| pages.insert(*page));
+        });
+    })
+}
+
+fn page_id(number: u64) -> Result<PageId> {
+    PageId::try_new(number).ok_or_else(|| format!("there is no page {number}").into())
+}
+
+fn page_ids(numbers: &[u64]) -> Result<Vec<PageId>> {
+    numbers.iter().copied().map(page_id).collect()
+}
+
+fn stopping() -> Error {
+    Error::Unavailable("the server is stopping".into())
+}

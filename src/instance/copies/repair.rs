@@ -1,0 +1,191 @@
+//! The evidence about a page whose copies differ, and replacing all of them by the one that an operator has chosen.
+
+use super::{Copies, Findings, UncomparedNode, record};
+use crate::datadir::saved_pages::SavedPages;
+use crate::error::{Error, Result};
+use redoubt_client::{ComparedPage, Comparison};
+use redoubt_page::{Lsn, Page, PageId};
+use redoubt_protocol::{Difference, NodeId, PageCopy};
+use serde::{Deserialize, Serialize};
+
+/// How often a repair begins again because a session has changed the page.
+const ATTEMPTS: usize = 5;
+/// Of an item in the evidence.
+const SHOWN_BYTES: usize = 160;
+
+/// An entry of `redoubt ctl repair --json`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Evidence {
+    pub(crate) page: u64,
+    /// Its block, relation and database. The command fills this in.
+    pub(crate) owner: Option<String>,
+    pub(crate) verdict: Verdict,
+    pub(crate) copies: Vec<CopyEvidence>,
+    pub(crate) uncompared: Vec<UncomparedNode>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Verdict {
+    Equal,
+    Outdated,
+    Diverged,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CopyEvidence {
+    pub(crate) node: u16,
+    /// Zero if the node lacks the page.
+    pub(crate) lsn: u64,
+    pub(crate) digest: u32,
+    pub(crate) items: usize,
+    /// The record that the node cannot apply.
+    pub(crate) unapplied_lsn: Option<u64>,
+    /// The version of the page that this record was made for.
+    pub(crate) unapplied_follows: Option<u64>,
+    /// If they were asked for: the slot and first bytes of each item that another copy lacks.
+    pub(crate) differing_items: Vec<(u16, String)>,
+}
+
+/// Which image a page is to get.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Choice {
+    Node(u16),
+    /// The node's, but only if the copies have not diverged and none is newer.
+    NodeIfNewest(u16),
+    /// The name of a file that an earlier repair has saved.
+    Saved(String),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Outcome {
+    pub(crate) page: u64,
+    /// The files with the images that the nodes had.
+    pub(crate) saved: Vec<String>,
+    /// Why the page was not repaired.
+    pub(crate) error: Option<String>,
+}
+
+impl Copies {
+    pub(super) fn evidence(&self, pages: &[PageId], with_items: bool) -> Result<Vec<Evidence>> {
+        let (mut all, mut slow) = (Vec::new(), Vec::new());
+        for page in pages {
+            let comparison = self.read_copies(*page, &mut slow)?;
+            all.extend(comparison.pages.iter().map(|page| Evidence {
+                page: page.page.get(),
+                owner: None,
+                verdict: match page.difference() {
+                    None => Verdict::Equal,
+                    Some(Difference::Outdated) => Verdict::Outdated,
+                    Some(Difference::Diverged) => Verdict::Diverged,
+                },
+                copies:
+                    page.copies.iter().map(|(node, copy)| describe(page, *node, copy, with_items)).collect(),
+                uncompared: Findings::of(&comparison).uncompared,
+            }));
+        }
+        Ok(all)
+    }
+
+    pub(super) fn repair(&self, pages: &[PageId], choice: &Choice) -> Vec<Outcome> {
+        let (mut outcomes, mut repaired, mut slow) = (Vec::new(), Vec::new(), Vec::new());
+        for id in pages {
+            let page = id.get();
+            outcomes.push(match self.repair_page(*id, choice, &mut slow) {
+                Ok(saved) => {
+                    tracing::warn!(page, ?saved, "ctl repair has replaced a page");
+                    repaired.push(page..page + 1);
+                    Outcome { page, saved, error: None }
+                }
+                Err(error) => Outcome { page, saved: Vec::new(), error: Some(error.to_string()) },
+            });
+        }
+        if let Err(error) = record(&repaired, &[]) {
+            tracing::warn!(%error, "the repair is not recorded for the status");
+        }
+        outcomes
+    }
+
+    /// Saves every copy, and then writes the chosen image through the log. Returns the names of the saved files.
+    fn repair_page(&self, id: PageId, choice: &Choice, slow: &mut Vec<NodeId>) -> Result<Vec<String>> {
+        let folder = SavedPages::of(&self.directory)?;
+        // No session can change a page that cannot be read.
+        let _pin = self.pool.pin(id).ok();
+        for _ in 0..ATTEMPTS {
+            let Comparison { at, pages, uncompared, .. } = self.read_copies(id, slow)?;
+            if let Some((node, reason)) = uncompared.first_key_value() {
+                return Err(
+                    format!("the copy of node {} cannot be saved, because {reason}", node.get()).into()
+                );
+            }
+            let page = pages.first().ok_or("there is no such page")?;
+            let image = match choice {
+                Choice::Node(node) => chosen_image(page, *node, false)?,
+                Choice::NodeIfNewest(node) => chosen_image(page, *node, true)?,
+                Choice::Saved(name) => folder.load(name, id)?,
+            };
+            let mut saved = Vec::new();
+            for (node, copy) in page.copies.iter().filter(|(_, copy)| copy.lsn > Lsn::ZERO) {
+                saved.push(folder.save(node.get(), image_of(copy)?)?);
+            }
+            if self.pool.replace_page(&image, at)? {
+                return Ok(saved);
+            }
+        }
+        Err("sessions keep changing it; stop the applications first".into())
+    }
+
+    /// Adds the nodes that were waited for in vain to `slow`.
+    fn read_copies(&self, page: PageId, slow: &mut Vec<NodeId>) -> Result<Comparison> {
+        let comparison = self.volume.read_copies(page, slow)?;
+        *slow = Findings::of(&comparison).slow_nodes().map(NodeId::new).collect();
+        Ok(comparison)
+    }
+}
+
+fn chosen_image(page: &ComparedPage, node: u16, must_be_newest: bool) -> Result<Page> {
+    let Some((_, chosen)) = page.copies.iter().find(|(other, _)| other.get() == node) else {
+        return Err(format!("node {node} has no full segment for it").into());
+    };
+    let is_newest = chosen.unapplied.is_none() && page.copies.iter().all(|(_, copy)| copy.lsn <= chosen.lsn);
+    match page.difference() {
+        None => Err("its copies are equal".into()),
+        _ if chosen.lsn == Lsn::ZERO => Err(format!("node {node} lacks it").into()),
+        Some(Difference::Diverged) if must_be_newest => {
+            Err("its copies have diverged; choose with --page".into())
+        }
+        _ if must_be_newest && !is_newest => {
+            Err(format!("the copy of node {node} lacks changes; choose with --page").into())
+        }
+        _ => image_of(chosen).cloned(),
+    }
+}
+
+fn image_of(copy: &PageCopy) -> Result<&Page> {
+    copy.image.as_ref().ok_or_else(|| Error::from("a node has sent no image"))
+}
+
+fn describe(page: &ComparedPage, node: NodeId, copy: &PageCopy, with_items: bool) -> CopyEvidence {
+    // Items are compared by their contents, because an insertion into an index moves them to other slots.
+    let is_missing_somewhere = |item: &[u8]| {
+        let mut images = page.copies.iter().filter_map(|(_, other)| other.image.as_ref());
+        images.any(|image| image.items().all(|(_, other)| other != item))
+    };
+    let items = || copy.image.iter().flat_map(|image| image.items());
+    let differing = items().filter(|(_, item)| with_items && is_missing_somewhere(item));
+    CopyEvidence {
+        node: node.get(),
+        lsn: copy.lsn.get(),
+        digest: copy.digest,
+        items: items().count(),
+        unapplied_lsn: copy.unapplied.map(|record| record.lsn.get()),
+        unapplied_follows: copy.unapplied.map(|record| record.follows.get()),
+        differing_items: differing.map(|(slot, item)| (slot, printable(item))).collect(),
+    }
+}
+
+/// Other bytes than printable ASCII become dots.
+fn printable(item: &[u8]) -> String {
+    let shown = item.iter().take(SHOWN_BYTES);
+    shown.map(|byte| if (b' '..=b'~').contains(byte) { char::from(*byte) } else { '.' }).collect()
+}
