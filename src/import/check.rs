@@ -42,7 +42,7 @@ const SOURCE_NOTES: &str = "
     WHERE current_setting('synchronous_standby_names') LIKE '%*%';
     SELECT partrelid::regclass || ' is partitioned by the hash of an enum, which differs between servers; its copy will fail'
     FROM pg_partitioned_table, pg_opclass o WHERE partstrat = 'h' AND o.oid = ANY (partclass) AND opcname = 'enum_ops';
-    SELECT 'money keeps its smallest units, and is shown as with lc_monetary = C' FROM pg_attribute WHERE atttypid = 'money'::regtype LIMIT 1";
+    SELECT 'money keeps its smallest units, so the target needs the lc_monetary of the source to show the same amounts' FROM pg_attribute WHERE atttypid = 'money'::regtype LIMIT 1";
 
 /// A line of the report.
 pub(crate) enum Finding {

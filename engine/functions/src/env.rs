@@ -1,6 +1,7 @@
 //! What functions may ask of the session and the catalog.
 
 use crate::collation::Collation;
+use crate::locale::Locales;
 use crate::text_search::{TsDictionary, TsMapping};
 use crate::timezone::Zone;
 use crate::{Datum, Oid, RangeType, Rows, TupleDesc, TypeRef};
@@ -72,6 +73,9 @@ pub struct Settings {
     pub extra_float_digits: i32,
     /// `bytea_output`.
     pub bytea_output: ByteaOutput,
+    /// `lc_time`, `lc_numeric` and `lc_monetary`.
+    #[serde(default)]
+    pub locales: Locales,
     /// `array_nulls`.
     pub array_nulls: bool,
     /// `standard_conforming_strings`.
@@ -94,6 +98,7 @@ impl Default for Settings {
             timezone: Zone::utc(),
             extra_float_digits: 1,
             bytea_output: ByteaOutput::Hex,
+            locales: Locales::default(),
             array_nulls: true,
             standard_strings: true,
             quote_all_identifiers: false,

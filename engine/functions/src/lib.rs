@@ -37,6 +37,7 @@ mod jsonb;
 mod jsonpath;
 pub mod key;
 pub mod limits;
+pub mod locale;
 pub mod memory;
 mod money;
 mod neighbours;

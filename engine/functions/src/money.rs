@@ -1,4 +1,4 @@
-//! `money`: a number of cents in 64 bits, written with a dollar sign. `lc_monetary` is C.
+//! `money`: a number of a currency's smallest units in 64 bits. `lc_monetary` gives the currency and the notation.
 
 use crate::args::{FromDatum, IntoDatum, builtins};
 use crate::compare::generic as op;
@@ -7,19 +7,17 @@ use crate::integer::ops::{division_by_zero, out_of_range};
 use crate::integer::value_out_of_range;
 use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
+use crate::locale::{Locale, MoneyFormat, MoneyLayout};
 use crate::numeric::Numeric;
 use crate::text::is_c_space;
+use crate::{CallContext, Env};
 use redoubt_error::PgResult;
-
-/// Digits behind the decimal point.
-const FRACTION_DIGITS: u32 = 2;
-const CENTS: i64 = 100;
 
 /// `money`; its values are those of `int8`.
 pub(crate) static MONEY_IO: TypeIo = TypeIo {
-    input: |text, _, _| parse(text)?.into_datum(),
-    output: |datum, _, out| {
-        out.extend_from_slice(shown(i64::from_datum(datum)?).as_bytes());
+    input: |text, _, env| parse(text, locale_of(env))?.into_datum(),
+    output: |datum, env, out| {
+        out.extend_from_slice(shown(i64::from_datum(datum)?, locale_of(env)).as_bytes());
         Ok(())
     },
     recv: |bytes, _, _| {
@@ -34,70 +32,83 @@ pub(crate) static MONEY_IO: TypeIo = TypeIo {
     },
 };
 
-fn shown(value: i64) -> String {
-    let digits = format!("{:03}", value.unsigned_abs());
-    let (whole, cents) = digits.split_at(digits.len() - FRACTION_DIGITS as usize);
-    let mut out = String::from(if value < 0 { "-$" } else { "$" });
+fn locale_of(env: &dyn Env) -> Locale {
+    env.settings().locales.monetary
+}
+
+fn shown(value: i64, locale: Locale) -> String {
+    let (format, scale) = (locale.money_format(), locale.money_scale() as usize);
+    let digits = format!("{:0width$}", value.unsigned_abs(), width = scale + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - scale);
+    let mut amount = String::new();
     for (at, digit) in whole.chars().enumerate() {
-        if at > 0 && (whole.len() - at) % 3 == 0 {
-            out.push(',');
+        if at > 0 && (whole.len() - at).is_multiple_of(format.group_digits) {
+            amount.push_str(format.separator);
         }
-        out.push(digit);
+        amount.push(digit);
     }
-    out.push('.');
-    out + cents
+    if scale > 0 {
+        amount.push(format.point);
+        amount.push_str(fraction);
+    }
+    let MoneyLayout { symbol_precedes, sep_by_space, sign_position } = locale.money_layout(value < 0);
+    let (amount, symbol, sign) = (amount.as_str(), format.symbol, if value < 0 { "-" } else { "" });
+    let [amount_gap, sign_gap] = [1, 2].map(|kind| if sep_by_space == kind { " " } else { "" });
+    match (sign_position, symbol_precedes) {
+        (0, true) => ["(", symbol, amount_gap, amount, ")"],
+        (0, false) => ["(", amount, amount_gap, symbol, ")"],
+        (2, true) => [symbol, amount_gap, amount, sign_gap, sign],
+        (2 | 4, false) => [amount, amount_gap, symbol, sign_gap, sign],
+        (3, false) => [amount, amount_gap, sign, sign_gap, symbol],
+        (4, true) => [symbol, sign_gap, sign, amount_gap, amount],
+        (_, true) => [sign, sign_gap, symbol, amount_gap, amount],
+        (_, false) => [sign, sign_gap, amount, amount_gap, symbol],
+    }
+    .concat()
+}
+
+fn without_symbol<'t>(text: &'t str, symbol: &str) -> &'t str {
+    let rest = text.trim_start_matches(is_c_space);
+    rest.strip_prefix(symbol).unwrap_or(rest).trim_start_matches(is_c_space)
 }
 
 /// `[$][-]###[,]###[.##]`; parentheses and a sign behind the digits mean a negative amount too.
-fn parse(text: &str) -> PgResult<i64> {
+fn parse(text: &str, locale: Locale) -> PgResult<i64> {
+    let (MoneyFormat { point, separator, symbol, .. }, scale) = (locale.money_format(), locale.money_scale());
     let overflow = || value_out_of_range(text, "money");
-    let spaces_and_symbol = |text: &'_ str| -> usize {
-        let rest = text.trim_start_matches(is_c_space);
-        let rest = rest.strip_prefix('$').unwrap_or(rest);
-        text.len() - rest.trim_start_matches(is_c_space).len()
-    };
-    let mut rest = &text[spaces_and_symbol(text)..];
+    let mut rest = without_symbol(text, symbol);
     let mut negative = rest.starts_with(['-', '(']);
-    if negative || rest.starts_with('+') {
-        rest = &rest[1..];
-    }
-    rest = &rest[spaces_and_symbol(rest)..];
+    rest = without_symbol(rest.strip_prefix(['-', '(', '+']).unwrap_or(rest), symbol);
     // The value is built as a negative number, of which there is one more.
     let mut value = 0_i64;
-    let mut decimals = None;
-    let mut bytes = rest.bytes();
-    let mut next = bytes.next();
-    while let Some(byte) = next {
-        match byte {
-            b'0'..=b'9' if decimals.is_none_or(|count| count < FRACTION_DIGITS) => {
-                let digit = i64::from(byte - b'0');
-                value =
-                    value.checked_mul(10).and_then(|value| value.checked_sub(digit)).ok_or_else(overflow)?;
+    let mut decimals: Option<u32> = None;
+    while let Some(next) = rest.chars().next() {
+        let bytes = match next.to_digit(10) {
+            Some(digit) if decimals.is_none_or(|count| count < scale) => {
+                let longer = value.checked_mul(10).and_then(|value| value.checked_sub(digit.into()));
+                value = longer.ok_or_else(overflow)?;
                 decimals = decimals.map(|count| count + 1);
+                1
             }
-            b'.' if decimals.is_none() => decimals = Some(0),
-            b',' => {}
+            None if next == point && decimals.is_none() => {
+                decimals = Some(0);
+                1
+            }
+            None if rest.starts_with(separator) => separator.len(),
             _ => break,
-        }
-        next = bytes.next();
+        };
+        rest = &rest[bytes..];
     }
-    if matches!(next, Some(b'5'..=b'9')) {
+    if rest.starts_with(['5', '6', '7', '8', '9']) {
         value = value.checked_sub(1).ok_or_else(overflow)?;
     }
-    for _ in decimals.unwrap_or(0)..FRACTION_DIGITS {
-        value = value.checked_mul(10).ok_or_else(overflow)?;
-    }
-    while matches!(next, Some(b'0'..=b'9')) {
-        next = bytes.next();
-    }
-    while let Some(byte) = next {
-        match byte {
-            b'-' => negative = true,
-            b')' | b'+' | b'$' => {}
-            _ if is_c_space(char::from(byte)) => {}
-            _ => return Err(invalid_syntax("money", text)),
-        }
-        next = bytes.next();
+    value = value.checked_mul(10_i64.pow(scale - decimals.unwrap_or(0))).ok_or_else(overflow)?;
+    rest = rest.trim_start_matches(|next: char| next.is_ascii_digit());
+    while !rest.is_empty() {
+        negative |= rest.starts_with('-');
+        let after_sign = rest.strip_prefix(|next: char| is_c_space(next) || matches!(next, '-' | '+' | ')'));
+        rest =
+            after_sign.or_else(|| rest.strip_prefix(symbol)).ok_or_else(|| invalid_syntax("money", text))?;
     }
     if negative { Ok(value) } else { value.checked_neg().ok_or_else(overflow) }
 }
@@ -164,18 +175,23 @@ fn ratio(a: i64, b: i64) -> PgResult<f64> {
     if b == 0 { Err(division_by_zero()) } else { Ok(a as f64 / b as f64) }
 }
 
-fn from_integer<T: Into<i64>>(value: T) -> PgResult<i64> {
-    value.into().checked_mul(CENTS).ok_or_else(|| out_of_range("bigint"))
+/// How many of the smallest units make a whole one.
+fn units(ctx: &CallContext<'_>) -> i64 {
+    10_i64.pow(locale_of(ctx.env).money_scale())
 }
 
-fn to_numeric(value: i64) -> Numeric {
-    Numeric::from_units(value.into(), FRACTION_DIGITS as i32)
+fn from_integer<T: Into<i64>>(ctx: &CallContext<'_>, value: T) -> PgResult<i64> {
+    value.into().checked_mul(units(ctx)).ok_or_else(|| out_of_range("bigint"))
 }
 
-fn from_numeric(value: &Numeric) -> PgResult<i64> {
-    let product = value.times(&Numeric::from(CENTS))?;
+fn to_numeric(ctx: &CallContext<'_>, value: i64) -> Numeric {
+    Numeric::from_units(value.into(), locale_of(ctx.env).money_scale() as i32)
+}
+
+fn from_numeric(ctx: &CallContext<'_>, value: &Numeric) -> PgResult<i64> {
+    let product = value.times(&Numeric::from(units(ctx)))?;
     let cast = crate::builtin("numeric_int8").ok_or_else(|| out_of_range("bigint"))?;
-    i64::from_datum(&cast(&crate::CallContext::new(&crate::PlainEnv::default()), &[product.into_datum()?])?)
+    i64::from_datum(&cast(&CallContext::new(ctx.env), &[product.into_datum()?])?)
 }
 
 const SMALL: [&str; 20] = [
@@ -278,10 +294,10 @@ builtins! {
     "cash_div_int2" = divided::<i16>: 2;
     "cash_div_cash" = ratio: 2;
     "cash_words" = words: 1;
-    "cash_numeric" = to_numeric: 1;
-    "numeric_cash" = from_numeric: 1;
-    "int4_cash" = from_integer::<i32>: 1;
-    "int8_cash" = from_integer::<i64>: 1;
+    "cash_numeric" = to_numeric: (ctx, 1);
+    "numeric_cash" = from_numeric: (ctx, 1);
+    "int4_cash" = from_integer::<i32>: (ctx, 1);
+    "int8_cash" = from_integer::<i64>: (ctx, 1);
 }
 
 #[cfg(test)]
@@ -301,10 +317,10 @@ mod tests {
             ("92233720368547758.07", "$92,233,720,368,547,758.07"),
             ("-92233720368547758.08", "-$92,233,720,368,547,758.08"),
         ] {
-            assert_eq!(shown(parse(text).unwrap()), expected, "{text}");
+            assert_eq!(shown(parse(text, Locale::default()).unwrap(), Locale::default()), expected, "{text}");
         }
         for text in ["92233720368547758.08", "\\x0001", "1 2x"] {
-            assert!(parse(text).is_err(), "{text}");
+            assert!(parse(text, Locale::default()).is_err(), "{text}");
         }
     }
 

@@ -15,6 +15,7 @@ use redoubt_analyze::query::Query;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
 use redoubt_catalog::Dependencies;
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::locale::{Locale, Locales};
 use redoubt_functions::{
     DateOrder, Datum, IntervalStyle, Oid, Settings as FormatSettings, noting_relative_times,
 };
@@ -59,6 +60,8 @@ pub struct ConstantContext {
     date_order: DateOrder,
     interval_style: IntervalStyle,
     array_nulls: bool,
+    #[serde(default)]
+    monetary: Locale,
     /// Whether it stays good after SET ROLE.
     serves_all_roles: bool,
 }
@@ -67,7 +70,16 @@ impl ConstantContext {
     fn new(formats: &FormatSettings, dated_us: Option<i64>) -> Self {
         let FormatSettings { date_order, interval_style, array_nulls, .. } = *formats;
         let timezone = formats.timezone.name().to_string();
-        Self { dated_us, timezone, date_order, interval_style, array_nulls, serves_all_roles: false }
+        let monetary = formats.locales.monetary;
+        Self {
+            dated_us,
+            timezone,
+            date_order,
+            interval_style,
+            array_nulls,
+            monetary,
+            serves_all_roles: false,
+        }
     }
 }
 
@@ -142,14 +154,28 @@ impl KeptAnalysis {
         params: &Params,
         context: ConstantContext,
     ) -> PgResult<()> {
-        let ConstantContext { dated_us, timezone, date_order, interval_style, array_nulls, serves_all_roles } =
-            context;
+        let ConstantContext {
+            dated_us,
+            timezone,
+            date_order,
+            interval_style,
+            array_nulls,
+            monetary,
+            serves_all_roles,
+        } = context;
         let timezone = zone_by_name(&timezone).ok_or_else(|| {
             PgError::unsupported(format!("moving a statement with time zone \"{timezone}\""))
         })?;
         let current = FormatSettings::clone(&scope.tx.settings.formats());
-        let formats =
-            Arc::new(FormatSettings { timezone, date_order, interval_style, array_nulls, ..current });
+        let locales = Locales { monetary, ..current.locales };
+        let formats = Arc::new(FormatSettings {
+            timezone,
+            date_order,
+            interval_style,
+            array_nulls,
+            locales,
+            ..current
+        });
         let clock = &scope.tx.facts.transaction_timestamp_us;
         let now_us = clock.replace(dated_us.unwrap_or(clock.get()));
         let env = StatementEnv { formats: Some(formats.clone()), ..scope.env() };

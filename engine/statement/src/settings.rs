@@ -475,6 +475,7 @@ impl Settings {
             timezone: zone_by_name(self.text(Parameter::TimeZone)).expect("checked when it was set"),
             extra_float_digits: self.int(Parameter::ExtraFloatDigits) as i32,
             bytea_output,
+            locales: self.locales(),
             array_nulls: self.bool(Parameter::ArrayNulls),
             standard_strings: self.bool(Parameter::StandardConformingStrings),
             quote_all_identifiers: self.bool(Parameter::QuoteAllIdentifiers),

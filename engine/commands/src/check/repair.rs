@@ -22,12 +22,13 @@ const NO_CASCADES: &str = "SET LOCAL session_replication_role = replica;";
 const READS_AS_PRINTED: &str =
     "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL array_nulls = on; SET LOCAL xmloption = content;";
 /// The settings that casts depend on. A repair has those of the check that found the rows.
-const CAST_SETTINGS: [&str; 6] = [
+const CAST_SETTINGS: [&str; 7] = [
     "TimeZone",
     "DateStyle",
     "IntervalStyle",
     "extra_float_digits",
     "bytea_output",
+    "lc_monetary",
     "default_text_search_config",
 ];
 /// One version of one row. Its place alone may be used again, and a rewritten table has other rows at the same places.

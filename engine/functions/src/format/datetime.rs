@@ -1,10 +1,12 @@
 //! `to_char` of timestamps and intervals.
 
 use crate::args::{TimestampArg, TimestampTzArg, builtins};
+use crate::collation::Collation;
 use crate::datetime::calendar::{day_of_week, day_of_year, iso_week, iso_week_to_julian};
 use crate::datetime::interval::Fields;
 use crate::datetime::timestamp::{is_infinite, to_civil, to_local, unix_of};
 use crate::format::picture::{Case, Field, FieldPiece, Piece, cached_datetime_pieces, ordinal_ending};
+use crate::locale::DateNames;
 use crate::{CallContext, Datum, Interval};
 use redoubt_error::{PgError, PgResult, code};
 use std::fmt::Write;
@@ -66,17 +68,53 @@ fn cased(text: &str, case: Case) -> String {
     }
 }
 
+/// The names that a field stands for under `lc_time`, and the collation that changes their case. None if it has no TM, or
+/// the locale is C.
+pub(super) fn local_names(
+    ctx: &CallContext<'_>,
+    piece: &FieldPiece,
+) -> PgResult<Option<(&'static [&'static str], Collation)>> {
+    let names = match piece.field {
+        _ if !piece.localized => return Ok(None),
+        Field::Month => DateNames::Months,
+        Field::Mon => DateNames::ShortMonths,
+        Field::Day => DateNames::Days,
+        Field::Dy => DateNames::ShortDays,
+        _ => return Ok(None),
+    };
+    let locale = ctx.env.settings().locales.time;
+    if locale.is_c() {
+        return Ok(None);
+    }
+    Ok(Some((locale.date_names(names), Collation::of_call(ctx, "lower() function")?)))
+}
+
 impl Shown {
-    fn show(&self, picture: &str) -> PgResult<Datum> {
+    fn show(&self, ctx: &CallContext<'_>, picture: &str) -> PgResult<Datum> {
         let mut out = String::with_capacity(picture.len() * 2);
         for piece in cached_datetime_pieces(picture)?.iter() {
             crate::format::picture::check_interrupts(picture)?;
             match piece {
                 Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c) => out.push(*c),
-                Piece::Field(field) => self.field(field, &mut out)?,
+                Piece::Field(field) => match local_names(ctx, field)? {
+                    Some((names, collation)) => out.push_str(&self.local_name(field, names, collation)?),
+                    None => self.field(field, &mut out)?,
+                },
             }
         }
         Ok(Datum::text(out))
+    }
+
+    fn local_name(&self, piece: &FieldPiece, names: &[&str], collation: Collation) -> PgResult<String> {
+        self.calendar_only()?;
+        let at =
+            if matches!(piece.field, Field::Month | Field::Mon) { self.month - 1 } else { self.day_of_week };
+        let name = names.get(at as usize).copied().unwrap_or_default();
+        Ok(match piece.case {
+            Case::Upper => collation.upper(name),
+            Case::Lower => collation.lower(name),
+            Case::Title => collation.title(name),
+        })
     }
 
     /// A number, zero-padded to a width unless FM says otherwise, with its ordinal ending.
@@ -309,11 +347,11 @@ fn of_civil(civil: &crate::datetime::calendar::CivilTime, zone: Option<ShownZone
     }
 }
 
-fn timestamp(value: TimestampArg, picture: &str) -> PgResult<Datum> {
+fn timestamp(ctx: &CallContext<'_>, value: TimestampArg, picture: &str) -> PgResult<Datum> {
     if picture.is_empty() || is_infinite(value.0) {
         return Ok(Datum::Null);
     }
-    of_civil(&to_civil(value.0), None).show(picture)
+    of_civil(&to_civil(value.0), None).show(ctx, picture)
 }
 
 fn timestamptz(ctx: &CallContext<'_>, value: TimestampTzArg, picture: &str) -> PgResult<Datum> {
@@ -324,10 +362,10 @@ fn timestamptz(ctx: &CallContext<'_>, value: TimestampTzArg, picture: &str) -> P
     let zone = &settings.timezone;
     let (civil, west_s) = to_local(value.0, zone);
     let abbreviation = zone.at(unix_of(value.0)).abbreviation.to_string();
-    of_civil(&civil, Some(ShownZone { abbreviation, east_s: -west_s })).show(picture)
+    of_civil(&civil, Some(ShownZone { abbreviation, east_s: -west_s })).show(ctx, picture)
 }
 
-fn interval(value: Interval, picture: &str) -> PgResult<Datum> {
+fn interval(ctx: &CallContext<'_>, value: Interval, picture: &str) -> PgResult<Datum> {
     if picture.is_empty() || value.is_infinite() {
         return Ok(Datum::Null);
     }
@@ -347,11 +385,11 @@ fn interval(value: Interval, picture: &str) -> PgResult<Datum> {
         interval: true,
         zone: None,
     }
-    .show(picture)
+    .show(ctx, picture)
 }
 
 builtins! {
-    "timestamp_to_char" = timestamp: 2;
+    "timestamp_to_char" = timestamp: (ctx, 2);
     "timestamptz_to_char" = timestamptz: (ctx, 2);
-    "interval_to_char" = interval: 2;
+    "interval_to_char" = interval: (ctx, 2);
 }

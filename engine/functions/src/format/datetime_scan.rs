@@ -2,13 +2,14 @@
 //! (PostgreSQL's src/backend/utils/adt/formatting.c, `DCH_from_char` and `do_to_timestamp`).
 
 mod civil;
+mod names;
 mod typed;
 mod zone;
 
 use crate::args::{DateArg, TimestampTzArg, builtins};
 use crate::datetime::calendar::{CivilTime, days_in_month};
 use crate::datetime::zone::{NamedZone, west_of};
-use crate::format::datetime::{DAYS, MONTHS, ROMAN_MONTHS};
+use crate::format::datetime::{DAYS, MONTHS, ROMAN_MONTHS, local_names};
 use crate::format::picture::{Field, FieldPiece, Piece, cached_datetime_pieces, is_separator};
 use crate::timezone::Zone;
 use crate::{CallContext, datetime::date, datetime::timestamp};
@@ -165,9 +166,13 @@ impl Scanner<'_> {
             self.advance(words[at].len());
             return Ok(at);
         }
+        Err(self.no_such_word(name))
+    }
+
+    fn no_such_word(&self, name: &str) -> PgError {
         let shown = self.rest.split(is_blank).next().unwrap_or_default();
-        Err(bad_format(format!("invalid value \"{shown}\" for \"{name}\""))
-            .detail("The given value did not match any of the allowed values for this field."))
+        bad_format(format!("invalid value \"{shown}\" for \"{name}\""))
+            .detail("The given value did not match any of the allowed values for this field.")
     }
 }
 
@@ -214,9 +219,10 @@ fn near_2020(year: i32) -> i32 {
 
 impl Read {
     /// Reads a text; `strict` is the SQL standard's way, in which every character has to match.
-    fn text(text: &str, pieces: &[Piece], strict: bool, session_zone: &Arc<Zone>) -> PgResult<Read> {
+    fn text(text: &str, pieces: &[Piece], strict: bool, ctx: &CallContext<'_>) -> PgResult<Read> {
         let mut read = Read::default();
-        let mut scanner = Scanner { rest: text, before: None, session_zone };
+        let settings = ctx.env.settings();
+        let mut scanner = Scanner { rest: text, before: None, session_zone: &settings.timezone };
         let mut exact = strict;
         // Blanks of the text beyond those of the picture: they may stand for literals to come.
         let mut extra = 0;
@@ -260,7 +266,10 @@ impl Read {
                 Piece::Field(piece) => {
                     read.check_convention(piece)?;
                     let slurp = piece.fill || next_is_no_digit(piece, pieces.get(at + 1));
-                    read.field(piece, &mut scanner, slurp, extra)?;
+                    match local_names(ctx, piece)? {
+                        Some((names, collation)) => read.local_name(piece, &mut scanner, names, collation)?,
+                        None => read.field(piece, &mut scanner, slurp, extra)?,
+                    }
                     if !exact {
                         extra = scanner.skip_blanks();
                     }
@@ -454,8 +463,8 @@ struct Moment {
 }
 
 /// Puts the fields together.
-fn moment(text: &str, picture: &str, strict: bool, session_zone: &Arc<Zone>) -> PgResult<Moment> {
-    let read = Read::text(text, &cached_datetime_pieces(picture)?, strict, session_zone)?;
+fn moment(text: &str, picture: &str, strict: bool, ctx: &CallContext<'_>) -> PgResult<Moment> {
+    let read = Read::text(text, &cached_datetime_pieces(picture)?, strict, ctx)?;
     let out_of_range = || {
         let message = format!("date/time field value out of range: \"{text}\"");
         PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, message)
@@ -531,7 +540,7 @@ fn moment(text: &str, picture: &str, strict: bool, session_zone: &Arc<Zone>) -> 
 }
 
 fn to_timestamp(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<TimestampTzArg> {
-    let read = moment(text, picture, false, &ctx.env.settings().timezone)?;
+    let read = moment(text, picture, false, ctx)?;
     let west_s = match read.east_s {
         Some(east_s) => -east_s,
         None => west_of(&ctx.env.settings().timezone, &read.civil),
@@ -544,7 +553,7 @@ fn to_timestamp(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<Ti
 }
 
 fn to_date(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<DateArg> {
-    let read = moment(text, picture, false, &ctx.env.settings().timezone)?;
+    let read = moment(text, picture, false, ctx)?;
     let out_of_range =
         || PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("date out of range: \"{text}\""));
     date::from_civil(&read.civil).map(DateArg).ok_or_else(out_of_range)

@@ -1,10 +1,10 @@
 //! `to_char` of numbers (PostgreSQL's src/backend/utils/adt/formatting.c, `NUM_processor`).
 
-use crate::Datum;
 use crate::args::builtins;
 use crate::format::number_picture::{Item, NumberPicture, SignPlace};
 use crate::format::picture::{Case, ordinal_ending};
 use crate::numeric::Numeric;
+use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
 
 /// Writes digits into a picture.
@@ -94,14 +94,14 @@ impl Writer<'_> {
         match item {
             Item::Nine | Item::Zero | Item::Dec | Item::LocalDec => self.digit(item),
             Item::Comma | Item::Group => {
+                let separator = if item == Item::Group { self.picture.separator } else { "," };
                 if self.in_number {
-                    self.out.push(',');
+                    self.out.push_str(separator);
                 } else if !fill {
-                    self.out.push(' ');
+                    self.out.extend(separator.chars().map(|_| ' '));
                 }
             }
-            // Locale C has no currency symbol.
-            Item::Currency => self.out.push(' '),
+            Item::Currency => self.out.push_str(self.picture.currency),
             Item::Ordinal { lower } => {
                 if self.picture.roman.is_none()
                     && self.number.first() != Some(&b'#')
@@ -198,7 +198,7 @@ impl Writer<'_> {
         match character {
             Some(b'.') => {
                 if !self.last_is_point() || self.picture.fill {
-                    self.out.push('.');
+                    self.out.push_str(self.picture.point);
                 }
             }
             // FM drops what is behind the last digit that counts.
@@ -330,11 +330,11 @@ fn scientific_overflow(picture: &NumberPicture) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-fn numeric(value: &Numeric, text: &str) -> PgResult<Datum> {
+fn numeric(ctx: &CallContext<'_>, value: &Numeric, text: &str) -> PgResult<Datum> {
     if text.is_empty() {
         return Ok(Datum::text(""));
     }
-    let picture = NumberPicture::parse(text)?;
+    let picture = NumberPicture::parse(text, ctx.env)?;
     if let Some(lower) = picture.roman {
         let rounded = if value.is_finite() { value.clone().rounded(0).to_i64() } else { None };
         return Ok(roman(&picture, rounded.and_then(|value| i32::try_from(value).ok()), lower));
@@ -362,31 +362,31 @@ fn power_of_ten(exponent: usize) -> PgResult<Numeric> {
     crate::numeric::io::parse(&digits)
 }
 
-fn int4(value: i32, text: &str) -> PgResult<Datum> {
-    numeric(&Numeric::from(i64::from(value)), text)
+fn int4(ctx: &CallContext<'_>, value: i32, text: &str) -> PgResult<Datum> {
+    numeric(ctx, &Numeric::from(i64::from(value)), text)
 }
 
-fn int8(value: i64, text: &str) -> PgResult<Datum> {
-    numeric(&Numeric::from(value), text)
+fn int8(ctx: &CallContext<'_>, value: i64, text: &str) -> PgResult<Datum> {
+    numeric(ctx, &Numeric::from(value), text)
 }
 
-fn float4(value: f32, text: &str) -> PgResult<Datum> {
+fn float4(ctx: &CallContext<'_>, value: f32, text: &str) -> PgResult<Datum> {
     /// Decimal digits that a `real` surely has (C's `FLT_DIG`).
     const DIGITS: usize = 6;
-    float(f64::from(value), text, DIGITS)
+    float(ctx, f64::from(value), text, DIGITS)
 }
 
-fn float8(value: f64, text: &str) -> PgResult<Datum> {
+fn float8(ctx: &CallContext<'_>, value: f64, text: &str) -> PgResult<Datum> {
     /// Decimal digits that a `double` surely has (C's `DBL_DIG`).
     const DIGITS: usize = 15;
-    float(value, text, DIGITS)
+    float(ctx, value, text, DIGITS)
 }
 
-fn float(value: f64, text: &str, significant: usize) -> PgResult<Datum> {
+fn float(ctx: &CallContext<'_>, value: f64, text: &str, significant: usize) -> PgResult<Datum> {
     if text.is_empty() {
         return Ok(Datum::text(""));
     }
-    let mut picture = NumberPicture::parse(text)?;
+    let mut picture = NumberPicture::parse(text, ctx.env)?;
     if let Some(lower) = picture.roman {
         let rounded = value.round_ties_even();
         let fits = (f64::from(i32::MIN)..=f64::from(i32::MAX)).contains(&rounded);
@@ -428,9 +428,9 @@ fn float(value: f64, text: &str, significant: usize) -> PgResult<Datum> {
 }
 
 builtins! {
-    "numeric_to_char" = numeric: 2;
-    "int4_to_char" = int4: 2;
-    "int8_to_char" = int8: 2;
-    "float4_to_char" = float4: 2;
-    "float8_to_char" = float8: 2;
+    "numeric_to_char" = numeric: (ctx, 2);
+    "int4_to_char" = int4: (ctx, 2);
+    "int8_to_char" = int8: (ctx, 2);
+    "float4_to_char" = float4: (ctx, 2);
+    "float8_to_char" = float8: (ctx, 2);
 }

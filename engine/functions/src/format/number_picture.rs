@@ -1,6 +1,7 @@
 //! Pictures of numbers: what they consist of and what they ask for as a whole
 //! (PostgreSQL's src/backend/utils/adt/formatting.c, `NUMDesc_prepare`).
 
+use crate::Env;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
@@ -87,6 +88,10 @@ pub(crate) struct NumberPicture {
     pub(crate) roman: Option<bool>,
     pub(crate) shift: bool,
     pub(crate) exponent: bool,
+    /// What D or the point, G and L stand for.
+    pub(crate) point: &'static str,
+    pub(crate) separator: &'static str,
+    pub(crate) currency: &'static str,
 }
 
 #[cold]
@@ -95,7 +100,7 @@ fn bad(message: &str) -> PgError {
 }
 
 impl NumberPicture {
-    pub(crate) fn parse(picture: &str) -> PgResult<NumberPicture> {
+    pub(crate) fn parse(picture: &str, env: &dyn Env) -> PgResult<NumberPicture> {
         let mut parsed = NumberPicture::default();
         let mut rest = picture;
         while let Some(first) = rest.chars().next() {
@@ -121,6 +126,11 @@ impl NumberPicture {
             return Err(bad("\"RN\" is incompatible with other formats")
                 .detail("\"RN\" may only be used together with \"FM\"."));
         }
+        let locales = env.settings().locales;
+        parsed.point =
+            if parsed.items.contains(&Item::LocalDec) { locales.numeric.decimal_point() } else { "." };
+        parsed.separator = locales.numeric.group_separator(parsed.point);
+        parsed.currency = locales.monetary.currency_symbol(" ");
         Ok(parsed)
     }
 

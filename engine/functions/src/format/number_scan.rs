@@ -1,12 +1,12 @@
 //! `to_number`: text read by a picture (PostgreSQL's src/backend/utils/adt/formatting.c,
 //! `NUM_numpart_from_char`).
 
-use crate::Datum;
 use crate::args::builtins;
 use crate::format::number::{ROMAN_WIDTH, roman_numeral};
 use crate::format::number_picture::{Item, NumberPicture, SignPlace};
 use crate::numeric::Numeric;
 use crate::numeric::io::{pack_typmod, parse};
+use crate::{CallContext, Datum};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
@@ -25,6 +25,10 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn peek(&self) -> Option<u8> {
         self.text.get(self.at).copied()
+    }
+
+    fn is_at(&self, symbol: &str) -> bool {
+        self.text.get(self.at..).is_some_and(|rest| rest.starts_with(symbol.as_bytes()))
     }
 
     /// Steps over a character of one or more bytes.
@@ -51,8 +55,9 @@ impl Reader<'_> {
                 self.part(item);
                 self.at += 1;
             }
-            Item::Comma | Item::Group if self.peek() == Some(b',') => self.at += 1,
-            Item::Currency => self.skip_text(1),
+            Item::Comma if self.is_at(",") => self.at += 1,
+            Item::Group if self.is_at(self.picture.separator) => self.at += self.picture.separator.len(),
+            Item::Currency => self.skip_text(self.picture.currency.chars().count()),
             Item::Ordinal { .. } if self.sign != Some(b'-') && !self.picture.decimal => self.skip_text(2),
             Item::Minus | Item::Plus | Item::Sign => {
                 let takes: &[u8] = match item {
@@ -106,7 +111,8 @@ impl Reader<'_> {
                 self.pre += 1
             }
             taken = true;
-        } else if self.picture.decimal && !self.point && byte == b'.' {
+        } else if self.picture.decimal && !self.point && self.is_at(self.picture.point) {
+            self.at += self.picture.point.len() - 1;
             self.digits.push('.');
             self.point = true;
             taken = true;
@@ -143,11 +149,11 @@ fn read_roman(text: &[u8]) -> PgResult<Datum> {
     Err(PgError::new(code::INVALID_TEXT_REPRESENTATION, "invalid Roman numeral"))
 }
 
-fn to_number(text: &str, picture: &str) -> PgResult<Datum> {
+fn to_number(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<Datum> {
     if picture.is_empty() {
         return Ok(Datum::Null);
     }
-    let picture = NumberPicture::parse(picture)?;
+    let picture = NumberPicture::parse(picture, ctx.env)?;
     if picture.exponent {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "\"EEEE\" not supported for input"));
     }
@@ -191,5 +197,5 @@ fn to_number(text: &str, picture: &str) -> PgResult<Datum> {
 }
 
 builtins! {
-    "numeric_to_number" = to_number: 2;
+    "numeric_to_number" = to_number: (ctx, 2);
 }

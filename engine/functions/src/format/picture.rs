@@ -90,7 +90,7 @@ pub(crate) struct FieldPiece {
     pub(crate) digits: bool,
     /// FM: no padding.
     pub(crate) fill: bool,
-    /// TM: localized, which in locale C differs in padding only.
+    /// TM: a name in the language of `lc_time`, without padding.
     pub(crate) localized: bool,
     /// TH (upper) or th (lower).
     pub(crate) ordinal: Option<Case>,

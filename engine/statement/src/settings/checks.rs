@@ -4,6 +4,7 @@ use super::value::{self, Value};
 use super::{Context, Definition, Kind, Parameter, Settings, datestyle, split_identifiers};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Encoding;
+use redoubt_functions::locale::Locale;
 use redoubt_functions::timezone::Zone;
 use std::sync::Arc;
 
@@ -48,6 +49,9 @@ impl Settings {
             Parameter::PgauditLog if !crate::audit::is_class_list(text) => {
                 Err(invalid_value(definition, text))
             }
+            Parameter::LcMessages | Parameter::LcMonetary | Parameter::LcNumeric | Parameter::LcTime => {
+                locale(definition, text)
+            }
             Parameter::SearchPath => match split_identifiers(text) {
                 Some(_) => Ok(Value::Text(text.to_string())),
                 None => Err(invalid_value(definition, text).detail("List syntax is invalid.")),
@@ -63,14 +67,7 @@ impl Settings {
                 Err(invalid_value(definition, text)
                     .detail(format!("{quote}default_table_access_method{quote} cannot be empty.")))
             }
-            Parameter::PlpgsqlExtraErrors | Parameter::PlpgsqlExtraWarnings => {
-                let known = ["none", "all", "shadowed_variables", "strict_multi_assignment", "too_many_rows"];
-                let checks = split_identifiers(text)
-                    .filter(|checks| checks.iter().all(|check| known.contains(&&**check)));
-                checks
-                    .map(|checks| Value::Text(checks.join(",")))
-                    .ok_or_else(|| invalid_value(definition, text))
-            }
+            Parameter::PlpgsqlExtraErrors | Parameter::PlpgsqlExtraWarnings => extra_checks(definition, text),
             Parameter::RestrictNonsystemRelationKind => match split_identifiers(text) {
                 Some(kinds) if kinds.iter().all(|kind| kind == "view" || kind == "foreign-table") => {
                     Ok(Value::Text(kinds.join(", ")))
@@ -93,6 +90,17 @@ impl Settings {
             },
         }
     }
+}
+
+fn locale(definition: &Definition, text: &str) -> PgResult<Value> {
+    Locale::named(text)?.map(|_| Value::Text(text.to_string())).ok_or_else(|| invalid_value(definition, text))
+}
+
+fn extra_checks(definition: &Definition, text: &str) -> PgResult<Value> {
+    let known = ["none", "all", "shadowed_variables", "strict_multi_assignment", "too_many_rows"];
+    let checks =
+        split_identifiers(text).filter(|checks| checks.iter().all(|check| known.contains(&&**check)));
+    checks.map(|checks| Value::Text(checks.join(","))).ok_or_else(|| invalid_value(definition, text))
 }
 
 /// A zone by its name in the tz database or its POSIX rule, or a number of hours east of UTC.

@@ -6,6 +6,7 @@
 use super::value::Value;
 use super::{Parameter, Settings, Source, table};
 use redoubt_functions::Settings as FormatSettings;
+use redoubt_functions::locale::{Locale, Locales};
 use std::sync::Arc;
 
 /// Combinations of values that are remembered.
@@ -66,6 +67,14 @@ impl Settings {
             let (value, source) = &self.values[parameter as usize];
             (*source != Source::Default && may_affect_plans(parameter)).then_some((parameter, value))
         })
+    }
+
+    pub(super) fn locales(&self) -> Locales {
+        let [time, numeric, monetary] =
+            [Parameter::LcTime, Parameter::LcNumeric, Parameter::LcMonetary].map(|parameter| {
+                Locale::named(self.text(parameter)).ok().flatten().expect("checked when it was set")
+            });
+        Locales { time, numeric, monetary }
     }
 
     pub(super) fn derived(&self) -> Derived {

@@ -214,10 +214,10 @@ parameters! {
     KrbServerKeyfile "krb_server_keyfile" Kind::Text, "", Sighup, [SuperuserOnly Inert], "Connections and Authentication / Authentication", NO_FEATURE;
     LcCollate "lc_collate" Kind::Text, "C", Internal, [NotInSample RemovedIn18], "Preset Options", "Collation order of the database.";
     LcCtype "lc_ctype" Kind::Text, "C", Internal, [NotInSample RemovedIn18], "Preset Options", "Character classes of the database.";
-    LcMessages "lc_messages" Kind::Only(&Kind::Text, &["C", "en_US.UTF-8", "", "POSIX", "C.UTF-8"]), "C", Superuser, [], "Client Connection Defaults / Locale and Formatting", "Language of messages.";
-    LcMonetary "lc_monetary" Kind::Only(&Kind::Text, &["C", "POSIX", "C.UTF-8"]), "C", User, [], "Client Connection Defaults / Locale and Formatting", "Form of amounts of money.";
-    LcNumeric "lc_numeric" Kind::Only(&Kind::Text, &["C", "POSIX", "C.UTF-8"]), "C", User, [], "Client Connection Defaults / Locale and Formatting", "Form of numbers.";
-    LcTime "lc_time" Kind::Only(&Kind::Text, &["C", "POSIX", "C.UTF-8"]), "C", User, [], "Client Connection Defaults / Locale and Formatting", "Names of days and months.";
+    LcMessages "lc_messages" Kind::Text, "C", Superuser, [], "Client Connection Defaults / Locale and Formatting", "Language of messages. They are in English under every locale.";
+    LcMonetary "lc_monetary" Kind::Text, "C", User, [], "Client Connection Defaults / Locale and Formatting", "Form of amounts of money.";
+    LcNumeric "lc_numeric" Kind::Text, "C", User, [], "Client Connection Defaults / Locale and Formatting", "Form of numbers.";
+    LcTime "lc_time" Kind::Text, "C", User, [], "Client Connection Defaults / Locale and Formatting", "Names of days and months.";
     ListenAddresses "listen_addresses" Kind::Text, "127.0.0.1", Postmaster, [List], "Connections and Authentication / Connection Settings", "Addresses to listen on.";
     LoCompatPrivileges "lo_compat_privileges" Kind::Bool, "off", Superuser, [], "Version and Platform Compatibility / Previous PostgreSQL Versions", "Lets everybody read, write and unlink any large object.";
     LocalPreloadLibraries "local_preload_libraries" Kind::Only(&Kind::Text, &[""]), "", User, [], "Client Connection Defaults / Shared Library Preloading", "Libraries to load; none can be.";

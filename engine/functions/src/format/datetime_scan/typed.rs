@@ -3,7 +3,7 @@
 
 use super::{Moment, bad_format, moment};
 use crate::format::picture::{Field, Piece, cached_datetime_pieces};
-use crate::{Datum, Env, TimeTz, datetime::date, datetime::timestamp};
+use crate::{CallContext, Datum, Env, TimeTz, datetime::date, datetime::timestamp};
 use redoubt_error::{PgError, PgResult, code};
 
 /// Which parts of a moment a picture has.
@@ -48,7 +48,7 @@ pub(crate) fn parse_datetime(text: &str, picture: &str, env: &dyn Env) -> PgResu
     let pieces = cached_datetime_pieces(picture)?;
     check_separators(picture)?;
     let parts = Parts::of(&pieces);
-    let Moment { civil, east_s, precision } = moment(text, picture, true, &env.settings().timezone)?;
+    let Moment { civil, east_s, precision } = moment(text, picture, true, &CallContext::new(env))?;
     let precision = precision.map_or(-1, |digits| digits as i32);
     let out_of_range =
         |what: &str| PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("{what} out of range"));
