@@ -45,6 +45,7 @@ mod parent_row;
 pub mod properties;
 pub mod query;
 mod query_expr;
+mod query_window;
 mod record;
 mod references;
 mod relation;

@@ -12,6 +12,7 @@ pub use crate::attribute_kind::AttributeKind;
 pub use crate::conflict::ConflictTarget;
 pub use crate::group_by::WrittenGroups;
 pub use crate::query_expr::*;
+pub use crate::query_window::*;
 pub use crate::returning::Returned;
 pub use crate::rewrite::Rewritten;
 pub use crate::row_security::{CheckedRow, PolicyCheck};
@@ -151,6 +152,10 @@ pub struct RangeTblEntry {
     pub kind: RteKind,
     /// The alias, or the relation's name: what an error message and EXPLAIN call it.
     pub alias: Arc<str>,
+    /// An alias was written that equals the relation's name.
+    pub repeats_name: bool,
+    /// Column aliases were written that all equal the columns' names.
+    pub repeats_columns: bool,
     /// Column names after aliasing; dropped columns are present with an empty name.
     pub column_names: Vec<Arc<str>>,
     /// Column types, typmods and collations, in step with `column_names`.
@@ -494,73 +499,6 @@ pub struct OnConflict {
     pub where_clause: Option<Expr>,
     /// The range-table index of `excluded`.
     pub excluded_rt: Option<usize>,
-}
-
-/// OVER (...) or a WINDOW clause.
-#[derive(Clone, Debug, PartialEq)]
-pub struct WindowClause {
-    /// The planner's: conditions that end a partition once they fail, each with the target that its one column stands for.
-    pub run_conditions: Vec<(usize, Expr)>,
-    /// Name, if given.
-    pub name: Option<Arc<str>>,
-    /// PARTITION BY.
-    pub partition_by: Vec<SortGroup>,
-    /// ORDER BY.
-    pub order_by: Vec<SortGroup>,
-    /// Frame.
-    pub frame: WindowFrame,
-}
-
-/// A window frame.
-#[derive(Clone, Debug, PartialEq)]
-pub struct WindowFrame {
-    /// ROWS, RANGE or GROUPS.
-    pub mode: FrameMode,
-    /// Where it starts.
-    pub start: FrameBound,
-    /// Where it ends.
-    pub end: FrameBound,
-    /// EXCLUDE.
-    pub exclude: FrameExclude,
-}
-
-/// How frame bounds count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FrameMode {
-    /// ROWS.
-    Rows,
-    /// RANGE.
-    Range,
-    /// GROUPS.
-    Groups,
-}
-
-/// One end of a frame.
-#[derive(Clone, Debug, PartialEq)]
-pub enum FrameBound {
-    /// UNBOUNDED PRECEDING.
-    UnboundedPreceding,
-    /// n PRECEDING.
-    Preceding(Box<Expr>),
-    /// CURRENT ROW.
-    CurrentRow,
-    /// n FOLLOWING.
-    Following(Box<Expr>),
-    /// UNBOUNDED FOLLOWING.
-    UnboundedFollowing,
-}
-
-/// EXCLUDE of a frame.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FrameExclude {
-    /// NO OTHERS.
-    NoOthers,
-    /// CURRENT ROW.
-    CurrentRow,
-    /// GROUP.
-    Group,
-    /// TIES.
-    Ties,
 }
 
 /// What analysis of one statement yields.

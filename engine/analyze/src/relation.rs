@@ -125,6 +125,11 @@ impl Analyzer<'_> {
         columns: Vec<ColumnType>,
         alias: Option<&ast::Alias>,
     ) -> PgResult<NsItem> {
+        let repeats_name = alias.is_some_and(|alias| alias.name.name == *name);
+        let repeats_columns = alias.is_some_and(|alias| {
+            let live = column_names.iter().filter(|name| !name.is_empty());
+            !alias.columns.is_empty() && alias.columns.iter().zip(live).all(|(new, own)| new.name == *own)
+        });
         let name = alias.map_or(name, |alias| &alias.name.name).clone();
         if let Some(alias) = alias {
             rename_columns(&name, &mut column_names, &alias.columns)?;
@@ -133,6 +138,8 @@ impl Analyzer<'_> {
         level.rtable.push(RangeTblEntry {
             kind,
             alias: name.clone(),
+            repeats_name,
+            repeats_columns,
             column_names,
             columns,
             lateral: false,

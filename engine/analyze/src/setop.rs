@@ -415,6 +415,8 @@ pub(crate) fn wrap(query: Query) -> Query {
         perms_relid: 0,
         check_as_user: 0,
         for_invoker: false,
+        repeats_name: false,
+        repeats_columns: false,
         sample: None,
         only: false,
     });

@@ -97,6 +97,7 @@ impl Analyzer<'_> {
         };
         let mut order_by = self.sort_clause(&spec.order_by, targets, Place::WindowOrder)?;
         let mut partition_by = self.partition_clause(&spec.partition_by, targets, &order_by)?;
+        let copies_order = base.is_some() && order_by.is_empty();
         if let Some((name, window, has_frame)) = base {
             if !partition_by.is_empty() {
                 return refuse(format!("cannot override PARTITION BY clause of window \"{name}\""));
@@ -123,6 +124,8 @@ impl Analyzer<'_> {
         Ok(WindowClause {
             run_conditions: Vec::new(),
             name: spec.name.as_ref().map(|name| name.name.clone()),
+            base: spec.refname.as_ref().map(|name| name.name.clone()),
+            copies_order,
             partition_by,
             order_by,
             frame,
@@ -141,6 +144,8 @@ impl Analyzer<'_> {
                 start: FrameBound::UnboundedPreceding,
                 end: FrameBound::CurrentRow,
                 exclude: FrameExclude::NoOthers,
+                omits_end: false,
+                repeats_default: false,
             });
         };
         let refuse = |message: &str| Err(PgError::new(code::WINDOWING_ERROR, message).at(Some(spec.pos)));
@@ -159,7 +164,9 @@ impl Analyzer<'_> {
             Some(end) => self.frame_bound(end, raw.mode, order_by, targets)?,
             None => FrameBound::CurrentRow,
         };
-        Ok(WindowFrame {
+        let frame = WindowFrame {
+            omits_end: raw.end.is_none(),
+            repeats_default: false,
             mode: match raw.mode {
                 ast::FrameMode::Rows => FrameMode::Rows,
                 ast::FrameMode::Range => FrameMode::Range,
@@ -173,7 +180,8 @@ impl Analyzer<'_> {
                 ast::FrameExclude::Group => FrameExclude::Group,
                 ast::FrameExclude::Ties => FrameExclude::Ties,
             },
-        })
+        };
+        Ok(WindowFrame { repeats_default: frame.is_default(), ..frame })
     }
 
     fn frame_bound(
@@ -277,8 +285,8 @@ impl Analyzer<'_> {
         Ok(chosen)
     }
 
-    /// Merges equal definitions, so that their functions share one pass, and checks that window
-    /// functions are not nested.
+    /// Merges definitions that are written alike, so that their functions share one pass, and checks that
+    /// window functions are not nested.
     pub(crate) fn merge_windows(&mut self, query: &mut Query) -> PgResult<()> {
         if !self.level().has_window_funcs {
             return Ok(());
@@ -290,8 +298,11 @@ impl Analyzer<'_> {
         let mut numbers = Vec::with_capacity(query.windows.len());
         for window in std::mem::take(&mut query.windows) {
             // A named window stays itself; an unnamed one may turn out to be any before it.
-            let same =
-                if window.name.is_some() { None } else { kept.iter().position(|k| same_window(k, &window)) };
+            let same = if window.name.is_some() {
+                None
+            } else {
+                kept.iter().position(|k| written_alike(k, &window))
+            };
             numbers.push(same.unwrap_or_else(|| {
                 kept.push(window);
                 kept.len() - 1
@@ -334,6 +345,10 @@ fn check_nesting(expr: &Expr) -> PgResult<()> {
         error.is_none() && depth == 0
     });
     error.map_or(Ok(()), Err)
+}
+
+fn written_alike(a: &WindowClause, b: &WindowClause) -> bool {
+    same_window(a, b) && a.base == b.base && a.frame == b.frame
 }
 
 fn same_window(a: &WindowClause, b: &WindowClause) -> bool {

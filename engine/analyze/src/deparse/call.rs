@@ -215,12 +215,15 @@ impl Printer<'_> {
         let targets = self.scopes.last().map(|scope| scope.targets.clone()).unwrap_or_default();
         self.text("(");
         let mut separator = "";
-        if !window.partition_by.is_empty() {
+        if let Some(base) = &window.base {
+            self.ident(base);
+            separator = " ";
+        } else if !window.partition_by.is_empty() {
             self.text("PARTITION BY ");
             self.list(&window.partition_by, |p, key| p.sort_value(&targets[key.target].expr))?;
             separator = " ";
         }
-        if !window.order_by.is_empty() {
+        if !window.order_by.is_empty() && !window.copies_order {
             self.text(separator);
             self.text("ORDER BY ");
             self.list(&window.order_by, |p, key| {
@@ -235,24 +238,25 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// The frame, unless it is what would be assumed.
+    /// The frame, as it was written.
     fn frame(&mut self, frame: &WindowFrame, separator: &str) -> PgResult<()> {
-        let default = frame.mode == FrameMode::Range
-            && matches!(frame.start, FrameBound::UnboundedPreceding)
-            && matches!(frame.end, FrameBound::CurrentRow)
-            && frame.exclude == FrameExclude::NoOthers;
-        if default {
+        if frame.is_default() && !frame.repeats_default {
             return Ok(());
         }
         self.text(separator);
         self.text(match frame.mode {
-            FrameMode::Rows => "ROWS BETWEEN ",
-            FrameMode::Range => "RANGE BETWEEN ",
-            FrameMode::Groups => "GROUPS BETWEEN ",
+            FrameMode::Rows => "ROWS ",
+            FrameMode::Range => "RANGE ",
+            FrameMode::Groups => "GROUPS ",
         });
+        if !frame.omits_end {
+            self.text("BETWEEN ");
+        }
         self.frame_bound(&frame.start)?;
-        self.text(" AND ");
-        self.frame_bound(&frame.end)?;
+        if !frame.omits_end {
+            self.text(" AND ");
+            self.frame_bound(&frame.end)?;
+        }
         self.text(match frame.exclude {
             FrameExclude::NoOthers => "",
             FrameExclude::CurrentRow => " EXCLUDE CURRENT ROW",

@@ -55,7 +55,7 @@ impl Printer<'_> {
                     self.ident(&alias);
                     let own: Vec<Arc<str>> =
                         join_columns(item, query).into_iter().map(|(name, _)| name).collect();
-                    self.column_aliases(&entry.column_names, &own)?;
+                    self.entry_columns(entry, &entry.column_names, &own)?;
                 }
                 Ok(())
             }
@@ -134,7 +134,7 @@ impl Printer<'_> {
                 if entry.only {
                     self.text("ONLY ");
                 }
-                self.print_relation(*relid, &name, &columns, names)?;
+                self.print_relation(entry, *relid, &name, &columns, names)?;
                 entry.sample.as_ref().map_or(Ok(()), |sample| self.print_sample(sample))
             }
             RteKind::Subquery(_) if entry.perms_relid != 0 => {
@@ -143,13 +143,13 @@ impl Printer<'_> {
                 let view = view.ok_or_else(|| PgError::internal("a view in FROM has gone"))?;
                 let live = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
                 let names = live.map(|attribute| attribute.name.clone()).collect();
-                self.print_relation(view.oid, &name, &columns, names)
+                self.print_relation(entry, view.oid, &name, &columns, names)
             }
             // It is how the arm below reads back.
             RteKind::Subquery(inner) if name == "*VALUES*" => {
                 let printed = self.aside(|p| p.query(inner, None, true))?;
                 self.text(&format!("({}) \"{name}\"", printed.trim_start()));
-                self.column_aliases(&columns, &own_names(inner))
+                self.entry_columns(entry, &columns, &own_names(inner))
             }
             RteKind::Subquery(inner) => {
                 let unmarked = query.row_marks.iter().find(|mark| mark.rt == rt).map(|mark| {
@@ -161,7 +161,7 @@ impl Printer<'_> {
                 self.query(unmarked.as_ref().unwrap_or(inner), None, true)?;
                 self.text(") ");
                 self.ident(&name);
-                self.column_aliases(&columns, &own_names(inner))
+                self.entry_columns(entry, &columns, &own_names(inner))
             }
             RteKind::Function { functions, with_ordinality } => {
                 self.functions(functions, *with_ordinality, &columns, &name)
@@ -173,7 +173,7 @@ impl Printer<'_> {
                 self.ident(&name);
                 let own: Vec<Arc<str>> =
                     (1..=entry.column_names.len()).map(|number| format!("column{number}").into()).collect();
-                self.column_aliases(&columns, &own)
+                self.entry_columns(entry, &columns, &own)
             }
             RteKind::Cte { name: cte, levels_up, index, self_reference, .. } => {
                 let level = self.scopes.len().checked_sub(1 + levels_up);
@@ -183,11 +183,11 @@ impl Printer<'_> {
                 let columns =
                     columns.get(..own.len()).filter(|_| *self_reference).unwrap_or(&columns).to_vec();
                 self.ident(cte);
-                if name != **cte || columns != own {
+                if name != **cte || columns != own || entry.repeats_name {
                     self.text(" ");
                     self.ident(&name);
                 }
-                self.column_aliases(&columns, &own)
+                self.entry_columns(entry, &columns, &own)
             }
             RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {
                 Err(PgError::internal("not an item of FROM"))
@@ -198,6 +198,7 @@ impl Printer<'_> {
     /// A relation, its alias if it has one, and the names that its columns have here if they are not their own.
     fn print_relation(
         &mut self,
+        entry: &RangeTblEntry,
         relid: Oid,
         alias: &str,
         names: &[Arc<str>],
@@ -207,11 +208,16 @@ impl Printer<'_> {
         self.text(&printed);
         let renamed = names.len() != own_names.len()
             || names.iter().zip(&own_names).any(|(name, own)| !name.is_empty() && name != own);
-        if *alias != *own || renamed {
+        if *alias != *own || renamed || entry.repeats_name {
             self.text(" ");
             self.ident(alias);
         }
-        self.column_aliases(names, &own_names)
+        self.entry_columns(entry, names, &own_names)
+    }
+
+    /// An entry's column names, if they were written or are not the columns' own.
+    fn entry_columns(&mut self, entry: &RangeTblEntry, names: &[Arc<str>], own: &[Arc<str>]) -> PgResult<()> {
+        self.column_aliases(names, if entry.repeats_columns { &[] } else { own })
     }
 
     fn print_sample(&mut self, sample: &TableSample) -> PgResult<()> {

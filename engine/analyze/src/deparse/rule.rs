@@ -99,8 +99,11 @@ impl Printer<'_> {
         }
         let (printed, own) = self.relation_name(entry.perms_relid)?;
         self.text(&printed);
-        if let Some(alias) =
-            self.scopes.last().and_then(|scope| scope.entries[rt].0.clone()).filter(|alias| **alias != *own)
+        if let Some(alias) = self
+            .scopes
+            .last()
+            .and_then(|scope| scope.entries[rt].0.clone())
+            .filter(|alias| **alias != *own || entry.repeats_name)
         {
             self.text(if inserts { " AS " } else { " " });
             self.ident(&alias);

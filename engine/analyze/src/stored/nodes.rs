@@ -83,7 +83,7 @@ structs! { Fields for
 structs! { Node for
     Entry {
         source, alias, column_names, columns, lateral, in_from_clause, required_perms, selected_columns,
-        modified_columns, also_updated, sample, only
+        modified_columns, also_updated, sample, only, repeats_name, repeats_columns
     }
     MergeStep { kind, condition, command, assigned, overriding_system }
     TableSample { method, args }
@@ -98,8 +98,8 @@ structs! { Node for
     OnConflict { target, set, do_update, where_clause, excluded_rt; arbiter_indexes }
     ConflictTarget { elements, condition, constraint }
     Element { expr, collation, opclass }
-    WindowClause { name, partition_by, order_by, frame; run_conditions }
-    WindowFrame { mode, start, end, exclude }
+    WindowClause { name, partition_by, order_by, frame, base, copies_order; run_conditions }
+    WindowFrame { mode, start, end, exclude, omits_end, repeats_default }
     Store { old, part, new, ty }
     Var { rt, attno, type_oid, typmod, collation, levels_up; position }
     Aggregate {

@@ -32,6 +32,9 @@ pub(super) struct Entry {
     pub also_updated: Vec<i16>,
     pub sample: Option<Box<TableSample>>,
     pub only: bool,
+    /// Of a WITH query. A relation's alias is stored whenever it was written.
+    pub repeats_name: bool,
+    pub repeats_columns: bool,
 }
 
 /// What is stored of a [`RteKind`].
@@ -174,7 +177,7 @@ impl Entry {
             RteKind::Subquery(inner) if entry.perms_relid == 0 => Source::Subquery(inner.clone()),
             RteKind::Relation { .. } | RteKind::Subquery(_) => {
                 let relation = relation_must(catalog, entry.perms_relid)?;
-                if alias == relation.name {
+                if alias == relation.name && !entry.repeats_name {
                     alias = Arc::default();
                 }
                 joins.clear_own_names(&mut column_names, &relation.desc);
@@ -224,6 +227,8 @@ impl Entry {
             also_updated: entry.also_updated.clone(),
             sample: entry.sample.clone(),
             only: entry.only,
+            repeats_name: entry.repeats_name && matches!(entry.kind, RteKind::Cte { .. }),
+            repeats_columns: entry.repeats_columns,
         })
     }
 }
@@ -335,6 +340,8 @@ impl Analyzer<'_> {
             self.add_entry(kind, &alias, column_names, columns, None)?;
         }
         let entry = &mut self.level().rtable[rt];
+        entry.repeats_name = stored.repeats_name || entry.perms_relid != 0 && alias == entry.alias;
+        entry.repeats_columns = stored.repeats_columns;
         if !alias.is_empty() {
             entry.alias = alias;
         }

@@ -565,6 +565,8 @@ pub(crate) fn own_entry(
         perms_relid: 0,
         check_as_user: 0,
         for_invoker: false,
+        repeats_name: false,
+        repeats_columns: false,
         sample: None,
         only: false,
     }
