@@ -383,6 +383,12 @@ impl CatalogFacts<'_> {
                 _ => {}
             }
         }
+        if let Some(column) = key.columns.first().filter(|column| column.user_order.is_none()) {
+            values.sort_by(|a: &Datum, b: &Datum| match (a.is_null(), b.is_null()) {
+                (false, false) => column.order().compare(a, b),
+                (a, b) => a.cmp(&b),
+            });
+        }
         let theirs = match (values.is_empty(), arms.len()) {
             (false, _) => self.list_condition(key, &values)?,
             (true, 0) => return Ok(None),

@@ -1,7 +1,7 @@
 //! Definitions of objects as SQL: `pg_get_expr` and the `pg_get_*def` family.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use redoubt_analyze::query::Expr;
+use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
 use redoubt_catalog::ddl::ObjectAddress;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
@@ -305,6 +305,7 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
         1 => parts.swap_remove(0),
         _ => Expr::And(parts),
     };
+    show_bounds_as_keys(&mut condition);
     // A whole row in a key is one of the partitioned table.
     redoubt_analyze::visit::rewrite(&mut condition, 0, &mut |node, _| {
         let is_row = matches!(node, Expr::Var(var) if var.attno == 0);
@@ -314,6 +315,36 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
         !is_row
     });
     Ok(Datum::text(deparse_expr(&condition, Some(&shape), printer(env, false))?))
+}
+
+/// The planner gives a bound the type of its operator class. It is shown with that of its key.
+fn show_bounds_as_keys(condition: &mut Expr) {
+    let call = match condition {
+        Expr::And(parts) | Expr::Or(parts) => return parts.iter_mut().for_each(show_bounds_as_keys),
+        Expr::Not(inner) => return show_bounds_as_keys(inner),
+        Expr::Call(call) => call,
+        Expr::ScalarArrayOp { call, .. } => call,
+        _ => return,
+    };
+    let [key, bound] = &mut call.args[..] else { return };
+    let (key, bound) = if matches!(key, Expr::Const { .. }) { (bound, key) } else { (key, bound) };
+    let own = match &*key {
+        Expr::Relabel { arg, explicit: false, .. } => arg.ty(),
+        other => other.ty(),
+    };
+    if key.ty().collation != bound.ty().collation {
+        let ty = ColumnType { collation: bound.ty().collation, ..own };
+        *key = Expr::Relabel { arg: Box::new(key.clone()), ty, explicit: true };
+    }
+    let values = match bound {
+        Expr::Array { elements, .. } => &mut elements[..],
+        value => std::slice::from_mut(value),
+    };
+    for value in values {
+        if let Expr::Const { ty, .. } = value {
+            *ty = ColumnType { collation: ty.collation, ..own };
+        }
+    }
 }
 
 fn statistics_row(env: &Env<'_>, oid: Oid) -> PgResult<Option<PgStatisticExt>> {
