@@ -619,7 +619,7 @@ FROM pg_class v JOIN pg_namespace vn ON vn.oid = v.relnamespace JOIN pg_rewrite 
      JOIN pg_depend d ON d.classid = 2618 AND d.objid = r.oid AND d.refclassid = 1259 AND d.refobjid <> v.oid
      JOIN pg_class c ON c.oid = d.refobjid JOIN pg_namespace n ON n.oid = c.relnamespace
      JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = d.refobjsubid
-WHERE v.relkind = 'v' AND c.relkind IN ('r', 'v', 'f', 'p') AND pg_has_role(c.relowner, 'USAGE');
+WHERE v.relkind = 'v' AND r.ev_type = '1' AND c.relkind IN ('r', 'v', 'f', 'p') AND pg_has_role(c.relowner, 'USAGE');
 
 CREATE VIEW view_routine_usage AS
 SELECT DISTINCT current_database()::sql_identifier, vn.nspname::sql_identifier, v.relname::sql_identifier,
@@ -627,7 +627,7 @@ SELECT DISTINCT current_database()::sql_identifier, vn.nspname::sql_identifier, 
 FROM pg_class v JOIN pg_namespace vn ON vn.oid = v.relnamespace JOIN pg_rewrite r ON r.ev_class = v.oid
      JOIN pg_depend d ON d.classid = 2618 AND d.objid = r.oid AND d.refclassid = 1255
      JOIN pg_proc p ON p.oid = d.refobjid JOIN pg_namespace n ON n.oid = p.pronamespace
-WHERE v.relkind = 'v' AND pg_has_role(p.proowner, 'USAGE');
+WHERE v.relkind = 'v' AND r.ev_type = '1' AND pg_has_role(p.proowner, 'USAGE');
 
 CREATE VIEW view_table_usage AS
 SELECT DISTINCT current_database()::sql_identifier, vn.nspname::sql_identifier, v.relname::sql_identifier,
@@ -635,7 +635,7 @@ SELECT DISTINCT current_database()::sql_identifier, vn.nspname::sql_identifier, 
 FROM pg_class v JOIN pg_namespace vn ON vn.oid = v.relnamespace JOIN pg_rewrite r ON r.ev_class = v.oid
      JOIN pg_depend d ON d.classid = 2618 AND d.objid = r.oid AND d.refclassid = 1259 AND d.refobjid <> v.oid
      JOIN pg_class c ON c.oid = d.refobjid JOIN pg_namespace n ON n.oid = c.relnamespace
-WHERE v.relkind = 'v' AND c.relkind IN ('r', 'v', 'f', 'p') AND pg_has_role(c.relowner, 'USAGE');
+WHERE v.relkind = 'v' AND r.ev_type = '1' AND c.relkind IN ('r', 'v', 'f', 'p') AND pg_has_role(c.relowner, 'USAGE');
 
 CREATE VIEW views AS
 SELECT current_database()::sql_identifier, n.nspname::sql_identifier, c.relname::sql_identifier,

@@ -16,9 +16,11 @@ const UPDATABLE: &[(&str, &[&str])] = &[
     ("pg_class", &["relpages", "reltuples", "relallvisible", "reloptions"]),
     ("pg_constraint", &["convalidated"]),
     ("pg_database", &["datistemplate", "datallowconn", "datconnlimit", "datacl"]),
+    ("pg_description", &["objoid", "classoid", "objsubid", "description"]),
     ("pg_enum", &["enumlabel", "enumsortorder"]),
     ("pg_extension", &["extrelocatable"]),
     ("pg_index", &["indisvalid", "indisready"]),
+    ("pg_shdescription", &["objoid", "classoid", "description"]),
     ("pg_trigger", &["tgenabled"]),
 ];
 
@@ -32,7 +34,8 @@ pub(crate) fn is_allowed(catalog: &Relation, permission: &Permission) -> bool {
         catalog.attributes.iter().any(|row| row.attnum == *attnum && columns.contains(&&*row.attname))
     };
     !wanted.contains(Privileges::INSERT)
-        && (!wanted.contains(Privileges::DELETE) || *name == "pg_enum")
+        && (!wanted.contains(Privileges::DELETE)
+            || matches!(*name, "pg_description" | "pg_enum" | "pg_shdescription"))
         && permission.modified.iter().chain(&permission.also_updated).all(is_updatable)
 }
 

@@ -125,7 +125,7 @@ fn inherit_column(
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |own| {
         (own.attislocal, own.attinhcount, own.attcompression) = (false, 1, row.attcompression);
-        own.attstorage = row.attstorage;
+        (own.attstorage, own.attndims) = (row.attstorage, row.attndims);
         // All rows show the default, so none has to be read for the constraint.
         own.attnotnull |= row.attnotnull && own.atthasmissing;
     })?;

@@ -60,7 +60,6 @@ pub(crate) fn take_like(
     for row in source.attributes.iter().filter(|row| !row.attisdropped) {
         let at = columns.len();
         let mut new = NewColumn::new(row.attname.clone(), row.atttypid, row.atttypmod, row.attcollation);
-        new.dimensions = row.attndims;
         new.not_null = row.attnotnull;
         new.storage = including.contains(&LikeOption::Storage).then_some(row.attstorage);
         if including.contains(&LikeOption::Compression) {

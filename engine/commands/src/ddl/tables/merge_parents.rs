@@ -146,7 +146,6 @@ fn merge_inherited(
 ) -> PgResult<()> {
     let Some(known) = merged.iter_mut().find(|known| known.column.name == row.attname) else {
         let mut column = NewColumn::new(row.attname.clone(), row.atttypid, row.atttypmod, row.attcollation);
-        column.dimensions = row.attndims;
         column.not_null = row.attnotnull;
         column.generated = row.attgenerated;
         column.storage = Some(row.attstorage);
