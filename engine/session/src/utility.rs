@@ -351,7 +351,7 @@ impl Session {
         self.close_cursor(None)?;
         self.tx().set_session_authorization(None, false)?;
         let level = self.tx().setting_level();
-        self.settings.reset_all(level, self.facts.superuser());
+        self.settings.reset_all(level);
         self.apply_timeouts();
         self.deallocate(None)?;
         self.unlisten(None)?;
@@ -447,7 +447,7 @@ impl Session {
             }
             SetAction::ResetAll => {
                 let level = self.tx().setting_level();
-                self.settings.reset_all(level, self.facts.superuser());
+                self.settings.reset_all(level);
                 self.apply_timeouts();
                 Ok(())
             }

@@ -127,8 +127,8 @@ impl SessionSettings {
     }
 
     /// [`Settings::reset_all`].
-    pub fn reset_all(&self, level: u32, superuser: bool) {
-        self.0.borrow_mut().reset_all(level, superuser);
+    pub fn reset_all(&self, level: u32) {
+        self.0.borrow_mut().reset_all(level);
     }
 
     /// [`Settings::end_level`].
