@@ -174,6 +174,7 @@ fn compiled(
         row: Some(row),
         arguments: &shape.arguments,
         result: shape.result,
+        is_called: true,
         begins: None,
     };
     let compiled = compile(&scope, &source).map_err(|error| match error.fields().position {
@@ -215,6 +216,7 @@ pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc, begins: Opti
         row: Some(&row),
         arguments: &arguments,
         result: stand_in(row.prorettype),
+        is_called: false,
         begins,
     };
     compile(scope, &source).map(drop)
@@ -232,6 +234,7 @@ pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResu
         row: None,
         arguments: &[],
         result: types::VOID,
+        is_called: false,
         begins: None,
     };
     let function = Arc::new(compile(&scope, &source)?);

@@ -195,6 +195,8 @@ behaviors! {
         ParameterRangesShowUnits,
         /// PL/pgSQL declares arrays of `%TYPE` and `%ROWTYPE`.
         ArraysOfDeclaredTypes,
+        /// PL/pgSQL says what a `%TYPE` names that is missing, instead of reporting a syntax error.
+        MissingTypeSourceMessages,
         /// AT LOCAL converts to the session's time zone.
         AtLocal,
         /// SET ACCESS METHOD takes DEFAULT.

@@ -37,6 +37,8 @@ pub(super) struct Source<'a> {
     pub result: Oid,
     /// The collation of the call, 0 for none.
     pub collation: Oid,
+    /// It is compiled because it is called, so the client has not just sent the text.
+    pub is_called: bool,
     /// Where the text begins in the client's statement, if it stands there.
     pub begins: Option<usize>,
 }
@@ -100,10 +102,10 @@ pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResu
             Err(error)
         }
     };
-    // An error with a position says enough.
+    // A position in the client's own statement says enough.
     compiled.map_err(|error| match error.fields().position {
-        Some(_) => written.place(error),
-        None => error.context(format!(
+        Some(_) if !source.is_called => written.place(error),
+        _ => written.place(error).context(format!(
             "compilation of PL/pgSQL function \"{}\" near line {}",
             source.name,
             line.get()

@@ -6,11 +6,12 @@ use crate::plpgsql::expression::Form;
 use crate::plpgsql::extra_checks::severity_of;
 use crate::plpgsql::holds::type_of_value;
 use crate::plpgsql::program::*;
-use redoubt_analyze::resolve_type_name;
+use redoubt_analyze::{resolve_type_name, without_position};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::{Attribute, types};
 use redoubt_sql::plpgsql::tree::{self as ast, DeclarationKind, DeclaredType, VariableRef};
 use redoubt_sql::tree::ObjectName;
+use redoubt_version::Behavior;
 
 impl Compiler<'_> {
     /// Only when a function is made.
@@ -56,6 +57,7 @@ impl Compiler<'_> {
         &mut self,
         declaration: &ast::Declaration,
     ) -> PgResult<Option<(Slot, Option<super::Expression>)>> {
+        self.line.set(declaration.line);
         self.check_shadowing(&declaration.name)?;
         let name = declaration.name.name.clone();
         match &declaration.kind {
@@ -75,7 +77,8 @@ impl Compiler<'_> {
                 let mut ty = self.declared_type(data_type, &name)?;
                 if let Some(collation) = collation {
                     let env = self.scope.env();
-                    let found = redoubt_analyze::resolve_collation(collation, self.context(&env))?;
+                    let found = redoubt_analyze::resolve_collation(collation, self.context(&env))
+                        .map_err(without_position)?;
                     match &mut ty {
                         VariableType::Value(ty) if ty.collation != 0 => ty.collation = found,
                         _ => {
@@ -141,10 +144,16 @@ impl Compiler<'_> {
                 type_of_value(&catalog, type_oid, typmod)
             }
             DeclaredType::RowType(name) => {
-                let relation = scope.relation_named(name).map_err(|error| error.at(Some(name.pos())))?;
+                let relation = scope.relation_named(name).map_err(without_position)?;
+                if relation.class.reltype == 0 {
+                    let message = format!("relation \"{}\" does not have a composite type", relation.name);
+                    return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+                }
                 type_of_value(&catalog, relation.class.reltype, -1)
             }
-            DeclaredType::TypeOf(name) => self.type_like(name),
+            DeclaredType::TypeOf(name) => {
+                self.type_like(name).map_err(|error| self.missing_type(name, error))
+            }
             DeclaredType::ArrayOf(element) => self.array_of(self.declared_type(element, variable)?, variable),
         }
     }
@@ -189,16 +198,31 @@ impl Compiler<'_> {
         };
         if before.is_empty() {
             let message = format!("variable \"{}\" does not exist", column.as_str());
-            return Err(PgError::new(code::UNDEFINED_OBJECT, message).at(Some(column.pos)));
+            return Err(PgError::new(code::UNDEFINED_OBJECT, message));
         }
         let table = ObjectName { parts: before.to_vec() };
-        let relation = self.scope.relation_named(&table).map_err(|error| error.at(Some(name.pos())))?;
+        let relation = self.scope.relation_named(&table).map_err(without_position)?;
         let Some(at) = relation.desc.position(column.as_str()) else {
             let message =
                 format!("column \"{}\" of relation \"{}\" does not exist", column.as_str(), relation.name);
-            return Err(PgError::new(code::UNDEFINED_COLUMN, message).at(Some(column.pos)));
+            return Err(PgError::new(code::UNDEFINED_COLUMN, message));
         };
         self.type_of_column(&relation.desc.attrs[at])
+    }
+
+    /// PostgreSQL 15 takes a `%TYPE` of something missing for the name of a type, which it cannot parse.
+    fn missing_type(&self, name: &ObjectName, error: PgError) -> PgError {
+        let missing =
+            [code::UNDEFINED_OBJECT, code::UNDEFINED_COLUMN, code::UNDEFINED_TABLE, code::UNDEFINED_SCHEMA];
+        if Behavior::MissingTypeSourceMessages.is_on() || !missing.contains(&error.code()) {
+            return error;
+        }
+        let rest = self.source.text.get(name.pos()..).unwrap_or_default();
+        let Some(percent) = rest.find('%') else { return error };
+        let end = rest.len() - rest[percent + 1..].trim_start().len() + "type".len();
+        PgError::new(code::SYNTAX_ERROR, "syntax error at or near \"%\"")
+            .at(Some(name.pos() + percent))
+            .context(format!("invalid type name \"{}\"", rest.get(..end).unwrap_or(rest)))
     }
 
     fn type_of_column(&self, column: &Attribute) -> PgResult<VariableType> {
