@@ -54,6 +54,9 @@ impl Analyzer<'_> {
             ast::Expr::Param { number, pos } => {
                 let number = *number as usize;
                 self.params.check_not_table(number, *pos)?;
+                if self.place() == Place::CallArgument {
+                    self.params.open_if_void(number);
+                }
                 let oid = self.params.refer(number, *pos)?;
                 Ok(Expr::Param { number, ty: self.plain_type(oid)?.under(self.params.collation(number)) })
             }

@@ -12,6 +12,8 @@ pub struct Params {
     types: Vec<Oid>,
     /// Types may still be found out; otherwise a number beyond the list is an error.
     variable: bool,
+    /// A parameter of CALL that is declared `void` keeps that type, and so is no argument.
+    pub(crate) keeps_void: bool,
     pub(crate) names: Option<Arc<VariableNames>>,
     pub(crate) values: ParamValues,
 }
@@ -35,7 +37,7 @@ impl Params {
 
     /// Exactly these parameters, which have names.
     pub fn named(types: Vec<Oid>, names: Arc<VariableNames>) -> Params {
-        Params { types, variable: false, names: Some(names), values: ParamValues::Any }
+        Params { types, variable: false, names: Some(names), ..Params::default() }
     }
 
     /// For an analysis that is only asked for the types of parameters and columns.
@@ -95,6 +97,17 @@ impl Params {
             *entry = types::UNKNOWN;
         }
         Ok(*entry)
+    }
+
+    /// In CALL, use decides the type of a parameter that is declared `void`, as JDBC declares outputs.
+    pub(crate) fn open_if_void(&mut self, number: usize) {
+        if self.variable
+            && !self.keeps_void
+            && let Some(entry) = self.types.get_mut(number.wrapping_sub(1))
+            && *entry == types::VOID
+        {
+            *entry = types::UNKNOWN;
+        }
     }
 
     /// Refuses `$number` if it holds a transition table, which SQL can only name in FROM.

@@ -136,7 +136,16 @@ pub fn analyze_call(call: &ast::FuncCall, context: AnalyzeContext<'_>) -> PgResu
 /// As [`analyze_call`].
 pub fn call_parameter_types(call: &ast::FuncCall, context: AnalyzeContext<'_>) -> PgResult<Vec<Oid>> {
     let mut analyzer = context.analyzer();
-    procedure_call(&mut analyzer, call)?;
+    let declared = analyzer.params.clone();
+    if let Err(error) = procedure_call(&mut analyzer, call) {
+        let has_void = declared.types().contains(&redoubt_functions::types::VOID);
+        if !has_void || analyzer.env.refuses(redoubt_version::Leniency::VoidCallArguments) {
+            return Err(error);
+        }
+        analyzer.params = declared;
+        analyzer.params.keeps_void = true;
+        procedure_call(&mut analyzer, call).map_err(|_| error)?;
+    }
     Ok(analyzer.params.types().to_vec())
 }
 

@@ -137,6 +137,8 @@ leniencies! {
         AnalyzeInVacuumFull,
         /// Passing a value of the type `anyarray`, such as a column of `pg_stats`, to a PL/pgSQL function.
         AnyarrayArguments,
+        /// In CALL, an extra parameter that the client declares as `void`. It is left out.
+        VoidCallArguments,
         /// GET DIAGNOSTICS into a row variable.
         DiagnosticsIntoRow,
         /// In RETURN QUERY EXECUTE, a statement before the last that returns no rows of the function's type. All run, and only the last returns rows.
