@@ -35,6 +35,12 @@ pub fn typed<R: CatalogRow>() -> Vec<R> {
     typed.expect("the facts have the row struct's types")
 }
 
+/// The OIDs of the members of an extension that every new database has.
+pub(crate) fn members_of(extension: redoubt_functions::Oid) -> Vec<redoubt_functions::Oid> {
+    let rows = typed::<crate::rows::PgDepend>();
+    rows.iter().filter(|row| row.deptype == 'e' && row.refobjid == extension).map(|row| row.objid).collect()
+}
+
 /// A number, never 0, that changes when the facts or the bodies of views and functions do.
 pub(crate) fn checksum() -> u64 {
     let (facts, views): (Vec<_>, Vec<_>) =

@@ -7,7 +7,7 @@ use crate::ddl::class;
 use crate::facts;
 use crate::nodes::TEMPLATE1;
 use crate::pages::PageStore;
-use crate::rows::{CatalogRow, PgClass, PgDatabase, PgNamespace};
+use crate::rows::{CatalogRow, PgClass, PgDatabase, PgExtension, PgNamespace};
 use crate::store::{RowId, Store, WriteStore};
 use crate::system::{SystemCatalog, SystemIndex, named};
 use crate::view::Catalog;
@@ -60,6 +60,7 @@ pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
         let store = PageStore::new(engine, &caches, &session, txn, &snapshot);
         let mut upgrade = Upgrade { store, added: FxHashSet::default(), absent: FxHashSet::default() };
         upgrade.find_dropped_schemas()?;
+        upgrade.find_dropped_extensions()?;
         for ((name, followed), rows) in COMPARED.iter().zip(&rows) {
             let catalog = named(name);
             rows.iter().try_for_each(|fact| upgrade.compare(catalog, followed, fact))?;
@@ -83,6 +84,16 @@ impl Upgrade<'_> {
         for schema in facts::typed::<PgNamespace>() {
             if self.store.view().namespace_by_oid(schema.oid)?.is_none() {
                 self.absent.insert(schema.oid);
+            }
+        }
+        Ok(())
+    }
+
+    fn find_dropped_extensions(&mut self) -> PgResult<()> {
+        let present = self.store.view().scan::<PgExtension>()?;
+        for extension in facts::typed::<PgExtension>() {
+            if present.iter().all(|row| row.oid != extension.oid) {
+                self.absent.extend(facts::members_of(extension.oid));
             }
         }
         Ok(())

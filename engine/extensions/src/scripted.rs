@@ -92,7 +92,7 @@ pub static SCRIPTED: &[Scripted] = &[
         control: "default_version = 1.2 \n relocatable = on \n comment = 'facts about the TLS connection'",
         script: include_str!("../scripts/sslinfo.sql"),
     },
-    // Every database has it, and it cannot be dropped.
+    // A new database has it. Its members come from the catalogs' facts.
     Scripted {
         name: "plpgsql",
         control: "default_version = 1.0 \n schema = pg_catalog \n trusted = on \n comment = 'the language PL/pgSQL'",

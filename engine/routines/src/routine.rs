@@ -104,6 +104,16 @@ pub fn commit_in_changing_loop() -> PgError {
 /// `pg_language.lanname`.
 pub const PLPGSQL: &str = "plpgsql";
 
+/// The error for a language that the database lacks.
+pub fn missing_language(name: &str) -> PgError {
+    let error = PgError::new(code::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist"));
+    if name == PLPGSQL {
+        error.hint("Use CREATE EXTENSION to load the language into the database.")
+    } else {
+        error
+    }
+}
+
 /// Whether backslashes begin escapes in the plain constants of a body, or of text made at run time.
 pub(crate) fn has_escapes(tx: Transaction<'_>, row: Option<&PgProc>) -> bool {
     if row.is_some_and(|row| (1..FIRST_NORMAL_OID).contains(&row.oid)) {

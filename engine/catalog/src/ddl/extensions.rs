@@ -2,8 +2,9 @@
 
 use super::describe::{named_class, object_row};
 use super::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
+use crate::facts;
 use crate::index_oids as index;
-use crate::rows::{PgClass, PgExtension, PgInitPrivs, PgNamespace, PgProc, PgType};
+use crate::rows::{PgClass, PgDepend, PgExtension, PgInitPrivs, PgLanguage, PgNamespace, PgProc, PgType};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 
@@ -53,6 +54,29 @@ impl ExtensionScript {
 }
 
 impl Ddl<'_> {
+    /// The OID of an extension that every new database has.
+    pub fn initial_extension(name: &str) -> Option<Oid> {
+        facts::typed::<PgExtension>().iter().find(|row| &*row.extname == name).map(|row| row.oid)
+    }
+
+    /// Gives such an extension its functions and languages back after it was dropped, under their old OIDs.
+    ///
+    /// # Errors
+    /// `23505` if one of them is there; those of writing pages.
+    pub fn restore_initial_members(&self, extension: Oid) -> PgResult<()> {
+        let members = facts::members_of(extension);
+        for row in facts::typed::<PgProc>().iter().filter(|row| members.contains(&row.oid)) {
+            self.insert(row)?;
+        }
+        for row in facts::typed::<PgLanguage>().iter().filter(|row| members.contains(&row.oid)) {
+            self.insert(row)?;
+        }
+        for row in facts::typed::<PgDepend>().iter().filter(|row| members.contains(&row.objid)) {
+            self.insert(row)?;
+        }
+        Ok(())
+    }
+
     /// The extension whose script is running.
     pub fn creating_extension(&self) -> Option<Oid> {
         self.store.extension_script()?.lock().as_ref().map(|script| script.extension)

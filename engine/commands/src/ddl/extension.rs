@@ -164,9 +164,6 @@ pub fn alter_extension(
 
 /// The extension that DROP names.
 pub(super) fn find_extension(scope: &StatementScope<'_>, name: &str) -> PgResult<ObjectAddress> {
-    if name == "plpgsql" {
-        return Err(PgError::unsupported("dropping extension \"plpgsql\""));
-    }
     owned(scope, name).map(|extension| address(&extension))
 }
 

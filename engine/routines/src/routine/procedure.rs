@@ -79,7 +79,7 @@ pub fn do_block(
     let name = language.map_or(PLPGSQL, Ident::as_str);
     let found = StatementScope::current(caller.tx)?.catalog().language_by_name(name)?;
     let Some(found) = found else {
-        return Err(PgError::new(code::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist")));
+        return Err(super::missing_language(name));
     };
     StatementScope::current(caller.tx)?.check_language_usage(&found)?;
     if found.laninline == 0 {

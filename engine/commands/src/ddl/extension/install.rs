@@ -62,8 +62,10 @@ impl Installation<'_> {
             drop(scope);
             return self.step(package, installed.oid, None, version);
         }
+        let initial =
+            Ddl::initial_extension(&package.name).filter(|_| !matches!(package.source, Source::Directory(_)));
         let row = PgExtension {
-            oid: ddl.allocate_oid()?,
+            oid: initial.map_or_else(|| ddl.allocate_oid(), Ok)?,
             extname: package.name.as_str().into(),
             extowner: owner,
             extnamespace: schema,
@@ -73,7 +75,10 @@ impl Installation<'_> {
             extcondition: None,
         };
         ddl.create_object(&row, row.oid, &ObjectTies { namespace: schema, owner, ..ObjectTies::default() })?;
-        ddl.set_comment(address(&row), control.comment.as_deref())?;
+        match initial {
+            Some(oid) => ddl.restore_initial_members(oid)?,
+            None => ddl.set_comment(address(&row), control.comment.as_deref())?,
+        }
         drop(scope);
         self.step(package, row.oid, None, path[0])?;
         path.windows(2).try_for_each(|step| self.step(package, row.oid, Some(step[0]), step[1]))

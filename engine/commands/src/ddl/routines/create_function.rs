@@ -45,10 +45,10 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
         (None, Some(_)) => "sql".into(),
         (None, None) => return Err(invalid("no language specified")),
     };
-    let language = scope.catalog().language_by_name(&language_name)?.ok_or_else(|| {
-        let message = format!("language \"{language_name}\" does not exist");
-        PgError::new(code::UNDEFINED_OBJECT, message)
-    })?;
+    let language = scope
+        .catalog()
+        .language_by_name(&language_name)?
+        .ok_or_else(|| routine::missing_language(&language_name))?;
     scope.check_language_usage(&language)?;
     let is_plpgsql = language.lanispl;
     if !is_plpgsql && !matches!(language.oid, INTERNAL_LANGUAGE | C_LANGUAGE | SQL_LANGUAGE) {
