@@ -3,7 +3,7 @@
 pub(crate) mod files;
 
 use crate::acl::AclItem;
-use crate::rows::{CatalogColumns, CatalogRow, PgProc, PgRewrite, array_datum, element_type};
+use crate::rows::{CatalogColumns, CatalogRow, PgDepend, PgProc, PgRewrite, array_datum, element_type};
 use crate::sql_bodies::sql_body;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types as t};
@@ -36,8 +36,8 @@ pub fn typed<R: CatalogRow>() -> Vec<R> {
 }
 
 /// The OIDs of the members of an extension that every new database has.
-pub(crate) fn members_of(extension: redoubt_functions::Oid) -> Vec<redoubt_functions::Oid> {
-    let rows = typed::<crate::rows::PgDepend>();
+pub(crate) fn members_of(extension: Oid) -> Vec<Oid> {
+    let rows = typed::<PgDepend>();
     rows.iter().filter(|row| row.deptype == 'e' && row.refobjid == extension).map(|row| row.objid).collect()
 }
 

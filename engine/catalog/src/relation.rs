@@ -432,10 +432,14 @@ impl Index {
                 None => None,
             };
             let options = row.indoption.get(at).copied().unwrap_or(0);
+            // The key types of extensions' classes are only names. The keys are made of the values, under their collation.
+            let nominal = class.as_ref().filter(|class| {
+                class.opckeytype != 0 && (!is_built_in(class.opckeytype) || class.opcintype == types::TEXT)
+            });
             columns.push(IndexColumn {
                 attnum: *attnum,
                 expression: if *attnum == 0 { expressions.next() } else { None },
-                type_oid: desc.attrs[at].type_oid,
+                type_oid: nominal.map_or(desc.attrs[at].type_oid, |class| class.opcintype),
                 opclass: class.as_ref().map_or(0, |class| class.oid),
                 opfamily: class.as_ref().map_or(0, |class| class.opcfamily),
                 input_type: class.as_ref().map_or(0, |class| class.opcintype),

@@ -39,7 +39,24 @@ static COUNTED: Bounds = Bounds { apart: Some(counts_apart), ..PLAIN };
 static FLOATING: Bounds = Bounds { apart: Some(floats_apart), ..PLAIN };
 static PADDED: Bounds = Bounds { ordered: |value| ordered(types::BPCHAR, value), ..PLAIN };
 
+/// The key type of a type's class. The engine needs an index column to name its enum type, so that class has none.
+fn key_type(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "anyenum" => return None,
+        "bool" => "gbtreekey2",
+        "int2" => "gbtreekey4",
+        "date" | "float4" | "int4" | "oid" => "gbtreekey8",
+        "interval" | "uuid" => "gbtreekey32",
+        "bit" | "bpchar" | "bytea" | "numeric" | "text" | "varbit" => "gbtreekey_var",
+        _ => "gbtreekey16",
+    })
+}
+
 fn define(x: &mut Definition) {
+    for name in ["gbtreekey2", "gbtreekey4", "gbtreekey8", "gbtreekey16", "gbtreekey32"] {
+        x.key_type(name);
+    }
+    x.key_type("gbtreekey_var").storage = 'x';
     for &name in ORDERED_TYPES {
         let short = match name {
             "anyenum" => "enum",
@@ -56,7 +73,7 @@ fn define(x: &mut Definition) {
         };
         let class = x.gist_class(&format!("gist_{short}_ops"), name, code);
         let left = if name == "cidr" { "inet" } else { name };
-        class.left = left;
+        (class.left, class.key_type) = (left, key_type(name));
         class.numbered(&COMPARISONS).with(&[(6, "<>", left)]);
     }
     let mut add = |short, name, result, code: ScalarFn| {

@@ -31,7 +31,9 @@ const CANNOT_EXTEND: &str = "can't extend cube";
 const TOO_LONG: &str = "array is too long";
 
 fn define(x: &mut Definition) {
-    x.base_type(&CUBE).comment =
+    let cube = x.base_type(&CUBE);
+    cube.storage = 'p';
+    cube.comment =
         Some("multi-dimensional cube '(FLOAT-1, FLOAT-2, ..., FLOAT-N), (FLOAT-1, FLOAT-2, ..., FLOAT-N)'");
     x.equality("cube");
     x.btree_class("cube_ops", "cube", "cube", COMPARISONS);

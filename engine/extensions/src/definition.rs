@@ -49,6 +49,8 @@ pub struct BaseType {
     pub is_string: bool,
     /// What separates the elements of its arrays.
     pub delimiter: char,
+    /// `pg_type.typstorage`.
+    pub storage: char,
     pub comment: Option<&'static str>,
 }
 
@@ -119,6 +121,8 @@ pub struct OperatorClass {
     pub family: Option<&'static str>,
     pub method: Oid,
     pub type_name: &'static str,
+    /// The type that its index columns show in the catalogs, if not that of the values.
+    pub key_type: Option<&'static str>,
     /// The left operand of its operators.
     pub left: &'static str,
     pub is_default: bool,
@@ -201,13 +205,23 @@ impl Definition {
 
     /// A base type without a binary format.
     pub fn text_only_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
-        let name = code.name;
+        self.type_named(code.name, code)
+    }
+
+    /// A type that only stands for the keys of an operator class. It has no values.
+    pub fn key_type(&mut self, name: &'static str) -> &mut BaseType {
+        let base = self.type_named(name, &crate::index::KEY);
+        base.storage = 'p';
+        base
+    }
+
+    fn type_named(&mut self, name: &'static str, code: &'static ExtensionType) -> &mut BaseType {
         let input: ScalarFn = scalar!(ctx, |text: &str| io::input(ctx.result_type, -1, text, ctx.env));
         self.declare(&format!("{name}_in(cstring) {name}"), Some(Code::Input(input, code)));
         let output: ScalarFn =
             scalar!(ctx, |value: &Datum| io::output_string(value, ctx.arg_type(0)?, ctx.env));
         self.function(&format!("{name}_out({name}) cstring"), output);
-        self.types.push_mut(BaseType { name, is_string: false, delimiter: ',', comment: None })
+        self.types.push_mut(BaseType { name, is_string: false, delimiter: ',', storage: 'x', comment: None })
     }
 
     pub fn composite(&mut self, name: String, columns: &str) {
@@ -291,6 +305,7 @@ impl Definition {
             family: None,
             method,
             type_name,
+            key_type: None,
             left: type_name,
             is_default: true,
             operators,
@@ -380,6 +395,11 @@ impl Function {
 }
 
 impl OperatorClass {
+    pub fn storing(&mut self, key_type: &'static str) -> &mut Self {
+        self.key_type = Some(key_type);
+        self
+    }
+
     /// Operators between two values of its type, with strategies from 1.
     pub fn numbered(&mut self, names: &[&'static str]) -> &mut Self {
         self.operators.extend((1..).zip(names).map(|(strategy, name)| (strategy, *name, self.left)));

@@ -37,11 +37,12 @@ const INDEXED: &[(i16, &str, &str)] =
 
 fn define(x: &mut Definition) {
     x.base_type(&HSTORE);
+    x.key_type("ghstore");
     x.equality("hstore");
     x.btree_class("btree_hstore_ops", "hstore", "hstore", ["#<#", "#<=#", "=", "#>=#", "#>#"]);
     x.hash_class("hash_hstore_ops", "hstore", "hstore_hash");
-    x.gin_class("gin_hstore_ops", "hstore", &KEYS_AND_VALUES).with(INDEXED);
-    x.gist_class("gist_hstore_ops", "hstore", &KEYS_AND_VALUES).with(INDEXED);
+    x.gin_class("gin_hstore_ops", "hstore", &KEYS_AND_VALUES).storing("text").with(INDEXED);
+    x.gist_class("gist_hstore_ops", "hstore", &KEYS_AND_VALUES).storing("ghstore").with(INDEXED);
     define_tests(x);
     define_parts(x);
     convert::define(x);

@@ -174,7 +174,7 @@ impl<'a> Installer<'a> {
         self.ddl.define_base_type(&PgType {
             typlen: -1,
             typbyval: false,
-            typstorage: 'x',
+            typstorage: base.storage,
             typcategory: if base.is_string { 'S' } else { 'U' },
             typcollation: if base.is_string { DEFAULT_COLLATION } else { 0 },
             typinput,

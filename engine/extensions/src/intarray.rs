@@ -45,7 +45,8 @@ struct List(Vec<i32>);
 struct Set(Vec<i32>);
 
 fn define(x: &mut Definition) {
-    x.base_type(&QUERY_INT);
+    x.base_type(&QUERY_INT).storage = 'p';
+    x.key_type("intbig_gkey");
     x.function(
         "boolop(int4[], query_int) bool",
         scalar!(|set: Set, query: Query| query.holds(|n| Ok(set.has(n)))),
@@ -58,9 +59,9 @@ fn define(x: &mut Definition) {
     .commuting("~~", "@@");
     define_sets(x);
     define_lists(x);
-    x.gin_class("gin__int_ops", "int4[]", &ELEMENTS).not_default().with(INDEXED);
+    x.gin_class("gin__int_ops", "int4[]", &ELEMENTS).storing("int4").not_default().with(INDEXED);
     x.gist_class("gist__int_ops", "int4[]", &ELEMENTS).with(INDEXED);
-    x.gist_class("gist__intbig_ops", "int4[]", &ELEMENTS).not_default().with(INDEXED);
+    x.gist_class("gist__intbig_ops", "int4[]", &ELEMENTS).storing("intbig_gkey").not_default().with(INDEXED);
 }
 
 fn define_sets(x: &mut Definition) {

@@ -62,7 +62,7 @@ static TYPES: [NumberType; 8] = [
 fn define(x: &mut Definition) {
     for own in &TYPES {
         let name = own.code.name;
-        x.text_only_type(&own.code);
+        x.text_only_type(&own.code).storage = 'p';
         x.function(&format!("is_valid({name}) bool"), scalar!(|number: Number| number.is_valid));
         x.function(
             &format!("make_valid({name}) {name}"),

@@ -49,8 +49,15 @@ fn define(x: &mut Definition) {
     .commuting("<->", "<->");
     define_words::<false>(x, "word_similarity", ["<%", "%>"], ["<<->", "<->>"]);
     define_words::<true>(x, "strict_word_similarity", ["<<%", "%>>"], ["<<<->", "<->>>"]);
-    x.gin_class("gin_trgm_ops", "text", &search::TRIGRAMS).not_default().with(search::OPERATORS);
-    x.gist_class("gist_trgm_ops", "text", &gist::CLASS).not_default().with(search::OPERATORS);
+    x.key_type("gtrgm");
+    x.gin_class("gin_trgm_ops", "text", &search::TRIGRAMS)
+        .storing("int4")
+        .not_default()
+        .with(search::OPERATORS);
+    x.gist_class("gist_trgm_ops", "text", &gist::CLASS)
+        .storing("gtrgm")
+        .not_default()
+        .with(search::OPERATORS);
 }
 
 fn define_words<const STRICT: bool>(x: &mut Definition, name: &str, test: [&str; 2], distance: [&str; 2]) {

@@ -73,7 +73,7 @@ fn define_type(
     of_array: ScalarFn,
 ) {
     let name = code.name;
-    x.base_type(code);
+    x.base_type(code).storage = 'e';
     x.function(&format!("{name}_typmod_in(cstring[]) int4"), modifier).revision =
         if name == "vector" { "" } else { "/2" };
     x.equality(name);

@@ -46,7 +46,8 @@ static GEOGRAPHY: ExtensionType = ExtensionType {
 
 pub(crate) fn define(x: &mut Definition) {
     for code @ ExtensionType { name, .. } in [&GEOMETRY, &GEOGRAPHY] {
-        x.base_type(code).delimiter = ':';
+        let base = x.base_type(code);
+        (base.delimiter, base.storage) = (':', 'm');
         x.equality(name);
         x.btree_class(&format!("btree_{name}_ops"), name, name, COMPARISONS);
         x.hash_class(&format!("hash_{name}_ops"), name, &format!("{name}_hash"));

@@ -88,6 +88,8 @@ leniencies! {
         FailingConstantPredicate,
         /// ENABLE or DISABLE TRIGGER ALL on a table with a deferrable key, without being a superuser. It never turns the key's check off.
         OwnerSwitchesAllTriggers,
+        /// STORAGE or COMPRESSION for a column of an extension's type that has plain storage, such as `cube` or `isbn`.
+        StorageOfPlainTypes,
         /// ADD CONSTRAINT ... USING INDEX on a partitioned table.
         PartitionedUsingIndex,
         /// `TABLESPACE pg_default` for a new partitioned table.

@@ -79,8 +79,14 @@ impl Installer<'_> {
     pub(super) fn operator_class(&mut self, class: &OperatorClass) -> PgResult<()> {
         let (name, method, input) = (class.name.as_str(), class.method, self.type_oid(class.type_name)?);
         let family = self.family(method, class.family.unwrap_or(name))?;
+        // An extension that an earlier release has installed lacks its own key types.
+        let is_installed = |key: &&str| {
+            redoubt_functions::builtin_type_by_name(key).is_some()
+                || self.functions.contains_key(&*format!("{key}_in"))
+        };
+        let opckeytype = class.key_type.filter(is_installed).map_or(Ok(0), |key| self.type_oid(key))?;
         let (needs, goes_with) =
-            (&[ObjectAddress::type_(input)], &[ObjectAddress::new(class::OPFAMILY, family)]);
+            (&[input, opckeytype].map(ObjectAddress::type_), &[ObjectAddress::new(class::OPFAMILY, family)]);
         let oid = self.create(&ObjectTies { goes_with, ..self.ties(needs) }, |oid| PgOpclass {
             oid,
             opcmethod: method,
@@ -90,7 +96,7 @@ impl Installer<'_> {
             opcfamily: family,
             opcintype: input,
             opcdefault: class.is_default,
-            opckeytype: 0,
+            opckeytype,
         })?;
         let part =
             ObjectTies { part_of: Some(ObjectAddress::new(class::OPCLASS, oid)), ..ObjectTies::default() };

@@ -1,6 +1,6 @@
 //! Brings an extension that an earlier release has installed up to its present definition, or to a later version.
 
-use super::Installer;
+use super::{Installer, io_names};
 use crate::Extension;
 use crate::definition::{Definition, Function};
 use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
@@ -117,8 +117,10 @@ impl Installer<'_> {
             let symbol = function.symbol(self.extension);
             let first_symbol = &symbol[..symbol.len() - function.revision.len()];
             let Some(row) = present.iter().find(|row| row.prosrc.starts_with(first_symbol)) else {
-                self.function(function)?;
-                added.push(&function.name);
+                if !definition.types.iter().any(|base| io_names(base).contains(&function.name)) {
+                    self.function(function)?;
+                    added.push(&function.name);
+                }
                 continue;
             };
             self.functions.insert(&function.name, row.oid);

@@ -46,11 +46,14 @@ pub(super) fn define(x: &mut Definition) {
     define_first::<PATTERN>(x, "_ltq_extract_regex", "lquery", "?~");
     define_first::<WORDS>(x, "_ltxtq_extract_exec", "ltxtquery", "?@");
     let both = [(DESCENDANT, "<@", "ltree"), (PATTERN, "~", "lquery")];
+    x.key_type("ltree_gist");
     x.gist_class("gist_ltree_ops", "ltree", &PATHS)
+        .storing("ltree_gist")
         .numbered(&COMPARISONS)
         .with(&both)
         .with(&[(ANCESTOR, "@>", "ltree")]);
     x.gist_class("gist__ltree_ops", "ltree[]", &LABELS)
+        .storing("ltree_gist")
         .with(&both)
         .with(&[(WORDS, "@", "ltxtquery"), (ANY_PATTERN, "?", "lquery[]")]);
 }

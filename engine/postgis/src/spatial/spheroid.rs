@@ -29,7 +29,7 @@ static SPHEROID: ExtensionType = ExtensionType {
 };
 
 pub fn define(x: &mut Definition) {
-    x.text_only_type(&SPHEROID);
+    x.text_only_type(&SPHEROID).storage = 'p';
 }
 
 impl Spheroid {

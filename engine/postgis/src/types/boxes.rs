@@ -49,8 +49,8 @@ const BAD_2D: &str = "a box2d is written as BOX(x y,x y)";
 const BAD_3D: &str = "a box3d is written as BOX3D(x y z,x y z), with or without z";
 
 pub(super) fn define(x: &mut Definition) {
-    x.text_only_type(&BOX2D);
-    x.text_only_type(&BOX3D);
+    x.text_only_type(&BOX2D).storage = 'p';
+    x.text_only_type(&BOX3D).storage = 'p';
     x.function("box2d(geometry) box2d", scalar!(|g: Stored| g.bounds().map(BoxValue::flat))).implicit_cast();
     x.function("box3d(geometry) box3d", scalar!(|g: Stored| box3d(g))).implicit_cast();
     x.function("box(geometry) box", scalar!(|g: Stored| g.bounds().map(native))).assignment_cast();

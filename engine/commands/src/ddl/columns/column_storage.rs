@@ -7,7 +7,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::Ident;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_version::Behavior;
+use redoubt_version::{Behavior, Leniency};
 
 /// `pg_attribute.attstorage`.
 pub(crate) fn storage(scope: &StatementScope<'_>, type_oid: Oid, mode: &Ident) -> PgResult<char> {
@@ -93,6 +93,13 @@ pub(crate) fn merge_compression(column: &mut redoubt_catalog::ddl::NewColumn, ot
 
 fn check_can_be_long(scope: &StatementScope<'_>, type_oid: Oid, otherwise: &str) -> PgResult<()> {
     if scope.catalog().type_must(type_oid)?.typstorage != 'p' {
+        return Ok(());
+    }
+    let base = scope.catalog().type_must(scope.catalog().base_type(type_oid, -1)?.0)?;
+    let input = scope.catalog().proc_by_oid(base.row.typinput)?;
+    let is_of_extension =
+        input.is_some_and(|input| redoubt_functions::extension::code(&input.prosrc).is_some());
+    if is_of_extension && !scope.tx.refuses(Leniency::StorageOfPlainTypes) {
         return Ok(());
     }
     let shown = scope.catalog().format_type(type_oid, None, &scope.path)?;
