@@ -3,9 +3,9 @@
 //! This is where client and node, which know nothing of each other, are put together. Six copies on one
 //! device protect against rot, not against the loss of the device.
 
+mod clock;
 mod cluster;
 mod metadata;
-mod nudging;
 mod options;
 mod scheduler;
 mod shards;

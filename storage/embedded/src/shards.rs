@@ -20,7 +20,7 @@ use redoubt_node::{
 use redoubt_protocol::NodeId;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-use crate::nudging::{own_statistics, start_nudging};
+use crate::clock::{own_statistics, start_clock};
 use crate::scheduler::SystemScheduler;
 use crate::wiring::WRITER;
 
@@ -47,8 +47,8 @@ pub type Connect = Box<dyn FnOnce() -> io::Result<Box<dyn Outbound>> + Send>;
 pub struct Shards {
     handles: Vec<ShardHandle>,
     threads: Vec<JoinHandle<Result<(), ShardError>>>,
-    /// Dropping it ends the thread that nudges the nodes.
-    nudging: Option<mpsc::Sender<()>>,
+    /// Dropping it ends the thread that ticks the shards.
+    clock: Option<mpsc::Sender<()>>,
     /// Dropping these ends the threads that only work on pages.
     helpers: Vec<oneshot::Sender<()>>,
 }
@@ -83,7 +83,7 @@ impl Shards {
         C: FnOnce() -> io::Result<Box<dyn Outbound>> + Send + 'static,
     {
         let mut shards =
-            Self { handles: Vec::new(), threads: Vec::new(), nudging: None, helpers: Vec::new() };
+            Self { handles: Vec::new(), threads: Vec::new(), clock: None, helpers: Vec::new() };
         let mut executors: Vec<Vec<_>> = (0..plan.executors).map(|_| Vec::new()).collect();
         let helpers = helper_threads(plan);
         let work = PageWork::for_threads(plan.executors + helpers);
@@ -125,7 +125,7 @@ impl Shards {
         let ended = |_| io::Error::other("a shard's thread ended while it was starting");
         let statistics =
             starting.iter().map(|started| started.recv().map_err(ended)?).collect::<Result<_, _>>()?;
-        shards.nudging = Some(start_nudging(shards.handles.clone(), statistics)?);
+        shards.clock = Some(start_clock(shards.handles.clone(), statistics)?);
         Ok(shards)
     }
 
@@ -169,7 +169,7 @@ impl Shards {
     }
 
     fn end(&mut self) -> Result<(), ShardError> {
-        self.nudging = None;
+        self.clock = None;
         self.handles.iter().for_each(ShardHandle::close);
         let ended: Vec<_> = self.threads.drain(..).map(JoinHandle::join).collect();
         // An embedded writer holds the handles, and they hold the writer.

@@ -13,12 +13,14 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use redoubt_page::{Lsn, PgId};
-use redoubt_protocol::{ImageProgress, Message, NodeId, Origin, SegmentId, Status};
+use redoubt_protocol::{CATCH_UP_TICK_MS, ImageProgress, Message, NodeId, Origin, SegmentId, Status};
 
 use crate::page_work::PageWork;
 use crate::signal::register_waker;
 use crate::slice::Slicing;
 
+/// The interval of nudges.
+const NUDGE_MS: u64 = 1_000;
 /// Fewer bytes of records between two nudges are quiet.
 const QUIET_BYTES: u64 = 64 << 10;
 /// So many quiet nudges in a row say that it will stay quiet for a while.
@@ -48,6 +50,11 @@ pub trait Outbound {
     /// Takes the answers to one origin, in order, and leaves the vector empty. Called on the shard's thread;
     /// must not block.
     fn deliver(&self, to: Origin, messages: &mut Vec<Message>);
+
+    /// Whether there is a network to nodes in other shards. Without one the shard never gossips.
+    fn has_remote_peers(&self) -> bool {
+        false
+    }
 
     /// The origin under which a node of another shard can be asked for what is missing here; nothing when there
     /// is no connection to it at the moment.
@@ -79,12 +86,14 @@ pub struct ShardHandle {
     pub(crate) scheduler: Option<Arc<dyn crate::Scheduler>>,
 }
 
-/// Set under the inbox's lock, and read without it in every turn of the write loop.
+/// The shard's clock. The write loop reads it in every turn, without a lock.
 #[derive(Default)]
 struct Ticks {
     nudges: AtomicU64,
-    looks: AtomicU64,
-    is_gossip_due: AtomicBool,
+    /// The time of the last tick.
+    now_ms: AtomicU64,
+    /// When `CatchUp` needs the write loop next.
+    deadline_ms: AtomicU64,
     is_quiet: AtomicBool,
 }
 
@@ -181,7 +190,8 @@ struct Inbox {
     rung: Vec<Origin>,
     /// Origins whose records were left where they are because there was no space for them.
     held_back: Vec<Origin>,
-    nudged: bool,
+    /// The write loop has to take a turn, even without messages.
+    is_turn_due: bool,
     quiet: Quiet,
     closed: bool,
     change_waiter: Option<Waker>,
@@ -323,21 +333,36 @@ impl ShardHandle {
         inbox.held_back.retain(|origin| *origin != from);
     }
 
-    /// Lets the nodes look whether peers in other shards have something that they lack. To be called at an interval
-    /// of some round trips.
-    pub fn gossip(&self) {
-        let mut inbox = self.inbox();
-        self.ticks.looks.fetch_add(1, Ordering::AcqRel);
-        self.ticks.is_gossip_due.store(true, Ordering::Release);
-        let waiter = inbox.change_waiter.take();
-        drop(inbox);
-        waiter.into_iter().for_each(Waker::wake);
+    /// Tells the shard the time since its start, by a monotonic clock, and returns when to call again. This is the shard's
+    /// only timer, in every layout and in the simulator. `company_time` is asked once a second, for `nudge`.
+    pub fn tick(&self, now: Duration, company_time: impl FnOnce() -> Duration) -> Duration {
+        // Rounding keeps a late tick from shifting the timers that it starts.
+        let now_ms = now.as_millis() as u64 / CATCH_UP_TICK_MS * CATCH_UP_TICK_MS;
+        let before_ms = self.ticks.now_ms.fetch_max(now_ms, Ordering::AcqRel);
+        let deadline_ms = self.ticks.deadline_ms.load(Ordering::Acquire);
+        if now_ms / NUDGE_MS > before_ms / NUDGE_MS {
+            self.nudge(company_time());
+        } else if deadline_ms <= now_ms {
+            let mut inbox = self.inbox();
+            inbox.is_turn_due = true;
+            let waiter = inbox.change_waiter.take();
+            drop(inbox);
+            waiter.into_iter().for_each(Waker::wake);
+        }
+        // A deadline that has passed is replaced in the turn that begins now, so the next one is not known yet.
+        Duration::from_millis(deadline_ms.clamp(now_ms + CATCH_UP_TICK_MS, (now_ms / NUDGE_MS + 1) * NUDGE_MS))
     }
 
-    /// How often the shard was told to look at something: a clock of a kind.
+    /// The time of the last tick.
     #[inline]
-    pub(crate) fn looks(&self) -> u64 {
-        self.ticks.looks.load(Ordering::Acquire)
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.ticks.now_ms.load(Ordering::Acquire)
+    }
+
+    /// Asks for a turn of the write loop at this time. It comes with the next nudge at the latest.
+    #[inline]
+    pub(crate) fn set_deadline(&self, deadline_ms: Option<u64>) {
+        self.ticks.deadline_ms.store(deadline_ms.unwrap_or(u64::MAX), Ordering::Release);
     }
 
     /// How often it was nudged.
@@ -346,19 +371,12 @@ impl ShardHandle {
         self.ticks.nudges.load(Ordering::Acquire)
     }
 
-    /// Whether it is time to ask peers.
-    #[inline]
-    pub(crate) fn take_gossip(&self) -> bool {
-        let is_due = &self.ticks.is_gossip_due;
-        is_due.load(Ordering::Acquire) && is_due.swap(false, Ordering::AcqRel)
-    }
-
-    /// Where the segments stood at the last look at peers, or when they were opened.
+    /// Where the segments stood in the last round of gossip, or when they were opened.
     pub fn statuses(&self) -> Vec<Status> {
         self.published().statuses.clone()
     }
 
-    /// The segments that are being given images in the place of records, as of the same look.
+    /// The segments that are being given images in the place of records, as of the same round.
     pub fn taking(&self) -> Vec<(SegmentId, ImageProgress)> {
         self.published().taking.clone()
     }
@@ -397,17 +415,16 @@ impl ShardHandle {
     }
 
     /// Lets the shard try again what it had no space for: the device may have some now. It learns from it as well whether
-    /// there is time for what can wait. To be called every second, with the processor time that has been taken so far by
+    /// there is time for what can wait. `tick` calls it every second, with the processor time that has been taken so far by
     /// whoever shares the process with the shard: an engine whose pages are all in memory neither writes nor reads
     /// here, and is not to be disturbed either.
     pub fn nudge(&self, company_time: Duration) {
         let counters = self.counters();
         let mut inbox = self.inbox();
         inbox.quiet.look(&counters, company_time);
-        inbox.nudged = true;
+        inbox.is_turn_due = true;
         self.ticks.is_quiet.store(inbox.quiet.is_quiet(), Ordering::Release);
         self.ticks.nudges.fetch_add(1, Ordering::AcqRel);
-        self.ticks.looks.fetch_add(1, Ordering::AcqRel);
         let waiter = inbox.change_waiter.take();
         drop(inbox);
         waiter.into_iter().for_each(Waker::wake);
@@ -447,7 +464,7 @@ impl ShardHandle {
         if max_bytes > 0 && !inbox.held_back.is_empty() {
             inbox.rung.append(&mut inbox.held_back);
         }
-        let is_tick = std::mem::take(&mut inbox.nudged) || self.ticks.is_gossip_due.load(Ordering::Acquire);
+        let is_tick = std::mem::take(&mut inbox.is_turn_due);
         if inbox.changes.is_empty() && inbox.rung.is_empty() && !is_tick {
             if inbox.closed {
                 return Poll::Ready(false);
@@ -497,6 +514,24 @@ impl ShardHandle {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tick_wakes_the_write_loop_for_deadlines_and_nudges() {
+        let handle = ShardHandle::new();
+        // The deadline and the time; then whether a turn is due, the nudges so far and the next tick.
+        for (deadline_ms, now_ms, expected) in [
+            (Some(200), 230, (true, 0, 400)),
+            (Some(800), 400, (false, 0, 800)),
+            (None, 800, (false, 0, 1_000)),
+            (None, 1_010, (true, 1, 2_000)),
+            (Some(9_000), 5_500, (true, 2, 6_000)),
+        ] {
+            handle.set_deadline(deadline_ms);
+            let next = handle.tick(Duration::from_millis(now_ms), Duration::default);
+            let is_turn_due = std::mem::take(&mut handle.inbox().is_turn_due);
+            assert_eq!((is_turn_due, handle.nudges(), next.as_millis()), expected, "at {now_ms} ms");
+        }
+    }
 
     #[test]
     fn there_is_time_when_nobody_writes_reads_or_computes() {

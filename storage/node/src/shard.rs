@@ -5,13 +5,13 @@
 //! point; the *background loop* writes indexes and page images and recycles chunks. An executor with priorities
 //! may put them into queues of their own; `run` simply joins them.
 
+mod catch_up;
 mod chains;
 mod coalesce;
 mod comparison;
 mod create;
 mod disk_full;
-mod giving;
-mod gossip;
+mod donating;
 mod held;
 mod imaging;
 mod listing;
@@ -27,6 +27,7 @@ mod prefetch;
 mod pressure;
 mod ranges;
 mod read_loop;
+mod receiving;
 mod reclaim;
 mod repair;
 mod salvage;
@@ -35,11 +36,10 @@ mod serving;
 mod shedding;
 mod starting_over;
 mod states;
-mod taking;
 mod write_loop;
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -49,7 +49,7 @@ use futures_util::future::{Either, select};
 use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{History, NodeId, Origin, SegmentCore, SegmentId};
+use redoubt_protocol::{CatchUp, History, NodeId, Origin, SegmentCore, SegmentId};
 
 use crate::error::ShardError;
 use crate::inbox::{Counters, Outbound, ShardHandle};
@@ -167,13 +167,8 @@ pub struct Shard<S: Storage> {
     outgoing: RefCell<outgoing::Outgoing>,
     pending: RefCell<pending::Pending>,
     creating: RefCell<Vec<write_loop::Creation>>,
-    /// Peers that are being given pages.
-    giving: RefCell<Vec<giving::Giving>>,
-    listings: RefCell<listing::KeptListings>,
-    /// Pages that peers gave, to be put aside or made current.
-    arrivals: RefCell<std::collections::VecDeque<taking::Arrival>>,
-    /// Pages that were put aside.
-    taken: RefCell<taking::Taken>,
+    catch_up: RefCell<CatchUp>,
+    transfers: catch_up::TransferBuffers,
     reads: RefCell<std::collections::VecDeque<read_loop::Job>>,
     cache: RefCell<Lru<PageId, Rc<CachedPage>>>,
     damage: RefCell<repair::Damage>,
@@ -213,24 +208,10 @@ pub struct Shard<S: Storage> {
     switch_noted: Signal,
     /// The background loop waits for positions to be persisted, or for a segment to get what it lacks.
     awaits_progress: Cell<bool>,
-    /// A peer's records were taken in; more may be missing.
-    was_filled: Cell<bool>,
-    /// Looks at peers so far: they take turns.
-    gossip_round: Cell<u64>,
-    /// The groups that gossip looks at, each up to which look.
-    awake: RefCell<BTreeMap<PgId, u64>>,
-    /// The group from which on the idle ones have their next turn.
-    swept_to: Cell<PgId>,
-    /// Groups in which the nodes of this shard may hold different records.
-    uneven: RefCell<BTreeSet<PgId>>,
     /// A tail may have become worth shedding since all were last looked at.
     is_shed_due: Cell<bool>,
     /// No segment waits to count again after damage.
     is_all_trusted: Cell<bool>,
-    /// Where each segment stood when it last had the turn to ask a peer on a guess.
-    guessed_at: RefCell<BTreeMap<SegmentId, Lsn>>,
-    /// Questions to peers that no records have answered yet.
-    asked: RefCell<BTreeMap<SegmentId, gossip::Asked>>,
     /// The nudge after which images were last made only because there was time, and how many more may be.
     idle_work_left: Cell<(u64, usize)>,
     /// The record of a load for which the writer was last asked to announce its positions.
@@ -250,6 +231,7 @@ impl<S: Storage> Shard<S> {
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&self, planted: redoubt_protocol::Planted) {
         self.planted.set(planted);
+        self.catch_up.borrow_mut().plant(planted);
         for node in &self.nodes {
             node.segments.borrow_mut().values_mut().for_each(|core| core.plant(planted));
         }

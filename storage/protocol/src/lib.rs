@@ -13,6 +13,7 @@ extern crate std;
 mod backoff;
 mod batch;
 mod bytes;
+mod catch_up;
 mod codec;
 mod comparison;
 mod control;
@@ -48,9 +49,12 @@ mod wall_clock;
 mod wire;
 mod writer;
 
-pub use backoff::Backoff;
 pub use batch::{BatchBuilder, BatchError, BatchSummary, LsnRun, MAX_BATCH_BYTES, RecordBatch};
 pub use bytes::SharedBytes;
+pub use catch_up::{
+    CATCH_UP_TICK_MS, CatchUp, CatchUpAction, CatchUpEvent, DonationId, ImageProgress, LocalSegments, Route,
+    peer_in_turn,
+};
 pub use codec::DecodeError;
 pub use comparison::{CopyReport, Difference, PageCopy, PageReplay, RangeForm, UnappliedRecord};
 pub use control::ControlState;
@@ -84,7 +88,7 @@ pub use refusal::{
 };
 pub use replacement::{NewSegment, ReplacementCore, ReplacementState};
 pub use roster::{Floors, Roster};
-pub use segment::{CompactOutput, ImageProgress, Output, Positions, RecordsFor, RestorePoint, SegmentCore};
+pub use segment::{CompactOutput, Output, Positions, RecordsFor, RestorePoint, SegmentCore};
 pub use served_page::{Decompress, PageParts, served_page};
 pub use stored_page::{MAX_STORED_PAGES, PageImages, StoredBlob, StoredPage};
 pub use survey::{StoredLayout, SurveyCore, Surveyed, VolumeLayout};

@@ -100,6 +100,10 @@ pub enum Planted {
     VoidDiscardStored,
     /// A segment takes only the pages that changed above its SCL, although older records are not in its images.
     PagesAboveSclSuffice,
+    /// A shard without a network never repeats a request for pages.
+    EmbeddedRequestNotRepeated,
+    /// A shard without a network does not ask its neighbours again after a transfer has timed out.
+    EmbeddedTransferNotRestarted,
     /// A tail goes on using its images after it has shed records.
     ImagesUsedAfterShedding,
     /// The new segments of a repair vote before they hold anything.

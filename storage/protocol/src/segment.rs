@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use redoubt_page::{Lsn, VolumeEpoch};
 
 use crate::batch::RecordBatch;
+use crate::catch_up::receiver::Receiver;
 use crate::control::ControlState;
 use crate::ids::{ControlToken, Origin, PersistToken, RequestId};
 use crate::links::Links;
@@ -76,11 +77,8 @@ pub struct SegmentCore {
     collected: Lsn,
     /// Where SCL changes are pushed, unasked: whoever appended last.
     writer: Option<Origin>,
-    /// Images that this segment is being given in place of records.
-    receiving: Option<images::Receiving>,
-    image_patience: sources::Patience,
-    /// The point as of which a peer is being given images.
-    image_pin: Option<Lsn>,
+    /// The transfer of pages to this segment.
+    receiver: Receiver,
     tail: tail::Tail,
     health: Health,
     clean: bool,
@@ -116,9 +114,7 @@ impl SegmentCore {
             coalesced: point.coalesced.min(point.linked),
             collected: point.collected.min(point.linked),
             writer: None,
-            receiving: None,
-            image_patience: sources::Patience::default(),
-            image_pin: None,
+            receiver: Receiver::default(),
             tail: tail::Tail::default(),
             health: Health::Running,
             clean: true,
@@ -571,7 +567,9 @@ impl SegmentCore {
             self.join_if_reached();
         }
         self.coalesced = self.coalesced.max(upto);
-        self.abandon_outdated_images();
+        if self.is_tail() {
+            self.receiver.on_shed(self.coalesced);
+        }
         self.check_order();
     }
 
@@ -585,10 +583,8 @@ impl SegmentCore {
 mod answers;
 mod belonging;
 mod images;
-pub use images::ImageProgress;
 mod outputs;
 mod promises;
 pub use outputs::{CompactOutput, Output, Positions, RecordsFor, RestorePoint};
 mod reads;
-mod sources;
 mod tail;

@@ -1,6 +1,7 @@
 //! Tests that need more than one machine, or whole tables.
 
 mod batch_tables;
+mod catch_up_tables;
 mod changes;
 mod checkers;
 mod codec_tables;

@@ -25,8 +25,8 @@ use crate::link::{Lane, Link, News};
 use crate::socket::{Incoming, Outgoing, Socket};
 use crate::tls::{Identity, MemberName};
 
-/// How often a node looks whether it lacks something that a peer has.
-const GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
+/// The network is polled at least this often.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Pages that may be being read for one lane of a member.
 const MAX_READ_PAGES: u32 = 1024;
 /// How much is read of a stream before it is looked whether there is room for more.
@@ -88,7 +88,7 @@ impl NodeServer {
                 resolver,
                 shard,
                 members: BTreeMap::new(),
-                gossip_at: Instant::now(),
+                poll_at: Instant::now(),
                 incoming: Incoming::default(),
                 outgoing: Outgoing::default(),
                 messages: Vec::new(),
@@ -114,7 +114,7 @@ struct Network {
     resolver: Resolver,
     shard: ShardHandle,
     members: BTreeMap<Origin, Member>,
-    gossip_at: Instant,
+    poll_at: Instant,
     incoming: Incoming,
     outgoing: Outgoing,
     messages: Vec<Message>,
@@ -147,6 +147,10 @@ impl Outbound for ShardServer {
         }
     }
 
+    fn has_remote_peers(&self) -> bool {
+        true
+    }
+
     fn peer(&self, node: NodeId, pg: PgId) -> Option<Origin> {
         let peers = &mut self.0.borrow_mut().peers;
         if peers.iter().all(|peer| peer.node != node) {
@@ -169,9 +173,8 @@ impl Outbound for ShardServer {
         network.endpoint.advance(now, &mut network.incoming, &mut network.outgoing);
         network.keep_connections(now);
         network.hand_in();
-        if now >= network.gossip_at {
-            network.gossip_at = now + GOSSIP_INTERVAL;
-            network.shard.gossip();
+        if now >= network.poll_at {
+            network.poll_at = now + POLL_INTERVAL;
         }
     }
 
@@ -194,7 +197,7 @@ impl Outbound for ShardServer {
 impl Network {
     /// Sends what is due; returns when there will be more to do.
     fn transmit(&mut self) -> Instant {
-        let latest = self.peers.iter().filter_map(Dialler::deadline).fold(self.gossip_at, Instant::min);
+        let latest = self.peers.iter().filter_map(Dialler::deadline).fold(self.poll_at, Instant::min);
         let deadline = self.endpoint.transmit(&self.socket, &mut self.outgoing, latest);
         self.socket.send(&mut self.outgoing);
         deadline

@@ -10,25 +10,24 @@ use crate::world::{Event, World};
 const PATIENCE_US: u64 = 20_000_000;
 
 impl World {
-    /// A host's segments say how they are, and ask peers for what they lack.
-    pub(crate) fn gossip(&mut self, host: usize) {
+    /// A host's clock takes a step, and its segments say how they are. Hosts' clocks run unevenly, and about twelve times as
+    /// fast as the world's, so that their timeouts pass within a run.
+    pub(crate) fn step_clock(&mut self, host: usize) {
+        self.places[host].host.advance_clock();
         if self.places[host].host.is_running() && !self.places[host].is_paused {
             for to in self.addresses_on(host) {
                 let ask = Message::AskStatus(AskStatus { to, request: RequestId::new(0) });
-                self.places[host].host.deliver(Party::Gossip(host).origin(), ask);
+                self.places[host].host.deliver(Party::Status(host).origin(), ask);
             }
-            self.places[host].host.gossip();
-            if self.plan.has_discards && self.rng.permille(if self.is_healing { 50 } else { 500 }) {
-                self.places[host].host.nudge();
-            }
+            self.places[host].host.tick();
             self.run_host(host);
         }
         let delay_us = self.rng.between(8_000, 25_000);
-        self.at(delay_us, Event::Gossip { host });
+        self.at(delay_us, Event::Clock { host });
     }
 
     /// A segment has said how it is.
-    pub(crate) fn on_gossip_status(&mut self, message: &Message) {
+    pub(crate) fn on_status(&mut self, message: &Message) {
         let Message::Status(status) = message else { return };
         self.statuses.insert(status.from.segment, *status);
     }
@@ -54,7 +53,11 @@ impl World {
     }
 
     /// What a probe was answered.
-    pub(crate) fn on_probed(&mut self, message: &Message) {
+    pub(crate) fn on_probed(&mut self, host: usize, message: &Message) {
+        // Only a script asks in another segment's name.
+        if matches!(message, Message::Images(offer) if offer.from != offer.to.segment) {
+            return self.send(Party::Probe(host), Party::Host(host), message.clone());
+        }
         let Message::Fill(fill) = message else { return };
         self.coverage.hit("chain of a segment checked");
         self.truth.check_chain(fill.to, fill.epochs.volume, Lsn::ZERO, &fill.batch);

@@ -91,7 +91,7 @@ pub struct FaultPlan {
     pub has_tails: bool,
     /// Whether there are six more hosts, which begin without segments.
     pub has_spares: bool,
-    /// Whether writers discard pages, and nodes are nudged to give space back.
+    /// Whether writers discard pages.
     pub has_discards: bool,
     /// Whether most pages are seldom changed.
     pub has_cold_pages: bool,

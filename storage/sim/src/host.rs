@@ -12,7 +12,7 @@ use std::time::Duration;
 use redoubt_io::Storage;
 use redoubt_io::forgetting::ForgettingStorage;
 use redoubt_node::{Outbound, PageWork, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
-use redoubt_protocol::{Message, NodeId, Origin};
+use redoubt_protocol::{CATCH_UP_TICK_MS, Message, NodeId, Origin};
 
 #[cfg(feature = "planted-bugs")]
 use redoubt_protocol::Planted;
@@ -35,6 +35,10 @@ struct IntoOutbox {
 impl Outbound for IntoOutbox {
     fn deliver(&self, to: Origin, messages: &mut Vec<Message>) {
         self.outbox.borrow_mut().extend(messages.drain(..).map(|message| (to, message)));
+    }
+
+    fn has_remote_peers(&self) -> bool {
+        self.hosts.len() > 1
     }
 
     fn peer(&self, node: NodeId, _: redoubt_page::PgId) -> Option<Origin> {
@@ -82,6 +86,10 @@ pub struct Host {
     options: ShardOptions,
     process: Process,
     handle: ShardHandle,
+    /// The time since its process started, by its own clock.
+    clock: Duration,
+    /// When its shard wants the next tick.
+    tick_at: Duration,
     work: PageWork,
     outbox: Outbox,
     woken: Arc<Woken>,
@@ -101,6 +109,8 @@ impl Host {
             options,
             process: Process::Down,
             handle: ShardHandle::new(),
+            clock: Duration::ZERO,
+            tick_at: Duration::ZERO,
             work: PageWork::default(),
             outbox: Outbox::default(),
             woken: Arc::new(Woken(AtomicBool::new(false))),
@@ -140,6 +150,7 @@ impl Host {
         assert!(!self.is_up(), "a host has one process");
         self.work = PageWork::for_threads(1 + usize::from(shares_work)).swap_remove(0);
         self.handle = ShardHandle::sharing(self.work.clone());
+        (self.clock, self.tick_at) = (Duration::ZERO, Duration::ZERO);
         self.outbox = Outbox::default();
         self.woken = Arc::new(Woken(AtomicBool::new(true)));
         let (disk, options, handle) = (Rc::clone(&self.disk), self.options, self.handle.clone());
@@ -180,14 +191,21 @@ impl Host {
         Rc::clone(&self.hosts)
     }
 
-    /// Lets its segments ask peers for what they lack.
-    pub fn gossip(&self) {
-        self.handle.gossip();
+    /// The time since its process started, by its own clock.
+    pub fn clock(&self) -> Duration {
+        self.clock
     }
 
-    /// Lets it look again whether there is space.
-    pub fn nudge(&self) {
-        self.handle.nudge(Duration::ZERO);
+    /// Moves its clock on by one step. That also happens while the process is paused.
+    pub fn advance_clock(&mut self) {
+        self.clock += Duration::from_millis(CATCH_UP_TICK_MS);
+    }
+
+    /// Ticks its shard if that has asked for it, as the product's clock thread does.
+    pub fn tick(&mut self) {
+        if self.clock >= self.tick_at {
+            self.tick_at = self.handle.tick(self.clock, Duration::default);
+        }
     }
 
     /// Flushes and control files that have begun and wait.

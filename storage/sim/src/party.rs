@@ -13,7 +13,7 @@ pub enum Party {
     /// A compute process, named by the epoch it took.
     Compute(VolumeEpoch),
     /// The simulation itself, which asks a host without a network in between.
-    Gossip(usize),
+    Status(usize),
     /// As that, for the checkers.
     Probe(usize),
 }
@@ -26,7 +26,7 @@ impl Party {
         Origin::new(match self {
             Party::Compute(epoch) => epoch.get(),
             Party::Host(at) => KIND + at as u64,
-            Party::Gossip(at) => 2 * KIND + at as u64,
+            Party::Status(at) => 2 * KIND + at as u64,
             Party::Probe(at) => 3 * KIND + at as u64,
         })
     }
@@ -37,7 +37,7 @@ impl Party {
         match kind {
             0 => Party::Compute(VolumeEpoch::new(at)),
             1 => Party::Host(at as usize),
-            2 => Party::Gossip(at as usize),
+            2 => Party::Status(at as usize),
             _ => Party::Probe(at as usize),
         }
     }
@@ -48,7 +48,7 @@ impl fmt::Display for Party {
         match self {
             Party::Host(at) => write!(f, "host {at}"),
             Party::Compute(epoch) => write!(f, "writer e{epoch}"),
-            Party::Gossip(at) => write!(f, "gossip {at}"),
+            Party::Status(at) => write!(f, "status {at}"),
             Party::Probe(at) => write!(f, "probe {at}"),
         }
     }

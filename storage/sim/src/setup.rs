@@ -68,7 +68,7 @@ impl World {
     pub(crate) fn begin(&mut self) {
         for host in 0..self.places.len() {
             let delay_us = self.rng.between(1_000, 15_000);
-            self.at(delay_us, Event::Gossip { host });
+            self.at(delay_us, Event::Clock { host });
         }
         self.at(0, Event::Watch);
         self.at(10_000, Event::Probe);

@@ -225,8 +225,6 @@ impl World {
         let place = &mut self.places[host];
         if std::mem::take(&mut place.is_full) {
             place.host.storage.set_capacity_bytes(None);
-            place.host.nudge();
-            self.run_host(host);
         }
     }
 

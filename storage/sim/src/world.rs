@@ -122,7 +122,7 @@ pub(crate) enum Event {
     Work {
         epoch: VolumeEpoch,
     },
-    Gossip {
+    Clock {
         host: usize,
     },
     Probe,
@@ -308,7 +308,7 @@ impl World {
             }
             Event::Tick { epoch } => self.tick(epoch),
             Event::Work { epoch } => self.work(epoch),
-            Event::Gossip { host } => self.gossip(host),
+            Event::Clock { host } => self.step_clock(host),
             Event::Probe => self.probe(),
             Event::Watch => self.watch(),
             Event::Strike(fault) => self.strike(fault),
@@ -466,8 +466,8 @@ impl World {
         }
         let to = Party::of(to);
         match to {
-            Party::Gossip(_) => self.on_gossip_status(&message),
-            Party::Probe(_) => self.on_probed(&message),
+            Party::Status(_) => self.on_status(&message),
+            Party::Probe(_) => self.on_probed(host, &message),
             Party::Host(_) | Party::Compute(_) => self.send(Party::Host(host), to, message),
         }
     }
@@ -507,7 +507,7 @@ impl World {
                 }
             }
             Party::Compute(epoch) => self.deliver_to_compute(epoch, &message),
-            Party::Gossip(_) | Party::Probe(_) => {}
+            Party::Status(_) | Party::Probe(_) => {}
         }
     }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
-use redoubt_protocol::{RequestId, SegmentCore};
+use redoubt_protocol::{CatchUpEvent, RequestId, SegmentCore};
 
 use super::imaging::{Outcome, Wanted};
 use super::pacing::Priority;
@@ -67,9 +67,10 @@ impl<S: Storage> Shard<S> {
         while !self.closed.get() {
             self.background_wanted.wait().await;
             self.keep_house().await?;
-            self.take_images().await?;
+            self.run_staging_jobs().await?;
             self.repair().await?;
-            self.close_gaps();
+            self.report(CatchUpEvent::BackgroundPassed);
+            self.deliver();
             self.shed().await?;
             self.recycle_empty();
             self.reclaim_space().await?;

@@ -23,8 +23,8 @@ use crate::slice;
 const LEAST_RECORD_BYTES: usize = 16;
 /// The entries of all kept listings together, of 48 bytes each. The newest listing is kept whatever its length.
 const MAX_KEPT_ENTRIES: usize = 1 << 21;
-/// A listing is dropped if nobody has gone on with it for so many looks.
-const KEPT_LOOKS: u64 = 30;
+/// A listing is dropped if nobody has gone on with it for this long.
+const KEPT_MS: u64 = 6_000;
 
 /// Consecutive records. Their chunks are not recycled while it exists.
 pub(super) struct Listing {
@@ -47,7 +47,7 @@ impl Listing {
 struct Kept {
     segment: SegmentId,
     after: Lsn,
-    look: u64,
+    kept_at_ms: u64,
     chunks: Vec<Weak<Chunk>>,
     entries: VecDeque<(usize, IndexEntry)>,
 }
@@ -57,12 +57,12 @@ struct Kept {
 pub(super) struct KeptListings(VecDeque<Kept>);
 
 impl KeptListings {
-    pub(super) fn keep(&mut self, segment: SegmentId, after: Lsn, rest: Listing, look: u64) {
+    pub(super) fn keep(&mut self, segment: SegmentId, after: Lsn, rest: Listing, now_ms: u64) {
         if rest.entries.is_empty() {
             return;
         }
         let chunks = rest.chunks.iter().map(Rc::downgrade).collect();
-        self.0.push_back(Kept { segment, after, look, chunks, entries: rest.entries });
+        self.0.push_back(Kept { segment, after, kept_at_ms: now_ms, chunks, entries: rest.entries });
         while self.0.len() > 1
             && self.0.iter().map(|kept| kept.entries.capacity()).sum::<usize>() > MAX_KEPT_ENTRIES
         {
@@ -84,8 +84,8 @@ impl KeptListings {
         Some(Listing { chunks: chunks.iter().map(Weak::upgrade).collect::<Option<_>>()?, entries })
     }
 
-    pub(super) fn expire(&mut self, look: u64) {
-        self.0.retain(|kept| look <= kept.look + KEPT_LOOKS);
+    pub(super) fn expire(&mut self, now_ms: u64) {
+        self.0.retain(|kept| now_ms <= kept.kept_at_ms + KEPT_MS);
     }
 }
 

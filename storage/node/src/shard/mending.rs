@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
-use redoubt_protocol::{Message, Origin, PageReply, ReadPage, RequestId, SegmentCore, served_page};
+use redoubt_protocol::{Message, Origin, PageReply, ReadPage, RequestId, SegmentCore, peer_in_turn, served_page};
 
 use super::Shard;
 use super::read_loop::Job;
@@ -17,7 +17,7 @@ use crate::log::lookup::Found;
 use crate::pages::blob::decompress;
 use crate::pages::error::StoreError;
 
-/// Pages that are asked for at a look, or wait to be stored.
+/// Pages that are asked for in a round of gossip, or wait to be stored.
 const PAGES_AT_ONCE: usize = 128;
 
 /// Pages that are wanted of peers.
@@ -59,7 +59,7 @@ impl<S: Storage> Shard<S> {
             };
             if wanted.given.is_some() {
                 self.background_wanted.set();
-            } else if let Some((origin, to)) = self.peer_of(core, round) {
+            } else if let Some((origin, to)) = peer_in_turn(core, round, self) {
                 let pg_tail = wanted.needed.max(self.contained(0, wanted.pg));
                 let (request, epochs) = (RequestId::new(pg_tail.get()), core.control().epochs());
                 let read = ReadPage { to, request, epochs, page: *page, read_point: Lsn::MAX, pg_tail };

@@ -57,12 +57,10 @@ pub(super) enum Job {
     },
     /// Pages in the place of records.
     Images {
-        /// The node asked.
-        slot: usize,
         /// Who asks.
         to: Origin,
         /// The message, but for the pages.
-        offer: Images,
+        request: Images,
     },
 }
 
@@ -146,7 +144,7 @@ impl<S: Storage> Shard<S> {
                 self.answer_records(slot, address, to, answer, epochs, (after, batch));
             }
             Job::Range { slot, to, range } => self.serve_range(slot, to, range).await?,
-            Job::Images { slot, to, offer } => self.serve_images(slot, to, offer).await?,
+            Job::Images { to, request } => self.serve_images(to, request).await?,
         }
         self.deliver();
         Ok(())
@@ -208,7 +206,7 @@ impl<S: Storage> Shard<S> {
         if is_for_peer && self.is_far_behind(address.pg, after, coalesced) {
             return Ok(Err(Refusal::RecordsCollected { floor: coalesced }));
         }
-        let kept = is_for_peer.then(|| self.listings.borrow_mut().take(address.segment, after));
+        let kept = is_for_peer.then(|| self.transfers.listings.borrow_mut().take(address.segment, after));
         let mut listing = match kept.flatten() {
             Some(listing) => listing,
             None => self.list_records(slot, address.pg, &pages, (after, upto), max_bytes).await?,
@@ -253,8 +251,8 @@ impl<S: Storage> Shard<S> {
         Ok(match batch {
             Ok(batch) if batch.summary().prev_pg_lsn() <= after => {
                 if is_for_peer {
-                    let (last, look) = (batch.summary().last(), self.handle.looks());
-                    self.listings.borrow_mut().keep(address.segment, last, listing, look);
+                    let (last, now_ms) = (batch.summary().last(), self.handle.now_ms());
+                    self.transfers.listings.borrow_mut().keep(address.segment, last, listing, now_ms);
                 }
                 Ok(Some(batch))
             }

@@ -5,11 +5,11 @@ use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
-use redoubt_protocol::{Message, PersistToken, RecordBatch, RequestId, SegmentId, SharedBytes};
+use redoubt_protocol::{PersistToken, RecordBatch, RequestId, SegmentId, SharedBytes};
 
+use super::Shard;
 use super::create::pages_name;
 use super::materialise::MakeError;
-use super::{PEERS, Shard};
 use crate::error::ShardError;
 use crate::log::boxcar::Part;
 use crate::log::entry::CopySet;
@@ -248,28 +248,6 @@ impl<S: Storage> Shard<S> {
         self.count(|counters| counters.damage_repaired += 1);
         self.count_lost_stores();
         Ok(self.storage.remove(&old_name).await?)
-    }
-
-    /// Lets segments that hold less than their peers ask the one that holds most (gossip, within the shard).
-    pub(super) fn close_gaps(&self) {
-        let mut questions = Vec::new();
-        let all: Vec<_> =
-            self.nodes.iter().map(|node| (node.by_group.borrow(), node.segments.borrow())).collect();
-        self.uneven.borrow_mut().retain(|pg| {
-            let mut cores = all.iter().filter_map(|(by_group, segments)| segments.get(by_group.get(pg)?));
-            let Some(best) = cores.clone().rev().max_by_key(|core| core.scl()) else { return false };
-            // What is on its way to the disk needs no asking for.
-            let behind = cores.clone().filter(|core| core.scl() < best.scl() && core.unflushed_count() == 0);
-            questions.extend(behind.filter_map(|core| core.gap_question(best.control().address)));
-            cores.any(|core| {
-                core.scl() < best.scl() || core.unflushed_count() > 0 || core.image_progress().is_some()
-            })
-        });
-        drop(all);
-        for question in questions {
-            self.take_message(PEERS, Message::AskGaps(question));
-        }
-        self.deliver();
     }
 
     /// The image of a page as the node in `from` has it, sealed; from another node when its own is damaged.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
-use redoubt_protocol::{SegmentCore, SegmentId, Status};
+use redoubt_protocol::{CatchUpEvent, SegmentCore, SegmentId, Status};
 
 use super::Shard;
 use crate::error::ShardError;
@@ -22,7 +22,7 @@ impl<S: Storage> Shard<S> {
         let core = segments.get_mut(node.by_group.borrow().get(&pg)?)?;
         let done = act(core);
         if core.is_stuck() {
-            self.wake(pg);
+            self.report(CatchUpEvent::GroupChanged(pg));
         }
         Some(done)
     }
@@ -36,19 +36,6 @@ impl<S: Storage> Shard<S> {
         geometry.is_some_and(|geometry| self.is_bare(geometry.pg_of(page)))
     }
 
-    pub(super) fn ask_full_segments(&self, core: &mut SegmentCore) {
-        if core.is_stuck() {
-            self.shed_if_worth_it(core);
-        }
-        for (by_way_of, question) in core.tail_questions() {
-            let to = question.address();
-            let peer = || self.outbound.peer(core.control().membership.member(to.segment)?.node, to.pg);
-            if let Some(origin) = by_way_of.or_else(peer) {
-                self.outgoing.borrow_mut().push(origin, question);
-            }
-        }
-    }
-
     pub(super) fn take_peer_status(&self, status: &Status) {
         self.with_lone(status.from.pg, |core| {
             core.on_peer_status(status);
@@ -56,7 +43,7 @@ impl<S: Storage> Shard<S> {
         });
     }
 
-    fn shed_if_worth_it(&self, core: &SegmentCore) {
+    pub(super) fn shed_if_worth_it(&self, core: &SegmentCore) {
         if self.worth_shedding(core).is_some() {
             self.is_shed_due.set(true);
             self.background_wanted.set();
@@ -92,7 +79,7 @@ impl<S: Storage> Shard<S> {
                 self.is_store_full.set(false);
                 self.note_switches().await;
                 self.note_applied(shed);
-                self.drop_what_nobody_wants();
+                self.drop_orphaned_staging();
                 self.deliver();
             }
             Err(StoreError::Full) => {

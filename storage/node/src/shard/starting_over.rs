@@ -11,7 +11,7 @@ use super::Shard;
 use super::create::IDENTITY_NAME;
 use crate::error::ShardError;
 
-/// Peers that have said since the last look that they are undamaged.
+/// Peers that have said since the last round of gossip that they are undamaged.
 pub(super) type SoundPeers = BTreeSet<SegmentId>;
 
 impl<S: Storage> Shard<S> {
@@ -25,7 +25,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// At every look: weighs the answers to the last one, and asks again.
+    /// In every round of gossip: weighs the answers to the last one, and asks again.
     pub(super) fn consider_starting_over(&self) {
         if !self.has_lost_all_pages() {
             return;

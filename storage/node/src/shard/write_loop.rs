@@ -6,13 +6,13 @@ use std::task::Poll;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, Append, CompactOutput, ControlState, CreateSegment, Message, Origin, Output, Refusal, Refused,
+    Address, Append, CatchUpEvent, CompactOutput, ControlState, CreateSegment, Message, Origin, Output, Refusal, Refused,
     RequestId, RestorePoint, SegmentCore, SegmentId,
 };
 
 use super::pending::Completed;
 use super::read_loop::Job;
-use super::taking::Arrival;
+use super::receiving::StagingJob;
 use super::{PEERS, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::inbox::Changes;
@@ -31,7 +31,6 @@ impl<S: Storage> Shard<S> {
     pub(super) async fn write_loop(&self) -> Result<(), ShardError> {
         let (mut changes, mut completed) = (Changes::default(), Vec::new());
         self.unfinished_from.set(self.log.newest_lap());
-        let mut repeated_at = 0;
         loop {
             // While records wait for space, no more of them are fetched.
             let max_bytes = if self.starved.get() { 0 } else { self.bytes_left_to_load(&changes) };
@@ -52,23 +51,13 @@ impl<S: Storage> Shard<S> {
                 self.die();
                 return Err(error);
             }
-            if self.handle.take_gossip() {
-                self.gossip(false);
-            } else if self.was_filled.get() {
-                self.gossip(true);
-            }
-            if self.handle.nudges() != repeated_at {
-                repeated_at = self.handle.nudges();
-                self.repeat_image_questions();
-            }
-            self.forget_givings();
-            self.listings.borrow_mut().expire(self.handle.looks());
+            self.tick_catch_up();
             self.report_disk_full();
             self.report_log_fill();
             self.deliver();
             let is_idle = self.handle.is_quiet() && self.log.full_chunk_count() > 1
                 || is_tick && (self.chains.borrow().has_made() || self.pages_to_scrub() > 0);
-            if self.awaits_progress.take() | self.was_filled.take() | self.starved.get() | is_idle {
+            if self.awaits_progress.take() | self.starved.get() | is_idle {
                 self.background_wanted.set();
             }
             if self.is_reclaim_due() || self.are_filled_pages_due() {
@@ -127,21 +116,26 @@ impl<S: Storage> Shard<S> {
         };
         let pg = core.control().address.pg;
         if woken.replace(pg) != Some(pg) {
-            self.wake(pg);
+            self.report(CatchUpEvent::GroupChanged(pg));
         }
         core.on_append(from, append);
         self.take_outputs(slot, &mut core);
     }
 
     pub(super) fn take_message(&self, from: Origin, message: Message) {
-        self.was_filled.set(self.was_filled.get() || matches!(message, Message::Fill(_)));
         self.open_reserve_if_asked(&message);
         let Some((slot, mut core)) = self.segment_mut(message.address().segment) else {
             return self.take_message_without_segment(from, message);
         };
-        // A peer's guess wakes nobody, or peers would keep one another awake.
+        let pg = core.control().address.pg;
+        match message {
+            Message::Fill(_) => self.report(CatchUpEvent::RecordsReceived),
+            Message::Images(_) => self.report(CatchUpEvent::PagesReceived(pg)),
+            _ => {}
+        }
+        // A peer's probe wakes nobody, or peers would keep one another awake.
         if !matches!(message, Message::AskGaps(_) | Message::AskStatus(_)) {
-            self.wake(core.control().address.pg);
+            self.report(CatchUpEvent::GroupChanged(pg));
         }
         match message {
             Message::ReadPage(read) if read.read_point == Lsn::MAX => self.give_page(slot, from, &core, read),
@@ -274,14 +268,14 @@ impl<S: Storage> Shard<S> {
             Output::ServeRecords { to, answer, epochs, after, upto, max_bytes } => {
                 self.queue_read(Job::Records { slot, address, to, answer, epochs, after, upto, max_bytes });
             }
-            Output::ServeImages { to, offer } => self.give_images(slot, to, offer),
+            Output::ServeImages { to, offer } => self.report(CatchUpEvent::PagesRequested { to, request: offer }),
             Output::StageImages { is_first, pages, upto, images } => {
                 let segment = address.segment;
-                self.queue_arrival(Arrival::Stage { slot, segment, is_first, pages, upto, images });
+                self.queue_staging(StagingJob::Stage { slot, segment, is_first, pages, upto, images });
             }
             Output::CommitImages { token, point } => {
                 let (segment, linked) = (address.segment, point.linked);
-                self.queue_arrival(Arrival::Commit { slot, segment, token, linked });
+                self.queue_staging(StagingJob::Commit { slot, segment, token, linked });
             }
             Output::Send { to, message } => self.outgoing.borrow_mut().push(to, message),
         }

@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use redoubt_io::forgetting::ForgettingStorage;
 use redoubt_node::log::position::LogId;
@@ -462,8 +463,8 @@ fn a_segment_whose_transfer_timed_out_asks_its_neighbours_again() {
     let mut nodes = with_a_stalled_transfer();
     nodes.write_history(&all());
     nodes.put(0, 100, &all()[1..], false);
-    for _ in 0..8 {
-        nodes.handle.nudge(std::time::Duration::ZERO);
+    for second in 1..=12 {
+        nodes.handle.tick(Duration::from_secs(second), Duration::default);
         nodes.go_on();
     }
     nodes.check(0, 0);
@@ -474,7 +475,7 @@ fn a_question_for_pages_is_repeated_without_gossip() {
     let mut nodes = with_a_stalled_transfer();
     let asked = nodes.heard.clone();
     assert!(matches!(asked[..], [Message::AskImages(_)]), "{asked:?}");
-    nodes.handle.nudge(std::time::Duration::ZERO);
+    nodes.handle.tick(Duration::from_secs(2), Duration::default);
     nodes.go_on();
     assert_eq!(nodes.heard, asked);
 }

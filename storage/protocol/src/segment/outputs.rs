@@ -113,8 +113,8 @@ pub enum Output {
         max_bytes: u32,
     },
     /// Make every page of the segment as of `at` that changed above `above`, from `first_page` on, and send them
-    /// as `Images`, a message at a time: the next one is asked for. Nothing above `at` may be made into durable
-    /// images before `image_pin` is gone.
+    /// as `Images`, a message at a time: the next one is asked for. The driver passes this on to `CatchUp` at once, as
+    /// `PagesRequested`, which pins `at`.
     ServeImages {
         /// Who asked.
         to: Origin,
@@ -129,12 +129,11 @@ pub enum Output {
         pages: Range<u64>,
         /// and the highest LSN that one of them may be as of.
         upto: Lsn,
-        /// The pages, not looked into yet. Once they are put aside, call
-        /// `on_images_staged`; when one is damaged, or cannot be put aside, `abandon_images`.
+        /// The pages, not looked into yet. `CatchUp` is then told `PagesStaged` or `StagingFailed`.
         images: Vec<StoredPage>,
     },
     /// Make the pages put aside the segment's own, together with this restore point, in one step that is durable or
-    /// did not happen; then `on_images_committed`.
+    /// did not happen. `CatchUp` is then told `PagesCommitted` or `StagingFailed`.
     CommitImages {
         /// Names the intent.
         token: ControlToken,

@@ -171,6 +171,7 @@ impl SegmentCore {
         // Between the last record that links and the old persisted VDL there was none: nothing is undone.
         let limit = self.coalesce_limit();
         self.coalesced = self.coalesced.min(limit);
+        self.receiver.on_coalesced_lowered(self.coalesced);
         self.collected = self.collected.min(limit);
         let scl = self.links.scl();
         self.queue(Output::HistoryInForce { history, scl });

@@ -111,8 +111,8 @@ impl SegmentCore {
     }
 
     /// The question to put to a peer now, when this segment may ask at all: for the gap above SCL if there
-    /// is a known one, else for whatever the peer has above it. When and whom to ask is the driver's choice.
-    /// Nothing while images are on their way, see `image_questions`.
+    /// is a known one, else for whatever the peer has above it. `CatchUp` decides when and whom to ask.
+    /// Nothing while pages are on their way.
     pub fn gap_question(&self, peer: Address) -> Option<AskGaps> {
         let epochs = self.durable.epochs();
         self.admit(epochs).ok()?;

@@ -10,10 +10,10 @@ use redoubt_page::PageId;
 use super::*;
 use crate::ids::SegmentId;
 
-/// For so many looks a tail that cannot go on waits for the full segments before it stands in.
-const PATIENCE_LOOKS: usize = 10;
-/// From then on it asks another peer for pages at every so many looks.
-const LOOKS_PER_PEER: usize = 2;
+/// How long a tail that cannot go on waits for the full segments before it stands in.
+const STAND_IN_AFTER_MS: u64 = 1_800;
+/// From then on it asks another peer for pages at this interval.
+const NEXT_PEER_MS: u64 = 400;
 
 #[derive(Debug, Default)]
 pub(super) struct Tail {
@@ -35,7 +35,35 @@ struct Stuck {
     coalesced: Lsn,
     /// Nothing when it lacks room, not records.
     scl: Option<Lsn>,
-    looks: usize,
+    stand_in: StandIn,
+}
+
+/// How near a stuck tail is to standing in.
+#[derive(Clone, Copy, Debug)]
+enum StandIn {
+    /// The timer starts with the next round of gossip.
+    Untimed,
+    /// It waits for the full segments.
+    Waiting { until_ms: u64 },
+    /// It asks its peers for all pages, in turn.
+    Requesting { next_ms: u64, turn: usize },
+}
+
+impl StandIn {
+    /// Advances to this time. Returns the turn of the peer to ask now, if any.
+    fn advance(&mut self, now_ms: u64) -> Option<usize> {
+        let turn = match *self {
+            StandIn::Untimed => {
+                *self = StandIn::Waiting { until_ms: now_ms + STAND_IN_AFTER_MS };
+                return None;
+            }
+            StandIn::Waiting { until_ms } if until_ms <= now_ms => 0,
+            StandIn::Requesting { next_ms, turn } if next_ms <= now_ms => turn + 1,
+            StandIn::Waiting { .. } | StandIn::Requesting { .. } => return None,
+        };
+        *self = StandIn::Requesting { next_ms: now_ms + NEXT_PEER_MS, turn };
+        Some(turn)
+    }
 }
 
 impl SegmentCore {
@@ -67,8 +95,8 @@ impl SegmentCore {
 
     /// The log has to give up records that may not be shed.
     pub fn note_no_room(&mut self) {
-        let looks = self.tail.stuck.filter(|_| self.is_stuck()).map_or(0, |stuck| stuck.looks);
-        self.tail.stuck = Some(Stuck { coalesced: self.coalesced, scl: None, looks });
+        let stand_in = self.tail.stuck.filter(|_| self.is_stuck()).map_or(StandIn::Untimed, |stuck| stuck.stand_in);
+        self.tail.stuck = Some(Stuck { coalesced: self.coalesced, scl: None, stand_in });
     }
 
     /// Takes a full segment's answer to `tail_questions`.
@@ -95,9 +123,9 @@ impl SegmentCore {
     }
 
     /// What a tail asks at the interval of gossip. Each question goes to the origin given with it, or else to its segment.
-    pub fn tail_questions(&mut self) -> Vec<(Option<Origin>, Message)> {
-        self.tail.stuck =
-            self.tail.stuck.filter(|_| self.is_stuck()).map(|s| Stuck { looks: s.looks + 1, ..s });
+    pub(crate) fn tail_questions(&mut self, now_ms: u64) -> Vec<(Option<Origin>, Message)> {
+        self.tail.stuck = self.tail.stuck.filter(|_| self.is_stuck());
+        let turn = self.tail.stuck.as_mut().and_then(|stuck| stuck.stand_in.advance(now_ms));
         if !self.awaits_full_segments() {
             return Vec::new();
         }
@@ -107,21 +135,21 @@ impl SegmentCore {
         };
         self.full_segments()
             .map(|full| (None, Message::AskStatus(ask(full))))
-            .chain(self.ask_for_all_pages())
+            .chain(turn.and_then(|turn| self.ask_for_all_pages(turn)))
             .collect()
     }
 
     /// It was offered pages because the records that it lacks are gone.
     pub(super) fn note_left_behind(&mut self, from: Origin) {
         if !self.is_stuck() {
-            self.tail.stuck = Some(Stuck { coalesced: self.coalesced, scl: Some(self.scl()), looks: 0 });
+            self.tail.stuck = Some(Stuck { coalesced: self.coalesced, scl: Some(self.scl()), stand_in: StandIn::Untimed });
         }
         // A recovery may not know how far it has shed.
         self.send_ack(from);
     }
 
     pub(super) fn must_stand_in(&self) -> bool {
-        self.is_stuck() && self.tail.stuck.is_some_and(|stuck| stuck.looks >= PATIENCE_LOOKS)
+        self.is_stuck() && self.tail.stuck.is_some_and(|stuck| matches!(stuck.stand_in, StandIn::Requesting { .. }))
     }
 
     pub(super) fn note_recovery(&mut self, from: Origin, message: &Message) {
@@ -141,9 +169,8 @@ impl SegmentCore {
         membership.members().iter().map(|m| m.segment).filter(|segment| membership.is_full(*segment))
     }
 
-    fn ask_for_all_pages(&self) -> Option<(Option<Origin>, Message)> {
-        let looks = self.tail.stuck?.looks.checked_sub(PATIENCE_LOOKS)?;
-        if self.receiving.is_some() || !looks.is_multiple_of(LOOKS_PER_PEER) {
+    fn ask_for_all_pages(&self, turn: usize) -> Option<(Option<Origin>, Message)> {
+        if self.is_receiving() {
             return None;
         }
         let (own, epochs) = (self.durable.address, self.durable.epochs());
@@ -153,7 +180,7 @@ impl SegmentCore {
         peers.sort_by_key(|peer| core::cmp::Reverse(self.tail.held.get(peer)));
         let by_way_of = self.tail.recovery.filter(|_| self.durable.history.epoch() < epochs.volume);
         let ask = AskImages {
-            to: Address { segment: peers[(looks / LOOKS_PER_PEER).checked_rem(peers.len())?], ..own },
+            to: Address { segment: peers[turn.checked_rem(peers.len())?], ..own },
             from: own.segment,
             epochs,
             source: by_way_of.map_or(FillSource::Peer, |_| FillSource::Recovery),

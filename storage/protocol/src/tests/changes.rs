@@ -200,11 +200,11 @@ impl World {
 
     /// Records that recovery cannot ask for any more leave a node's log for its images.
     pub(crate) fn trim(&mut self, at: usize) {
-        let Some(core) = &mut self.nodes[at].core else { return };
-        let limit = core.coalesce_limit().min(core.image_pin().unwrap_or(Lsn::MAX));
+        let Some(core) = &self.nodes[at].core else { return };
+        let limit = core.coalesce_limit().min(self.nodes[at].pin.unwrap_or(Lsn::MAX));
         let limit = limit.min(core.restore_point().linked);
         if self.rng.percent(40) {
-            core.release_images(None);
+            self.nodes[at].pin = None;
         }
         if limit <= self.nodes[at].disk.images_to {
             return;
@@ -219,6 +219,7 @@ impl World {
     /// A peer is sent pages in the place of records, in two messages.
     pub(crate) fn send_images(&mut self, at: usize, to: Party, offer: Images) {
         self.truth.offered_images(&self.nodes[at], &offer);
+        self.nodes[at].pin = Some(self.nodes[at].pin.map_or(offer.at, |pin| pin.min(offer.at)));
         let middle = offer.first_page.get() / SEGMENT_PAGES * SEGMENT_PAGES + SEGMENT_PAGES / 2;
         let next_page = (offer.first_page.get() < middle).then(|| PageId::new(middle));
         self.send(Party::Segment(at), to, Message::Images(Images { next_page, ..offer }));

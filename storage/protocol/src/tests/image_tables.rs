@@ -220,7 +220,6 @@ fn an_older_point_is_served_for_as_long_as_no_image_passes_it() {
     };
     ask(&mut core);
     check(&mut core, "images@2 0..5 at 5 from 2");
-    core.release_images(None);
     core.on_coalesced(lsn(9));
     ask(&mut core);
     check(&mut core, "images@2 0..9 at 9 from 0");
@@ -255,7 +254,9 @@ fn a_tail_ends_a_transfer_once_it_has_shed_as_far() {
     for (is_complete, shed, goes_on) in [(false, 29, true), (false, 30, false), (true, 30, true)] {
         let mut core = tail();
         core.note_no_room();
-        while core.tail_questions().iter().all(|(_, question)| matches!(question, Message::AskStatus(_))) {}
+        let asks_for_pages =
+            |now_ms| core.tail_questions(now_ms).iter().any(|(_, ask)| matches!(ask, Message::AskImages(_)));
+        assert_eq!([0, 1_600, 1_800, 2_000, 2_200].map(asks_for_pages), [false, false, true, false, true]);
         core.on_message(OTHER, images_of(0, (!is_complete).then_some(1)));
         assert!(core.image_progress().is_some(), "it stands in");
         core.on_coalesced(lsn(shed));

@@ -78,6 +78,8 @@ pub(crate) struct Node {
     pub(crate) image_commits: VecDeque<(crate::ids::ControlToken, RestorePoint)>,
     /// Admitted requests for records, not yet read from the log.
     pub(crate) serving: VecDeque<Output>,
+    /// The lowest point as of which it has sent pages. Its images do not pass it.
+    pub(crate) pin: Option<Lsn>,
     pub(crate) log_dead: bool,
     /// Its flushes take long.
     pub(crate) slow: bool,
@@ -98,6 +100,7 @@ impl Node {
             control_writes: VecDeque::new(),
             image_commits: VecDeque::new(),
             serving: VecDeque::new(),
+            pin: None,
             log_dead: false,
             slow: false,
         }
@@ -483,6 +486,7 @@ impl World {
             node.disk.control = control;
         }
         node.serving.clear();
+        node.pin = None;
         if let Some((_, point)) = node.image_commits.pop_front().filter(|_| control_kept > 0) {
             node.disk.checkpoint = point;
             node.disk.images_to = point.linked;

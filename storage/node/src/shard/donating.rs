@@ -1,23 +1,19 @@
-//! Giving pages to a peer that is further behind than this node's log reaches back.
+//! Reading pages for a peer that is further behind than this node's log reaches back.
 //!
-//! The machine decides what is given (`storage/protocol`, `segment/images.rs`); here the pages are made, a message
-//! at a time and one ahead, in the read loop. For so long no durable image may pass the point as of which they are: the background
-//! loop asks `pinned`. A peer that stops asking is forgotten after some looks, and so is everybody when records
-//! wait for space that a pin may hold: whoever asks on begins anew then, as of a later point.
+//! `CatchUp` decides when a message is served, and holds the pin. The read loop makes the pages here, one message ahead.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{
-    Address, Backoff, Epochs, Images, Message, Origin, PageImages, SegmentCore, SegmentId, StoredPage,
+    Address, CatchUpEvent, DonationId, Epochs, Images, Message, Origin, PageImages, SegmentId, StoredPage,
 };
 
 use super::Shard;
 use super::materialise::MakeError;
-use super::read_loop::Job;
 use crate::error::ShardError;
 use crate::log::changed::ChangedPages;
 use crate::pages::error::StoreError;
@@ -31,66 +27,20 @@ const MADE_PAGES: usize = 32;
 const MADE_AT_ONCE: usize = 16;
 /// The most stored pages that are looked at for one.
 const LOOK_PAGES: usize = 1024;
-/// A peer that has not asked for so many looks has gone. In a cluster of processes there are six in a second.
-const PATIENCE_LOOKS: u64 = 30;
 /// A segment that lacks records of more than so many chunks is given pages, even if all of the records are left: a page
 /// that changes all the time is sent once.
 const RECORD_CHUNKS: usize = 8;
 
-/// A peer that is being given pages.
-pub(super) struct Giving {
-    /// Whose pages.
-    segment: SegmentId,
-    /// Who gets them.
-    asker: SegmentId,
-    at: Lsn,
-    above: Lsn,
-    /// The look at which it asked last.
-    asked_at: u64,
-    /// The page that it asked for first. It may have had no use for that answer yet.
-    first_page: PageId,
-    /// Where the last message went, and with which page it began.
-    sent: Option<(Origin, PageId)>,
-    /// Counts the questions for that message, which may still be on its way.
-    resend: Backoff,
-    /// A message is being made.
-    is_making: bool,
-    /// What was asked last meanwhile.
-    waiting: Option<(Origin, Images)>,
+/// What has been read for a donation before it was requested.
+#[derive(Default)]
+pub(super) struct ReadAhead {
     /// The message after the one that was sent last.
-    ahead: Option<Images>,
-    /// The next pages with records in the log that are no part of the images.
-    in_log: Option<Rc<ChangedPages>>,
+    message: Option<Images>,
+    /// As of a point, the next pages with records in the log that are no part of the images.
+    in_log: Option<(Lsn, Rc<ChangedPages>)>,
 }
 
 impl<S: Storage> Shard<S> {
-    /// Queues the making of a message, unless one is being made for this peer.
-    pub(super) fn give_images(&self, slot: usize, to: Origin, offer: Images) {
-        let looks = self.handle.looks();
-        let mut all = self.giving.borrow_mut();
-        let is_it = |g: &Giving| (g.segment, g.asker) == (offer.from, offer.to.segment);
-        let at = all.iter().position(is_it).unwrap_or_else(|| {
-            all.push(Giving::to(&offer));
-            all.len() - 1
-        });
-        let giving = &mut all[at];
-        if (giving.at, giving.above) != (offer.at, offer.above) {
-            *giving = Giving { is_making: giving.is_making, ..Giving::to(&offer) };
-        }
-        giving.asked_at = looks;
-        if giving.sent.take_if(|sent| *sent != (to, offer.first_page)).is_some() {
-            giving.resend.on_answer();
-        } else if giving.sent.is_some() && offer.first_page > giving.first_page && !giving.resend.on_tick() {
-            return;
-        }
-        if std::mem::replace(&mut giving.is_making, true) {
-            giving.waiting = Some((to, offer));
-        } else {
-            drop(all);
-            self.queue_read(Job::Images { slot, to, offer });
-        }
-    }
-
     /// Pages in the place of records that a peer asked for, when the log has them no more.
     pub(super) fn offer_images(
         &self,
@@ -114,43 +64,36 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Sends a message, and makes the next one while that is on its way.
-    pub(super) async fn serve_images(
-        &self,
-        slot: usize,
-        to: Origin,
-        offer: Images,
-    ) -> Result<(), ShardError> {
-        let ahead = self.with_giving(&offer, |giving| giving.ahead.take()).flatten();
-        let place = |message: &Images| (message.at, message.above, message.first_page);
-        let made = match ahead.filter(|ahead| place(ahead) == place(&offer)) {
-            Some(Images { images, next_page, .. }) => Some(Images { images, next_page, ..offer.clone() }),
-            None => self.make_message(slot, offer.clone()).await?,
-        };
-        // What was asked again meanwhile is answered by this.
-        self.with_giving(&offer, |giving| giving.waiting = None);
-        let mut ahead = None;
-        if let Some(message) = made.filter(|_| !self.is_bare(offer.to.pg)) {
-            let next_page = message.next_page;
-            self.with_giving(&offer, |giving| giving.sent = Some((to, offer.first_page)));
-            self.outgoing.borrow_mut().push(to, Message::Images(message));
-            self.deliver();
-            if let Some(first_page) = next_page {
-                ahead = self.make_message(slot, Images { first_page, ..offer.clone() }).await?;
-            }
+    pub(super) async fn serve_images(&self, to: Origin, request: Images) -> Result<(), ShardError> {
+        let id = DonationId::of(&request);
+        if let Some(slot) = self.slot_of_segment(request.from) {
+            self.send_and_read_ahead(slot, to, request).await?;
         }
-        let waiting = self.with_giving(&offer, |giving| {
-            (giving.ahead, giving.is_making) = (ahead, giving.waiting.is_some());
-            giving.waiting.take()
-        });
-        if let Some((to, offer)) = waiting.flatten() {
-            self.queue_read(Job::Images { slot, to, offer });
+        self.report(CatchUpEvent::ServingEnded(id));
+        Ok(())
+    }
+
+    async fn send_and_read_ahead(&self, slot: usize, to: Origin, request: Images) -> Result<(), ShardError> {
+        let ahead = self.with_read_ahead(&request, |ahead| ahead.message.take());
+        let position = |message: &Images| (message.at, message.above, message.first_page);
+        let made = match ahead.filter(|ahead| position(ahead) == position(&request)) {
+            Some(Images { images, next_page, .. }) => Some(Images { images, next_page, ..request.clone() }),
+            None => self.make_message(slot, request.clone()).await?,
+        };
+        let Some(message) = made.filter(|_| !self.is_bare(request.to.pg)) else { return Ok(()) };
+        let next_page = message.next_page;
+        self.outgoing.borrow_mut().push(to, Message::Images(message));
+        self.report(CatchUpEvent::PagesSent(DonationId::of(&request)));
+        self.deliver();
+        if let Some(first_page) = next_page {
+            let next = self.make_message(slot, Images { first_page, ..request.clone() }).await?;
+            self.with_read_ahead(&request, |ahead| ahead.message = next);
         }
         Ok(())
     }
 
-    fn with_giving<T>(&self, offer: &Images, change: impl FnOnce(&mut Giving) -> T) -> Option<T> {
-        let is_it = |g: &&mut Giving| (g.segment, g.asker) == (offer.from, offer.to.segment);
-        self.giving.borrow_mut().iter_mut().find(is_it).map(change)
+    fn with_read_ahead<T>(&self, request: &Images, change: impl FnOnce(&mut ReadAhead) -> T) -> T {
+        change(self.transfers.read_ahead.borrow_mut().entry(DonationId::of(request)).or_default())
     }
 
     async fn make_message(&self, slot: usize, offer: Images) -> Result<Option<Images>, ShardError> {
@@ -262,10 +205,9 @@ impl<S: Storage> Shard<S> {
         offer: &Images,
         end: u64,
     ) -> Result<Rc<ChangedPages>, ShardError> {
-        let is_it = |g: &&mut Giving| (g.segment, g.asker, g.at) == (offer.from, offer.to.segment, offer.at);
         let (pg, first) = (offer.to.pg, offer.first_page.get());
-        let known = self.giving.borrow_mut().iter_mut().find(is_it).and_then(|g| g.in_log.clone());
-        if let Some(known) = known.filter(|known| known.range.contains(&first)) {
+        let known = self.with_read_ahead(offer, |ahead| ahead.in_log.clone());
+        if let Some((_, known)) = known.filter(|(at, known)| *at == offer.at && known.range.contains(&first)) {
             return Ok(known);
         }
         let (contained, most) =
@@ -275,65 +217,12 @@ impl<S: Storage> Shard<S> {
             entry.lsn > contained && entry.lsn <= offer.at && entry.copies.contains(slot)
         });
         let pages = Rc::new(found.await?);
-        if let Some(giving) = self.giving.borrow_mut().iter_mut().find(is_it) {
-            giving.in_log = Some(Rc::clone(&pages));
-        }
+        self.with_read_ahead(offer, |ahead| ahead.in_log = Some((offer.at, Rc::clone(&pages))));
         Ok(pages)
     }
 
     /// The lowest point as of which any node gives pages of a group: images stay at or below it.
     pub(super) fn pinned(&self, pg: PgId) -> Option<Lsn> {
-        let of_node = |node: &super::Node<S>| {
-            let segment = node.by_group.borrow().get(&pg).copied()?;
-            node.segments.borrow().get(&segment).and_then(SegmentCore::image_pin)
-        };
-        self.nodes.iter().filter_map(of_node).min()
-    }
-
-    /// Forgets peers that do not ask any more; all of them when records wait for space that a pin may hold. Each pin
-    /// then moves to the lowest point that is still asked for.
-    pub(super) fn forget_givings(&self) {
-        let mut giving = self.giving.borrow_mut();
-        if giving.is_empty() {
-            return;
-        }
-        let (looks, is_starved) = (self.handle.looks(), self.starved.get() && self.may_pins_hold_space());
-        let sources: BTreeSet<SegmentId> = giving.iter().map(|g| g.segment).collect();
-        giving.retain(|g| g.is_making || (!is_starved && looks <= g.asked_at + PATIENCE_LOOKS));
-        let mut lowest = BTreeMap::new();
-        for g in giving.iter() {
-            // A message that is being made may be of an earlier point.
-            let at = if g.is_making { Lsn::ZERO } else { g.at };
-            lowest.entry(g.segment).and_modify(|lowest| *lowest = at.min(*lowest)).or_insert(at);
-        }
-        for segment in sources {
-            let Some(slot) = self.slot_of_segment(segment) else { continue };
-            let mut segments = self.nodes[slot].segments.borrow_mut();
-            let core = segments.get_mut(&segment).expect("the segment was just found");
-            let before = core.image_pin();
-            core.release_images(lowest.get(&segment).copied());
-            if core.image_pin() != before {
-                self.background_wanted.set();
-            }
-        }
-    }
-}
-
-impl Giving {
-    fn to(offer: &Images) -> Self {
-        Self {
-            segment: offer.from,
-            asker: offer.to.segment,
-            at: offer.at,
-            above: offer.above,
-            asked_at: 0,
-            first_page: offer.first_page,
-            sent: None,
-            resend: Backoff::default(),
-            is_making: false,
-            waiting: None,
-            ahead: None,
-            in_log: None,
-        }
+        self.catch_up.borrow().pin(pg)
     }
 }

@@ -1,36 +1,36 @@
-//! Which peer gives a segment which pages. Each has a range of its own, and one that has finished takes half of the largest.
+//! Which donor sends a receiver which pages. Each has a range of its own, and one that has finished takes half of the largest.
 
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::ids::{Origin, SegmentId};
 
-/// How many questions in a row the only source may leave unanswered before another is looked for.
-const PATIENCE: u32 = 4;
+/// How many requests in a row the only source may leave unanswered before another is looked for.
+const MAX_UNANSWERED: u32 = 4;
 /// The same for one of several. The others keep the point's versions only while they are asked.
-const SHARED_PATIENCE: u32 = 1;
+const MAX_UNANSWERED_SHARED: u32 = 1;
 const MAX_DOUBLINGS: u32 = 16;
 /// No range is split into parts smaller than this, or than a sixteenth of a small segment.
 const LEAST_PAGES: u64 = 256;
 
-/// How many unanswered questions a segment allows its sources. It outlasts a transfer, and doubles whenever a source answers
+/// How many unanswered requests a segment allows its sources. It outlasts a transfer, and doubles whenever a source answers
 /// after it has run out (rule 30).
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Patience {
+pub(super) struct RetryLimit {
     doublings: u32,
     /// The source with which it last ran out.
     overdue: Option<SegmentId>,
 }
 
-impl Patience {
+impl RetryLimit {
     pub(super) fn on_answer(&mut self, from: SegmentId) {
         if self.overdue.take_if(|overdue| *overdue == from).is_some() {
             self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
         }
     }
 
-    fn questions(self) -> u32 {
-        PATIENCE << self.doublings
+    fn requests(self) -> u32 {
+        MAX_UNANSWERED << self.doublings
     }
 }
 
@@ -112,23 +112,23 @@ impl Sources {
         due
     }
 
-    /// Makes every question due again, and gives up a source that stays silent.
-    pub(super) fn on_tick(&mut self, patience: &mut Patience) {
+    /// Makes every request due again, and gives up a source that stays silent.
+    pub(super) fn on_timeout(&mut self, retry_limit: &mut RetryLimit) {
         for source in &mut self.sources {
             source.unanswered += u32::from(core::mem::take(&mut source.is_asked));
         }
-        if self.are_silent(*patience) {
-            patience.overdue = self.sources.first().map(|source| source.segment);
+        if self.are_silent(*retry_limit) {
+            retry_limit.overdue = self.sources.first().map(|source| source.segment);
         }
-        let limit = if self.sources.len() > 1 { SHARED_PATIENCE } else { patience.questions() };
+        let limit = if self.sources.len() > 1 { MAX_UNANSWERED_SHARED } else { retry_limit.requests() };
         if let Some(silent) = self.sources.iter().rfind(|source| source.unanswered > limit) {
             self.remove(silent.segment);
         }
     }
 
     /// Whether another peer may begin anew.
-    pub(super) fn are_silent(&self, patience: Patience) -> bool {
-        self.sources.iter().all(|source| source.unanswered >= patience.questions())
+    pub(super) fn are_silent(&self, retry_limit: RetryLimit) -> bool {
+        self.sources.iter().all(|source| source.unanswered >= retry_limit.requests())
     }
 
     fn split_largest(&mut self) -> Option<Range<u64>> {

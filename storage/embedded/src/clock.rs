@@ -1,26 +1,25 @@
-//! The clock of shards: once a second they learn how busy the rest of the process is.
+//! The clock of shards, in an embedded cluster and in a node process.
 
+use std::cell::LazyCell;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use redoubt_node::ShardHandle;
 use rustix::time::{ClockId, clock_gettime};
 
-/// How often the nodes look whether a full device has space again, and whether the process has time to spare.
-const NUDGE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Lets the nodes look every now and then whether a full device has space again, and whether anybody is busy.
-pub(crate) fn start_nudging(
-    shards: Vec<ShardHandle>,
-    statistics: Vec<PathBuf>,
-) -> io::Result<mpsc::Sender<()>> {
+/// Starts a thread that ticks the shards when they ask for it, until the sender is dropped.
+pub(crate) fn start_clock(shards: Vec<ShardHandle>, statistics: Vec<PathBuf>) -> io::Result<mpsc::Sender<()>> {
     let (keep, ended) = mpsc::channel::<()>();
-    thread::Builder::new().name("redoubt-nudge".into()).spawn(move || {
-        while ended.recv_timeout(NUDGE_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
-            let time = company_time(&statistics);
-            shards.iter().for_each(|shard| shard.nudge(time));
+    thread::Builder::new().name("redoubt-clock".into()).spawn(move || {
+        let start = Instant::now();
+        loop {
+            let (now, company) = (start.elapsed(), LazyCell::new(|| company_time(&statistics)));
+            let Some(next) = shards.iter().map(|shard| shard.tick(now, || *company)).min() else { return };
+            if ended.recv_timeout(next.saturating_sub(start.elapsed())) != Err(mpsc::RecvTimeoutError::Timeout) {
+                return;
+            }
         }
     })?;
     Ok(keep)

@@ -1,14 +1,12 @@
-//! Taking pages that a peer gives in the place of records.
+//! Storing the pages that a peer sends in the place of records.
 //!
-//! They are looked into and staged in the page store by the background loop, a message at a time; one switch
-//! makes all of them current together with the segment's new position. Before that nobody sees them, and a process
-//! that ends has none: the next one asks for them anew, group by group.
+//! The background loop checks and stages them, a message at a time. One switch of the page store makes all of them current together
+//! with the segment's new position. Before that nobody sees them, and a restart drops them.
 
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::Lsn;
-use redoubt_protocol::{ControlToken, RequestId, SegmentId, StoredPage};
-use std::collections::BTreeMap;
+use redoubt_protocol::{Address, CatchUpEvent, ControlToken, RequestId, SegmentId, StoredPage};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -23,7 +21,7 @@ use crate::signal::step_back;
 const PAGES_PER_TURN: usize = 16;
 
 /// What a segment's machine wants done with pages, in order.
-pub(super) enum Arrival {
+pub(super) enum StagingJob {
     /// Put these aside.
     Stage {
         /// The node.
@@ -52,61 +50,65 @@ pub(super) enum Arrival {
     },
 }
 
-/// Pages put aside, by node and segment, and the store they are in.
-pub(super) type Taken = BTreeMap<(usize, SegmentId), (u64, Staged)>;
+/// The pages of a transfer so far.
+pub(super) struct StagedPages {
+    /// The store that they are in.
+    store_id: u64,
+    staged: Staged,
+}
 
 impl<S: Storage> Shard<S> {
-    pub(super) fn queue_arrival(&self, arrival: Arrival) {
-        self.arrivals.borrow_mut().push_back(arrival);
+    pub(super) fn queue_staging(&self, job: StagingJob) {
+        self.transfers.staging_jobs.borrow_mut().push_back(job);
         self.background_wanted.set();
     }
 
     /// Carries out what has arrived so far. What comes meanwhile lets the background's other work go first.
-    pub(super) async fn take_images(&self) -> Result<(), ShardError> {
-        let count = self.arrivals.borrow().len();
+    pub(super) async fn run_staging_jobs(&self) -> Result<(), ShardError> {
+        let count = self.transfers.staging_jobs.borrow().len();
         for _ in 0..count {
-            let Some(arrival) = self.arrivals.borrow_mut().pop_front() else { break };
-            match arrival {
-                Arrival::Stage { slot, segment, is_first, pages, upto, images } => {
+            let Some(job) = self.transfers.staging_jobs.borrow_mut().pop_front() else { break };
+            match job {
+                StagingJob::Stage { slot, segment, is_first, pages, upto, images } => {
                     if is_first {
-                        self.drop_taken(slot, segment);
+                        self.drop_staged(slot, segment);
                         let store_id = self.nodes[slot].store.borrow().store_id();
-                        self.taken.borrow_mut().insert((slot, segment), (store_id, Staged::default()));
+                        self.transfers.staged.borrow_mut().insert((slot, segment), StagedPages { store_id, staged: Staged::default() });
                     }
                     let updates = checked_updates(&self.handle.work, images, pages, upto).await;
-                    self.stage_taken(slot, segment, updates).await?;
+                    self.stage_received(slot, segment, updates).await?;
                 }
-                Arrival::Commit { slot, segment, token, linked } => {
-                    self.commit_taken(slot, segment, token, linked).await?;
+                StagingJob::Commit { slot, segment, token, linked } => {
+                    self.commit_staged(slot, segment, token, linked).await?;
                 }
             }
         }
-        self.drop_what_nobody_wants();
+        self.drop_orphaned_staging();
         Ok(())
     }
 
     /// What was put aside for a segment, unless its store has been replaced since.
-    fn take_taken(&self, slot: usize, segment: SegmentId) -> Option<Staged> {
-        let (store_id, staged) = self.taken.borrow_mut().remove(&(slot, segment))?;
+    fn take_staged(&self, slot: usize, segment: SegmentId) -> Option<Staged> {
+        let StagedPages { store_id, staged } = self.transfers.staged.borrow_mut().remove(&(slot, segment))?;
         let node = &self.nodes[slot];
         let is_usable = !node.needs_rebuild.get() && node.knows_space.get();
         (is_usable && node.store.borrow().store_id() == store_id).then_some(staged)
     }
 
-    fn drop_taken(&self, slot: usize, segment: SegmentId) {
-        if let Some(staged) = self.take_taken(slot, segment) {
+    fn drop_staged(&self, slot: usize, segment: SegmentId) {
+        if let Some(staged) = self.take_staged(slot, segment) {
             self.nodes[slot].store.borrow().abandon(staged);
         }
     }
 
     /// Puts pages aside. Nothing when they are damaged.
-    async fn stage_taken(
+    async fn stage_received(
         &self,
         slot: usize,
         segment: SegmentId,
         updates: Option<Vec<PageUpdate>>,
     ) -> Result<(), ShardError> {
-        let Some(mut staged) = self.take_taken(slot, segment) else {
+        let Some(mut staged) = self.take_staged(slot, segment) else {
             return self.abandon_images(slot, segment, None);
         };
         let Some(updates) = updates else {
@@ -121,13 +123,8 @@ impl<S: Storage> Shard<S> {
             Err(error) => return Err(error.into()),
         }
         self.count(|counters| counters.peer_images += count);
-        self.taken.borrow_mut().insert((slot, segment), (store.store_id(), staged));
-        let mut segments = self.nodes[slot].segments.borrow_mut();
-        if let Some(core) = segments.get_mut(&segment) {
-            core.on_images_staged();
-            self.take_outputs(slot, core);
-        }
-        drop(segments);
+        self.transfers.staged.borrow_mut().insert((slot, segment), StagedPages { store_id: store.store_id(), staged });
+        self.report_of(slot, segment, CatchUpEvent::PagesStaged);
         self.deliver();
         Ok(())
     }
@@ -141,14 +138,14 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Makes what was put aside current, together with what it contains.
-    async fn commit_taken(
+    async fn commit_staged(
         &self,
         slot: usize,
         segment: SegmentId,
         token: ControlToken,
         linked: Lsn,
     ) -> Result<(), ShardError> {
-        let Some(mut staged) = self.take_taken(slot, segment) else {
+        let Some(mut staged) = self.take_staged(slot, segment) else {
             return self.abandon_images(slot, segment, None);
         };
         let store = Rc::clone(&self.nodes[slot].store.borrow());
@@ -170,13 +167,10 @@ impl<S: Storage> Shard<S> {
         }
         // What the segment says from here on must not outlive this switch (rule 11).
         self.note_switches().await;
-        let mut segments = self.nodes[slot].segments.borrow_mut();
-        if let Some(core) = segments.get_mut(&segment) {
+        if let Some(core) = self.nodes[slot].segments.borrow_mut().get_mut(&segment) {
             core.set_bare(store.is_bare(segment));
-            core.on_images_committed(token);
-            self.take_outputs(slot, core);
         }
-        drop(segments);
+        self.report_of(slot, segment, |address| CatchUpEvent::PagesCommitted(address, token));
         self.write_wanted.set();
         self.background_wanted.set();
         self.deliver();
@@ -192,21 +186,27 @@ impl<S: Storage> Shard<S> {
         if let Some(staged) = staged {
             self.nodes[slot].store.borrow().abandon(staged);
         }
-        if let Some(core) = self.nodes[slot].segments.borrow_mut().get_mut(&segment) {
-            core.abandon_images();
-        }
+        self.report_of(slot, segment, CatchUpEvent::StagingFailed);
         Ok(())
     }
 
+    /// Reports an event of a segment, unless that has been replaced meanwhile.
+    fn report_of(&self, slot: usize, segment: SegmentId, event: impl FnOnce(Address) -> CatchUpEvent) {
+        let address = self.nodes[slot].segments.borrow().get(&segment).map(|core| core.control().address);
+        if let Some(address) = address {
+            self.report(event(address));
+        }
+    }
+
     /// Pages whose source fell silent, or whose segment was given up.
-    pub(super) fn drop_what_nobody_wants(&self) {
+    pub(super) fn drop_orphaned_staging(&self) {
         let is_wanted = |(slot, segment): &(usize, SegmentId)| {
             let segments = self.nodes[*slot].segments.borrow();
-            segments.get(segment).is_some_and(|core| core.image_progress().is_some())
+            segments.get(segment).is_some_and(|core| core.is_receiving())
         };
         let unwanted: Vec<(usize, SegmentId)> =
-            self.taken.borrow().keys().filter(|place| !is_wanted(place)).copied().collect();
-        unwanted.into_iter().for_each(|(slot, segment)| self.drop_taken(slot, segment));
+            self.transfers.staged.borrow().keys().filter(|place| !is_wanted(place)).copied().collect();
+        unwanted.into_iter().for_each(|(slot, segment)| self.drop_staged(slot, segment));
     }
 }
 

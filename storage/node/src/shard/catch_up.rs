@@ -1,0 +1,137 @@
+//! The driver of `CatchUp`: it reports the shard's events and carries out the machine's actions.
+//!
+//! `storage/protocol/CATCH_UP.md` describes the protocol. `donating.rs` and `receiving.rs` do the I/O of page transfers.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+
+use redoubt_io::Storage;
+use redoubt_page::PgId;
+use redoubt_protocol::{
+    Append, CatchUpAction, CatchUpEvent, DonationId, FillSource, LocalSegments, Message, NodeId, RequestId,
+    Route, SegmentCore, SegmentId,
+};
+
+use super::donating::ReadAhead;
+use super::listing::KeptListings;
+use super::read_loop::Job;
+use super::receiving::{StagedPages, StagingJob};
+use super::{PEERS, Shard};
+
+/// Statuses are published one round of gossip less often for each so many groups.
+const PUBLISHED_GROUPS: u64 = 512;
+
+/// Records and pages on their way between the disk and a peer. No decision of the protocol depends on them.
+#[derive(Default)]
+pub(super) struct TransferBuffers {
+    pub(super) listings: RefCell<KeptListings>,
+    pub(super) read_ahead: RefCell<BTreeMap<DonationId, ReadAhead>>,
+    pub(super) staging_jobs: RefCell<VecDeque<StagingJob>>,
+    /// By the node's slot and its segment.
+    pub(super) staged: RefCell<BTreeMap<(usize, SegmentId), StagedPages>>,
+}
+
+impl<S: Storage> LocalSegments for Shard<S> {
+    fn visit_group(&self, pg: PgId, visit: &mut dyn FnMut(&mut SegmentCore)) {
+        for node in &self.nodes {
+            let (by_group, mut segments) = (node.by_group.borrow(), node.segments.borrow_mut());
+            if let Some(core) = by_group.get(&pg).and_then(|segment| segments.get_mut(segment)) {
+                visit(core);
+            }
+        }
+    }
+
+    fn groups_from(&self, first: PgId, count: usize) -> Vec<PgId> {
+        let groups = self.nodes[0].by_group.borrow();
+        groups.range(first..).chain(groups.range(..first)).take(count).map(|(pg, _)| *pg).collect()
+    }
+
+    fn route(&self, node: NodeId, pg: PgId) -> Option<Route> {
+        match self.log.slot_of(node) {
+            Some(_) => Some(Route::Local(PEERS)),
+            None => self.outbound.peer(node, pg).map(Route::Remote),
+        }
+    }
+}
+
+impl<S: Storage> Shard<S> {
+    /// Reports an event and carries out what follows. `CatchUp::handle` says with which events a segment may be borrowed.
+    pub(super) fn report(&self, event: CatchUpEvent) {
+        let actions = self.catch_up.borrow_mut().handle(self.handle.now_ms(), event, self);
+        for action in actions {
+            self.carry_out(action);
+        }
+    }
+
+    /// Ends a turn of the write loop.
+    pub(super) fn tick_catch_up(&self) {
+        self.report(CatchUpEvent::Tick);
+        let has_pins = self.catch_up.borrow().has_pins();
+        if has_pins && self.starved.get() && self.may_pins_hold_space() {
+            self.report(CatchUpEvent::OutOfSpace);
+        }
+        self.transfers.listings.borrow_mut().expire(self.handle.now_ms());
+        self.handle.set_deadline(self.catch_up.borrow().next_deadline());
+    }
+
+    fn carry_out(&self, action: CatchUpAction) {
+        match action {
+            CatchUpAction::Send(to, message) => self.outgoing.borrow_mut().push(to, message),
+            CatchUpAction::AskNeighbour(ask) => self.take_message(PEERS, Message::AskGaps(ask)),
+            CatchUpAction::ServePages { to, request } => self.queue_read(Job::Images { to, request }),
+            CatchUpAction::DropReadAhead(id) => {
+                self.transfers.read_ahead.borrow_mut().remove(&id);
+            }
+            CatchUpAction::PollSegment(segment) => {
+                if let Some((slot, mut core)) = self.segment_mut(segment) {
+                    self.take_outputs(slot, &mut core);
+                }
+            }
+            CatchUpAction::TryShedding(pg) => self.visit_group(pg, &mut |core| self.shed_if_worth_it(core)),
+            CatchUpAction::GossipRound(round) => {
+                if round.is_multiple_of(1 + self.nodes[0].by_group.borrow().len() as u64 / PUBLISHED_GROUPS) {
+                    self.publish_statuses();
+                }
+                self.ask_for_pages(round);
+                self.consider_starting_over();
+            }
+            CatchUpAction::WakeBackground => self.background_wanted.set(),
+        }
+    }
+
+    /// Lets other threads see where the segments stand.
+    pub(super) fn publish_statuses(&self) {
+        let of_node = |node: &super::Node<S>| {
+            let segments = node.segments.borrow();
+            segments.values().map(|core| core.status(RequestId::new(0))).collect::<Vec<_>>()
+        };
+        let taken_by = |node: &super::Node<S>| {
+            let segments = node.segments.borrow();
+            let progress = segments.iter().map(|(segment, core)| Some((*segment, core.image_progress()?)));
+            progress.flatten().collect::<Vec<_>>()
+        };
+        let taking = self.nodes.iter().flat_map(taken_by).collect();
+        self.handle.publish(self.nodes.iter().flat_map(of_node).collect(), taking);
+    }
+
+    /// Counts whose records come in.
+    pub(super) fn count_records(&self, messages: &[Message]) {
+        self.count(|counters| {
+            for message in messages {
+                match message {
+                    Message::Append(Append { batch: Some(batch), .. }) => {
+                        let bytes = batch.bytes().len() as u64;
+                        counters.writer_record_bytes += bytes;
+                        if let Some(packed) = batch.packed() {
+                            counters.writer_saved_bytes += bytes.saturating_sub(packed.len() as u64);
+                        }
+                    }
+                    Message::Fill(fill) if fill.source == FillSource::Peer => {
+                        counters.peer_record_bytes += fill.batch.bytes().len() as u64;
+                    }
+                    _ => {}
+                }
+            }
+        });
+    }
+}

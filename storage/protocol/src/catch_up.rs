@@ -1,0 +1,335 @@
+//! How a lagging segment gets the records or pages that it lacks. `storage/protocol/CATCH_UP.md` describes the protocol.
+//!
+//! One [`CatchUp`] serves all segments of a shard. It owns every timer of the protocol. The driver passes each event to
+//! [`CatchUp::handle`] and carries out the actions that it returns.
+
+mod donor;
+mod gossip;
+pub(crate) mod receiver;
+mod sources;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use redoubt_page::{Lsn, PgId};
+
+use crate::ids::{ControlToken, NodeId, Origin, SegmentId};
+use crate::message::{Address, AskGaps, AskImages, Images, Message};
+use crate::planted::{Bugs, Planted};
+use crate::segment::SegmentCore;
+
+pub use donor::DonationId;
+use donor::Donor;
+use gossip::Gossip;
+pub use gossip::peer_in_turn;
+pub use receiver::ImageProgress;
+
+/// The interval of gossip. Every other interval is a multiple of it, so a driver's clock need not be finer.
+pub const CATCH_UP_TICK_MS: u64 = 200;
+/// The interval at which a receiver repeats its requests for pages, and a lagging segment those to its neighbours.
+const RETRY_MS: u64 = 2_000;
+
+/// How a message reaches another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// The node is a neighbour: it is in the same shard.
+    Local(Origin),
+    /// There is a connection to the node.
+    Remote(Origin),
+}
+
+/// The segments of a shard, and its connections.
+pub trait LocalSegments {
+    /// Visits the segment that each node of the shard has of a group, in the order of the nodes.
+    fn visit_group(&self, pg: PgId, visit: &mut dyn FnMut(&mut SegmentCore));
+
+    /// At most `count` of the shard's groups, beginning at `first` and wrapping around.
+    fn groups_from(&self, first: PgId, count: usize) -> Vec<PgId>;
+
+    /// The route to the part of a node that holds a group, if there is one now.
+    fn route(&self, node: NodeId, pg: PgId) -> Option<Route>;
+}
+
+/// What has happened in a shard.
+#[derive(Clone, Debug)]
+pub enum CatchUpEvent {
+    /// The driver has flushed what it received, or [`CatchUp::next_deadline`] has passed.
+    Tick,
+    /// A segment of the group has received something, or cannot go on without its peers.
+    GroupChanged(PgId),
+    /// A segment has received records from a peer or a recovery.
+    RecordsReceived,
+    /// A segment of the group has received pages.
+    PagesReceived(PgId),
+    /// The background has done a pass, in which some segments of the shard may have overtaken others.
+    BackgroundPassed,
+    /// The pages of the segment's oldest `StageImages` are staged.
+    PagesStaged(Address),
+    /// The segment's `CommitImages` is durable.
+    PagesCommitted(Address, ControlToken),
+    /// The segment's pages were damaged, or could not be staged or committed.
+    StagingFailed(Address),
+    /// A segment has admitted a request for pages, and put out `ServeImages`.
+    PagesRequested {
+        /// Who asked.
+        to: Origin,
+        /// The answer, without its pages.
+        request: Images,
+    },
+    /// The pages of [`CatchUpAction::ServePages`] have been sent. The driver now reads the next message ahead.
+    PagesSent(DonationId),
+    /// [`CatchUpAction::ServePages`] has ended, whether anything was sent or not.
+    ServingEnded(DonationId),
+    /// Records wait for space that a pin may hold.
+    OutOfSpace,
+}
+
+/// What the driver must do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CatchUpAction {
+    /// Send a message.
+    Send(Origin, Message),
+    /// Pass this request to a segment of the same shard.
+    AskNeighbour(AskGaps),
+    /// Read the requested pages and send them, then read the next message ahead. Report `PagesSent` and `ServingEnded`.
+    ServePages {
+        /// Who asked.
+        to: Origin,
+        /// The answer, without its pages.
+        request: Images,
+    },
+    /// Drop what was read ahead for a donation that has ended.
+    DropReadAhead(DonationId),
+    /// Carry out the outputs of this segment.
+    PollSegment(SegmentId),
+    /// A tail of this group cannot go on: shed its records if that is allowed by now.
+    TryShedding(PgId),
+    /// A round of gossip with this number has begun. Other periodic requests to peers go with it.
+    GossipRound(u64),
+    /// Run the background: a pin has risen, a gap has shrunk, or staged pages are no longer wanted.
+    WakeBackground,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct CatchUp {
+    /// `None` in a shard without a network.
+    gossip: Option<Gossip>,
+    /// Whether several nodes share the shard.
+    has_neighbours: bool,
+    /// Groups whose segments in this shard may hold different records.
+    uneven: BTreeSet<PgId>,
+    /// When those are compared next.
+    compare_at_ms: Option<u64>,
+    /// The groups in which a segment may be receiving pages, and when each repeats its requests.
+    retry_at_ms: BTreeMap<PgId, u64>,
+    donor: Donor,
+    /// Records have come since the last `Tick`.
+    has_received_records: bool,
+    bugs: Bugs,
+}
+
+impl CatchUp {
+    /// The machine of a shard with so many nodes. It gossips only if there are peers in other shards.
+    pub fn new(node_count: usize, has_remote_peers: bool) -> Self {
+        Self {
+            gossip: has_remote_peers.then(Gossip::new),
+            has_neighbours: node_count > 1,
+            uneven: BTreeSet::new(),
+            compare_at_ms: None,
+            retry_at_ms: BTreeMap::new(),
+            donor: Donor::default(),
+            has_received_records: false,
+            bugs: Bugs::default(),
+        }
+    }
+
+    /// Plants a wrong variant, for the tests that must notice it.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn plant(&mut self, planted: Planted) {
+        self.bugs = Bugs::planted(planted);
+    }
+
+    /// Takes an event at a time of the driver's monotonic clock, and returns what to do.
+    ///
+    /// `GroupChanged`, `RecordsReceived`, `PagesReceived` and `PagesRequested` never use `local`, and neither do their actions.
+    /// The driver may report them while it has a segment borrowed.
+    pub fn handle(
+        &mut self,
+        now_ms: u64,
+        event: CatchUpEvent,
+        local: &dyn LocalSegments,
+    ) -> Vec<CatchUpAction> {
+        let mut actions = Vec::new();
+        match event {
+            CatchUpEvent::Tick => self.on_tick(now_ms, local, &mut actions),
+            CatchUpEvent::GroupChanged(pg) => self.on_group_changed(now_ms, pg),
+            CatchUpEvent::RecordsReceived => self.has_received_records = true,
+            CatchUpEvent::PagesReceived(pg) => {
+                if self.gossip.is_some() || !self.bugs.has(Planted::EmbeddedRequestNotRepeated) {
+                    self.retry_at_ms.entry(pg).or_insert(now_ms + RETRY_MS);
+                }
+            }
+            CatchUpEvent::BackgroundPassed => self.compare_neighbours(now_ms, local, &mut actions),
+            CatchUpEvent::PagesStaged(at) => {
+                with_segment(at, local, &mut actions, SegmentCore::on_images_staged);
+            }
+            CatchUpEvent::PagesCommitted(at, token) => {
+                with_segment(at, local, &mut actions, |core| core.on_images_committed(token));
+            }
+            CatchUpEvent::StagingFailed(at) => {
+                with_segment(at, local, &mut actions, SegmentCore::abandon_images);
+            }
+            CatchUpEvent::PagesRequested { to, request } => {
+                self.donor.on_request(now_ms, to, request, &mut actions);
+            }
+            CatchUpEvent::PagesSent(id) => self.donor.on_sent(id),
+            CatchUpEvent::ServingEnded(id) => self.donor.on_serving_ended(id, &mut actions),
+            CatchUpEvent::OutOfSpace => self.donor.expire(u64::MAX, &mut actions),
+        }
+        actions
+    }
+
+    /// When the machine needs a `Tick` although nothing else happens.
+    pub fn next_deadline(&self) -> Option<u64> {
+        let gossip = self.gossip.as_ref().map(Gossip::next_round_ms);
+        let timers = [gossip, self.compare_at_ms, self.donor.next_deadline()];
+        timers.into_iter().flatten().chain(self.retry_at_ms.values().copied()).min()
+    }
+
+    /// The lowest point as of which pages of a group are being donated. No durable image may pass it.
+    pub fn pin(&self, pg: PgId) -> Option<Lsn> {
+        self.donor.pin(pg)
+    }
+
+    /// Whether any group has a pin.
+    pub fn has_pins(&self) -> bool {
+        !self.donor.is_empty()
+    }
+
+    fn on_group_changed(&mut self, now_ms: u64, pg: PgId) {
+        if let Some(gossip) = &mut self.gossip {
+            gossip.wake(now_ms, pg);
+        }
+        if self.has_neighbours {
+            self.uneven.insert(pg);
+            self.compare_at_ms.get_or_insert(now_ms + RETRY_MS);
+        }
+    }
+
+    fn on_tick(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
+        let has_received_records = core::mem::take(&mut self.has_received_records);
+        if has_received_records {
+            actions.push(CatchUpAction::WakeBackground);
+        }
+        self.retry_transfers(now_ms, local, actions);
+        match &mut self.gossip {
+            Some(gossip) if gossip.next_round_ms() <= now_ms => gossip.run_round(now_ms, local, actions),
+            Some(gossip) if has_received_records => gossip.continue_after_answer(local, actions),
+            _ => {}
+        }
+        if self.compare_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some()
+            && !self.bugs.has(Planted::EmbeddedTransferNotRestarted)
+        {
+            self.compare_neighbours(now_ms, local, actions);
+        }
+        self.donor.expire(now_ms, actions);
+    }
+
+    /// Repeats the open requests of the transfers whose timers have expired, and gives up silent donors.
+    fn retry_transfers(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
+        let reports_end = !self.bugs.has(Planted::EmbeddedTransferNotRestarted);
+        self.retry_at_ms.retain(|pg, at_ms| {
+            if *at_ms > now_ms {
+                return true;
+            }
+            *at_ms = now_ms + RETRY_MS;
+            let mut goes_on = false;
+            local.visit_group(*pg, &mut |core| {
+                if !core.is_receiving() {
+                    return;
+                }
+                for (by_way_of, request) in core.image_questions() {
+                    match by_way_of {
+                        Some(recovery) => {
+                            actions.push(CatchUpAction::Send(recovery, Message::AskImages(request)));
+                        }
+                        None => request_pages(core, request, local, actions),
+                    }
+                }
+                invite_donors(core, local, actions);
+                goes_on |= core.is_receiving();
+                if !core.is_receiving() && reports_end {
+                    actions.push(CatchUpAction::WakeBackground);
+                }
+            });
+            goes_on
+        });
+    }
+
+    /// Lets each segment that holds less than a neighbour ask the one that holds most.
+    fn compare_neighbours(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
+        self.uneven.retain(|pg| {
+            let mut best: Option<(Lsn, Address)> = None;
+            local.visit_group(*pg, &mut |core| {
+                if best.is_none_or(|(scl, _)| core.scl() > scl) {
+                    best = Some((core.scl(), core.control().address));
+                }
+            });
+            let Some((best_scl, best)) = best else { return false };
+            let mut is_uneven = false;
+            local.visit_group(*pg, &mut |core| {
+                let (is_behind, is_flushing) = (core.scl() < best_scl, core.unflushed_count() > 0);
+                // Records that are being flushed may close the gap.
+                if is_behind && !is_flushing {
+                    actions.extend(core.gap_question(best).map(CatchUpAction::AskNeighbour));
+                }
+                is_uneven |= is_behind || is_flushing || core.is_receiving();
+            });
+            is_uneven
+        });
+        self.compare_at_ms = (!self.uneven.is_empty()).then_some(now_ms + RETRY_MS);
+    }
+}
+
+fn with_segment(
+    address: Address,
+    local: &dyn LocalSegments,
+    actions: &mut Vec<CatchUpAction>,
+    mut change: impl FnMut(&mut SegmentCore),
+) {
+    local.visit_group(address.pg, &mut |core| {
+        if core.control().address == address {
+            change(core);
+            actions.push(CatchUpAction::PollSegment(address.segment));
+        }
+    });
+}
+
+/// The route to another segment of the same group.
+fn route_to(core: &SegmentCore, peer: Address, local: &dyn LocalSegments) -> Option<Route> {
+    local.route(core.control().membership.member(peer.segment)?.node, peer.pg)
+}
+
+/// Sends a request to a donor. One that cannot be reached is given up at once.
+fn request_pages(
+    core: &mut SegmentCore,
+    request: AskImages,
+    local: &dyn LocalSegments,
+    actions: &mut Vec<CatchUpAction>,
+) {
+    match route_to(core, request.to, local) {
+        Some(Route::Local(origin) | Route::Remote(origin)) => {
+            actions.push(CatchUpAction::Send(origin, Message::AskImages(request)));
+        }
+        None => core.on_source_gone(request.to.segment),
+    }
+}
+
+/// Asks the other full segments to share in a transfer. Neighbours are left out, because they read from the same disk.
+fn invite_donors(core: &mut SegmentCore, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
+    for invitation in core.image_invitations() {
+        if let Some(Route::Remote(origin)) = route_to(core, invitation.to, local) {
+            actions.push(CatchUpAction::Send(origin, Message::AskImages(invitation)));
+        }
+    }
+}

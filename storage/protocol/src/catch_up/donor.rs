@@ -1,0 +1,171 @@
+//! The donor's side of page transfers: one message at a time for each receiver, and a pin while the receiver keeps asking.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use redoubt_page::{Lsn, PageId, PgId};
+
+use super::{CatchUpAction, RETRY_MS};
+use crate::backoff::Backoff;
+use crate::ids::{Origin, SegmentId};
+use crate::message::Images;
+
+/// A donation ends when its receiver has not asked for this long. It outlasts one lost request.
+const TIMEOUT_MS: u64 = 3 * RETRY_MS;
+
+/// Names the transfer from one segment to another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DonationId {
+    pg: PgId,
+    donor: SegmentId,
+    receiver: SegmentId,
+}
+
+impl DonationId {
+    /// The donation that a message belongs to.
+    pub fn of(message: &Images) -> Self {
+        Self { pg: message.to.pg, donor: message.from, receiver: message.to.segment }
+    }
+}
+
+/// The donations of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Donor {
+    donations: BTreeMap<DonationId, Donation>,
+}
+
+#[derive(Debug)]
+enum DonorState {
+    /// Waits for the next request.
+    Waiting,
+    /// Reads the pages of a request, as of `at`. Further requests are dropped: this answer serves them too.
+    Reading { at: Lsn, to: Origin, first_page: PageId },
+    /// Has sent a message, and reads the next one as of `at`. The newest request is served afterwards.
+    ReadingAhead { at: Lsn, queued: Option<(Origin, Images)> },
+}
+
+#[derive(Debug)]
+struct Donation {
+    state: DonorState,
+    /// The point of the newest request.
+    at: Lsn,
+    above: Lsn,
+    expires_at_ms: u64,
+    /// The first page that was requested as of that point.
+    first_page: PageId,
+    /// Where the last message went, and its first page.
+    sent: Option<(Origin, PageId)>,
+    /// Counts repeated requests for that message, which may still be on its way (rule 30).
+    resend: Backoff,
+}
+
+impl Donor {
+    pub(super) fn is_empty(&self) -> bool {
+        self.donations.is_empty()
+    }
+
+    pub(super) fn pin(&self, pg: PgId) -> Option<Lsn> {
+        self.donations.iter().filter(|(id, _)| id.pg == pg).map(|(_, donation)| donation.pin()).min()
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<u64> {
+        self.donations.values().filter_map(Donation::deadline).min()
+    }
+
+    pub(super) fn on_request(
+        &mut self,
+        now_ms: u64,
+        to: Origin,
+        request: Images,
+        actions: &mut Vec<CatchUpAction>,
+    ) {
+        let donation = self.donations.entry(DonationId::of(&request)).or_insert(Donation::new(&request));
+        let pin = donation.pin();
+        if (donation.at, donation.above) != (request.at, request.above) {
+            let state = core::mem::replace(&mut donation.state, DonorState::Waiting);
+            *donation = Donation { state, ..Donation::new(&request) };
+        }
+        donation.expires_at_ms = now_ms + TIMEOUT_MS;
+        if donation.should_answer(to, request.first_page) {
+            match &mut donation.state {
+                DonorState::Waiting => donation.serve(to, request, actions),
+                DonorState::Reading { .. } => {}
+                DonorState::ReadingAhead { queued, .. } => *queued = Some((to, request)),
+            }
+        }
+        if donation.pin() > pin {
+            actions.push(CatchUpAction::WakeBackground);
+        }
+    }
+
+    pub(super) fn on_sent(&mut self, id: DonationId) {
+        let Some(donation) = self.donations.get_mut(&id) else { return };
+        if let DonorState::Reading { at, to, first_page } = donation.state {
+            donation.sent = Some((to, first_page));
+            donation.state = DonorState::ReadingAhead { at, queued: None };
+        }
+    }
+
+    pub(super) fn on_serving_ended(&mut self, id: DonationId, actions: &mut Vec<CatchUpAction>) {
+        let Some(donation) = self.donations.get_mut(&id) else { return };
+        let pin = donation.pin();
+        let ended = core::mem::replace(&mut donation.state, DonorState::Waiting);
+        if let DonorState::ReadingAhead { queued: Some((to, request)), .. } = ended {
+            donation.serve(to, request, actions);
+        }
+        if donation.pin() > pin {
+            actions.push(CatchUpAction::WakeBackground);
+        }
+    }
+
+    /// Ends the donations whose deadline has passed by this time.
+    pub(super) fn expire(&mut self, now_ms: u64, actions: &mut Vec<CatchUpAction>) {
+        self.donations.retain(|id, donation| {
+            let has_expired = donation.deadline().is_some_and(|at_ms| at_ms <= now_ms);
+            if has_expired {
+                actions.extend([CatchUpAction::DropReadAhead(*id), CatchUpAction::WakeBackground]);
+            }
+            !has_expired
+        });
+    }
+}
+
+impl Donation {
+    fn new(request: &Images) -> Self {
+        Self {
+            state: DonorState::Waiting,
+            at: request.at,
+            above: request.above,
+            expires_at_ms: 0,
+            first_page: request.first_page,
+            sent: None,
+            resend: Backoff::default(),
+        }
+    }
+
+    /// Pages that are being read may be of an earlier point than the newest request.
+    fn pin(&self) -> Lsn {
+        match self.state {
+            DonorState::Waiting => self.at,
+            DonorState::Reading { at, .. } | DonorState::ReadingAhead { at, .. } => at.min(self.at),
+        }
+    }
+
+    /// A donation does not end while its pages are being read.
+    fn deadline(&self) -> Option<u64> {
+        matches!(self.state, DonorState::Waiting).then_some(self.expires_at_ms)
+    }
+
+    /// A repeated request is answered less and less often. The first message is the exception: the receiver may have had no
+    /// use for it when it came.
+    fn should_answer(&mut self, to: Origin, first_page: PageId) -> bool {
+        if self.sent.take_if(|sent| *sent != (to, first_page)).is_some() {
+            self.resend.on_answer();
+        }
+        self.sent.is_none() || first_page <= self.first_page || self.resend.on_tick()
+    }
+
+    fn serve(&mut self, to: Origin, request: Images, actions: &mut Vec<CatchUpAction>) {
+        self.state = DonorState::Reading { at: request.at, to, first_page: request.first_page };
+        actions.push(CatchUpAction::ServePages { to, request });
+    }
+}

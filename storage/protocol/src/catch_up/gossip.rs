@@ -1,0 +1,229 @@
+//! Asking peers in other shards for missing records (SIGMOD 2017, figure 4, step 4).
+//!
+//! A segment that knows of a gap asks in every round. One whose SCL stands still probes now and then, because a node that was
+//! away has not heard what it missed. Idle groups probe a few at a time.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use redoubt_page::{Lsn, PgId};
+
+use super::{CATCH_UP_TICK_MS, CatchUpAction, LocalSegments, Route, invite_donors, route_to};
+use crate::backoff::Backoff;
+use crate::ids::{Origin, SegmentId};
+use crate::message::{Address, Message};
+use crate::segment::SegmentCore;
+
+/// The interval of probes.
+const PROBE_MS: u64 = 1_600;
+/// A group is idle when nothing has happened to it for this long.
+const IDLE_AFTER_MS: u64 = 3 * PROBE_MS;
+/// The longest interval between two requests to which no records are expected.
+const MAX_PROBE_BACKOFF_MS: u64 = 1_000;
+/// Idle groups that probe together.
+const PROBED_GROUPS: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct Gossip {
+    next_round_ms: u64,
+    next_probe_ms: u64,
+    rounds: u64,
+    /// The groups that are not idle, and when each becomes so.
+    active_until_ms: BTreeMap<PgId, u64>,
+    /// The first of the idle groups that probe next.
+    next_probed: PgId,
+    /// Each segment's SCL when it last had the turn to probe.
+    probed_scls: BTreeMap<SegmentId, Lsn>,
+    requests: BTreeMap<SegmentId, RecordRequest>,
+}
+
+/// A segment's last request for records.
+#[derive(Debug, Default)]
+struct RecordRequest {
+    scl: Lsn,
+    /// It counts in units of `CATCH_UP_TICK_MS`.
+    backoff: Backoff,
+    /// When the segment last wanted to ask.
+    wanted_at_ms: u64,
+    /// Selects the peer. It rises with each repetition.
+    turn: u64,
+}
+
+impl Gossip {
+    pub(super) fn new() -> Self {
+        Self {
+            next_round_ms: CATCH_UP_TICK_MS,
+            next_probe_ms: 0,
+            rounds: 0,
+            active_until_ms: BTreeMap::new(),
+            next_probed: PgId::new(0),
+            probed_scls: BTreeMap::new(),
+            requests: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn next_round_ms(&self) -> u64 {
+        self.next_round_ms
+    }
+
+    pub(super) fn wake(&mut self, now_ms: u64, pg: PgId) {
+        self.active_until_ms.insert(pg, now_ms + CATCH_UP_TICK_MS + IDLE_AFTER_MS);
+    }
+
+    pub(super) fn run_round(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
+        actions.push(CatchUpAction::GossipRound(self.rounds));
+        self.rounds += 1;
+        self.next_round_ms = now_ms + CATCH_UP_TICK_MS;
+        let is_probe_due = self.next_probe_ms <= now_ms;
+        if is_probe_due {
+            self.next_probe_ms = now_ms + PROBE_MS;
+            for pg in local.groups_from(self.next_probed, PROBED_GROUPS) {
+                self.active_until_ms.entry(pg).or_insert(now_ms);
+                self.next_probed = pg;
+            }
+        }
+        self.visit_active(now_ms, local, |gossip, core| {
+            invite_donors(core, local, actions);
+            ask_full_segments(now_ms, core, local, actions);
+            if may_ask(core) {
+                let is_probe = is_probe_due && gossip.stands_still(core);
+                if is_probe || is_behind(core) {
+                    gossip.request_records(now_ms, core, local, actions);
+                }
+            }
+        });
+        // Only after the visit: a jump of the clock must not make a lagging group idle.
+        self.active_until_ms.retain(|_, until_ms| *until_ms > now_ms);
+    }
+
+    /// Records have come, so the segments that still lag ask again without waiting for the next round.
+    pub(super) fn continue_after_answer(&mut self, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
+        // These requests count as the next round's, which might otherwise repeat them a moment later.
+        let round_ms = self.next_round_ms;
+        self.visit_active(round_ms, local, |gossip, core| {
+            invite_donors(core, local, actions);
+            if may_ask(core) && is_behind(core) {
+                gossip.request_records(round_ms, core, local, actions);
+            }
+        });
+    }
+
+    /// Visits the segments of the active groups. A group stays active while one of its segments needs its peers.
+    fn visit_active(
+        &mut self,
+        now_ms: u64,
+        local: &dyn LocalSegments,
+        mut visit: impl FnMut(&mut Self, &mut SegmentCore),
+    ) {
+        let mut active = core::mem::take(&mut self.active_until_ms);
+        for (pg, until_ms) in &mut active {
+            local.visit_group(*pg, &mut |core| {
+                if !core.is_retired() && (is_behind(core) || core.is_receiving() || core.awaits_full_segments()) {
+                    *until_ms = now_ms + IDLE_AFTER_MS;
+                }
+                visit(self, core);
+            });
+        }
+        self.active_until_ms = active;
+    }
+
+    /// Whether a segment has received nothing since its last turn to probe. One that a writer feeds need not probe.
+    fn stands_still(&mut self, core: &SegmentCore) -> bool {
+        let before = self.probed_scls.insert(core.control().address.segment, core.scl());
+        before.is_none_or(|before| before == core.scl())
+    }
+
+    fn request_records(
+        &mut self,
+        now_ms: u64,
+        core: &SegmentCore,
+        local: &dyn LocalSegments,
+        actions: &mut Vec<CatchUpAction>,
+    ) {
+        let request = self.requests.entry(core.control().address.segment).or_default();
+        let Some(turn) = request.take_turn(now_ms, core.scl()) else { return };
+        let peer = peer_in_turn(core, turn, local);
+        let for_gap = peer.and_then(|(_, peer)| core.gap_question(peer));
+        if for_gap.is_none() || !is_behind(core) {
+            request.backoff.limit((MAX_PROBE_BACKOFF_MS / CATCH_UP_TICK_MS) as u32);
+        }
+        let Some((origin, peer)) = peer else { return };
+        if let Some(question) = for_gap.or_else(|| core.membership_question(peer)) {
+            actions.push(CatchUpAction::Send(origin, Message::AskGaps(question)));
+        }
+    }
+}
+
+impl RecordRequest {
+    /// The turn of the peer to ask for what follows `scl`, if it is time to ask. A peer that answers is asked again at once.
+    fn take_turn(&mut self, now_ms: u64, scl: Lsn) -> Option<u64> {
+        let elapsed_ms = now_ms.saturating_sub(core::mem::replace(&mut self.wanted_at_ms, now_ms));
+        let is_answered = core::mem::replace(&mut self.scl, scl) != scl;
+        if elapsed_ms > IDLE_AFTER_MS {
+            self.backoff = Backoff::default();
+        }
+        if is_answered {
+            self.backoff.on_answer();
+        } else if (0..elapsed_ms / CATCH_UP_TICK_MS).any(|_| self.backoff.on_tick()) {
+            self.turn += 1;
+        } else {
+            return None;
+        }
+        Some(self.turn)
+    }
+}
+
+/// The connected peer in another shard whose turn it is.
+pub fn peer_in_turn(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> Option<(Origin, Address)> {
+    let own = core.control().address;
+    let mut connected = Vec::new();
+    for member in core.control().membership.members().iter().filter(|member| member.segment != own.segment) {
+        if let Some(Route::Remote(origin)) = local.route(member.node, own.pg) {
+            connected.push((origin, Address { pg: own.pg, segment: member.segment }));
+        }
+    }
+    let index = turn.wrapping_add(own.segment.get()).checked_rem(connected.len() as u64)?;
+    connected.get(index as usize).copied()
+}
+
+/// Lets a tail ask how far the full segments are, and for their pages if it must stand in.
+fn ask_full_segments(
+    now_ms: u64,
+    core: &mut SegmentCore,
+    local: &dyn LocalSegments,
+    actions: &mut Vec<CatchUpAction>,
+) {
+    if core.is_stuck() {
+        actions.push(CatchUpAction::TryShedding(core.control().address.pg));
+    }
+    for (by_way_of, question) in core.tail_questions(now_ms) {
+        let route = by_way_of.map(Route::Remote).or_else(|| route_to(core, question.address(), local));
+        if let Some(Route::Remote(origin)) = route {
+            actions.push(CatchUpAction::Send(origin, question));
+        }
+    }
+}
+
+/// Records that are being flushed may close the gap, so a segment waits for them before it asks.
+fn may_ask(core: &SegmentCore) -> bool {
+    core.unflushed_count() == 0 && !core.is_retired()
+}
+
+/// Whether a segment knows that records exist which it does not hold.
+fn is_behind(core: &SegmentCore) -> bool {
+    core.has_gap() || core.scl() < core.persisted_positions().pg_tail
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_open_request_is_repeated_less_and_less_often() {
+        let mut request = RecordRequest::default();
+        let times_ms = (0..=4_000).step_by(CATCH_UP_TICK_MS as usize);
+        let turns: Vec<_> = times_ms.filter_map(|ms| Some((ms, request.take_turn(ms, Lsn::new(7))?))).collect();
+        assert_eq!(turns, [(0, 0), (200, 1), (600, 2), (1_200, 3), (2_000, 4), (3_200, 5)]);
+        assert_eq!(request.take_turn(4_000, Lsn::new(7)), None, "records for another segment are no reason");
+        assert_eq!(request.take_turn(4_000, Lsn::new(8)), Some(5), "an answer is followed by the next request");
+    }
+}

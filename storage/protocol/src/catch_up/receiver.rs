@@ -1,0 +1,394 @@
+//! The receiver's side of a page transfer.
+//!
+//! Each segment holds its own [`Receiver`], because its appends and histories must see the transfer's state at once. The segment
+//! admits the messages; the timer is `CatchUp`'s.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+use redoubt_page::{Lsn, PageId};
+
+use super::sources::{RetryLimit, Source, Sources};
+use crate::ids::{ControlToken, Origin, SegmentId};
+use crate::message::{Address, AskImages, Epochs, FillSource, Images};
+use crate::planted::{Bugs, Planted};
+
+/// No more pages are requested while so many messages wait to be staged.
+const MAX_STAGING: u32 = 4;
+
+/// How far a segment is with a page transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ImageProgress {
+    /// The first of the donors.
+    pub source: SegmentId,
+    /// The VDL as of which the pages are.
+    pub at: Lsn,
+    /// Everything below this page has come; none once all have, and are being made current.
+    pub next_page: Option<PageId>,
+}
+
+/// What a receiver needs to know of its segment.
+pub(crate) struct OwnSegment {
+    pub(crate) address: Address,
+    /// The epochs that its requests carry.
+    pub(crate) epochs: Epochs,
+    pub(crate) pages: Range<u64>,
+    pub(crate) scl: Lsn,
+    pub(crate) coalesced: Lsn,
+    pub(crate) is_tail: bool,
+    pub(crate) must_stand_in: bool,
+    pub(crate) bugs: Bugs,
+}
+
+/// What a segment does with a message of pages.
+pub(crate) enum Disposition {
+    Ignore,
+    /// It holds what the pages stand for, and the sender may not know that.
+    Acknowledge,
+    /// It is a tail whose missing records are gone.
+    NoteLeftBehind,
+    /// It accepts the offer, and asks for the first message again from `coalesced`.
+    Request(AskImages),
+    /// The offer may have changed the donors. It sends the requests that are due.
+    RequestNext,
+    /// It stages the pages in this range, and commits if they were the last.
+    Stage { pages: Range<u64>, is_last: bool },
+}
+
+/// The position that a transfer brings a segment to.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Target {
+    /// The VDL as of which the pages are.
+    pub(crate) at: Lsn,
+    /// The group's last record at or below it.
+    pub(crate) pg_tail: Lsn,
+}
+
+/// A segment's transfer, if it has one.
+#[derive(Debug, Default)]
+pub(crate) struct Receiver {
+    transfer: Option<Transfer>,
+    retry_limit: RetryLimit,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ReceiverState {
+    /// An offer has been accepted, and no page has come.
+    Requesting,
+    /// Pages come and are staged.
+    Receiving,
+    /// All have come, and are being made current.
+    Committing(ControlToken),
+    /// They are durable. The segment's positions move once no history is on its way to the disk.
+    Committed,
+}
+
+#[derive(Debug)]
+struct Transfer {
+    state: ReceiverState,
+    target: Target,
+    /// Pages without a record above this LSN are left out.
+    above: Lsn,
+    behalf: FillSource,
+    sources: Sources,
+    has_invited: bool,
+    /// Who sent the newest pages, and is told the result.
+    sender: Origin,
+    /// Messages that have come and are not staged yet.
+    staging: u32,
+    /// How many page numbers the accepted messages span. It is counted apart from `sources`, to check them.
+    covered_pages: u64,
+}
+
+impl Receiver {
+    pub(crate) fn target(&self) -> Option<Target> {
+        self.transfer.as_ref().map(|transfer| transfer.target)
+    }
+
+    /// The target of a transfer that can no longer be given up.
+    pub(crate) fn committing_target(&self) -> Option<Target> {
+        self.transfer.as_ref().filter(|transfer| !transfer.is_open()).map(|transfer| transfer.target)
+    }
+
+    pub(crate) fn progress(&self) -> Option<ImageProgress> {
+        let Transfer { sources, target, .. } = self.transfer.as_ref()?;
+        let next_page = sources.first_missing().and_then(PageId::try_new);
+        Some(ImageProgress { source: sources.all().first()?.segment, at: target.at, next_page })
+    }
+
+    /// Takes a message that the segment has admitted.
+    pub(crate) fn on_pages(&mut self, own: &OwnSegment, from: Origin, message: &Images) -> Disposition {
+        let is_first = message.first_page.get() == own.pages.start;
+        // A first message at SCL is an offer, and answers no request for pages.
+        if !is_first || !own.is_tail && message.above <= own.coalesced && message.above < own.scl {
+            self.retry_limit.on_answer(message.from);
+        }
+        if is_first && self.take_other_offer(from, message) {
+            return Disposition::RequestNext;
+        }
+        if !self.transfer.as_ref().is_some_and(|transfer| transfer.continues_with(message)) {
+            if !is_first || !self.wants(own, message) {
+                return match own.is_tail {
+                    _ if message.pg_tail <= own.scl => Disposition::Acknowledge,
+                    true => Disposition::NoteLeftBehind,
+                    false => Disposition::Ignore,
+                };
+            }
+            let transfer = self.transfer.insert(Transfer::new(message, from, own.pages.clone()));
+            // An offer leaves out the pages without a record above SCL. But the commit lets the log go, and with it the only
+            // copy here of what is not coalesced, so the transfer has to bring those pages too.
+            if message.above > own.coalesced && !own.bugs.has(Planted::PagesAboveSclSuffice) {
+                transfer.above = own.coalesced;
+                let request = transfer.request(own, message.from, own.pages.start);
+                return request.map_or(Disposition::Ignore, Disposition::Request);
+            }
+        }
+        let open = self.transfer.as_mut().filter(|transfer| transfer.is_open());
+        open.map_or(Disposition::Ignore, |transfer| transfer.accept(own, from, message))
+    }
+
+    /// Takes a first message during a transfer with invited donors. From a new peer it shows that the peer holds all records up
+    /// to the target. From a donor it says that the donor cannot serve the target any more. Returns whether the transfer goes on.
+    fn take_other_offer(&mut self, from: Origin, offer: &Images) -> bool {
+        let retry_limit = self.retry_limit;
+        let is_shared =
+            |t: &&mut Transfer| t.has_invited && t.behalf == offer.source && !t.sources.are_silent(retry_limit);
+        let Some(Transfer { sources, target, above, .. }) = self.transfer.as_mut().filter(is_shared) else {
+            return false;
+        };
+        match sources.contains(offer.from) {
+            false if offer.pg_tail >= target.pg_tail => sources.add(offer.from, from),
+            true if sources.all().len() == 1 => return false,
+            true if offer.at != target.at && offer.above == *above => sources.remove(offer.from),
+            _ => {}
+        }
+        true
+    }
+
+    /// Whether an offer would bring the segment forward, and would not replace a better transfer.
+    fn wants(&self, own: &OwnSegment, offer: &Images) -> bool {
+        let is_better = self.transfer.as_ref().is_none_or(|transfer| {
+            let is_later = offer.at > transfer.target.at && offer.above <= own.coalesced;
+            transfer.is_open() && (is_later || transfer.sources.are_silent(self.retry_limit))
+        });
+        if own.is_tail {
+            // A tail cannot build on images that it may shed at any time.
+            return own.must_stand_in && offer.above == Lsn::ZERO && offer.pg_tail > own.coalesced && is_better;
+        }
+        offer.above <= own.scl && offer.pg_tail > own.scl && is_better
+    }
+
+    /// The requests that are due, each with the origin of its donor's last message.
+    pub(crate) fn take_requests(&mut self, own: &OwnSegment) -> Vec<(Origin, AskImages)> {
+        let Some(transfer) = self.transfer.as_mut().filter(|t| t.has_room()) else { return Vec::new() };
+        let due = transfer.sources.take_due();
+        // A donor answers every request for the first message, which would fill a slow link (rule 30).
+        let may_ask = |source: &&Source| source.pages.start > own.pages.start || source.unanswered <= 1;
+        let request =
+            |source: &Source| Some((source.origin, transfer.request(own, source.segment, source.pages.start)?));
+        due.iter().filter(may_ask).filter_map(request).collect()
+    }
+
+    /// Requests that ask other segments to share in a transfer from a peer. Each transfer has them once.
+    pub(crate) fn take_invitations(
+        &mut self,
+        own: &OwnSegment,
+        full_segments: impl Iterator<Item = SegmentId>,
+    ) -> Vec<AskImages> {
+        // The first message begins the staging, so no other may overtake it.
+        let is_due =
+            |t: &&mut Transfer| t.state == ReceiverState::Receiving && !t.has_invited && t.behalf == FillSource::Peer;
+        let Some(transfer) = self.transfer.as_mut().filter(is_due) else { return Vec::new() };
+        transfer.has_invited = true;
+        full_segments
+            .filter(|peer| *peer != own.address.segment && !transfer.sources.contains(*peer))
+            .filter_map(|peer| transfer.request(own, peer, 0))
+            .map(|request| AskImages { at: Lsn::ZERO, pg_tail: Lsn::ZERO, ..request })
+            .collect()
+    }
+
+    /// The retry timer has expired: every open request is due again, and a donor that stays silent is given up.
+    pub(crate) fn on_timeout(&mut self) {
+        if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.has_room()) {
+            transfer.sources.on_timeout(&mut self.retry_limit);
+        }
+        self.transfer.take_if(|transfer| transfer.sources.all().is_empty());
+    }
+
+    /// There is no connection to a donor. The others take its part, or the transfer ends.
+    pub(crate) fn on_source_gone(&mut self, source: SegmentId) {
+        if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.is_open()) {
+            transfer.sources.remove(source);
+        }
+        self.transfer.take_if(|transfer| transfer.sources.all().is_empty());
+    }
+
+    /// The oldest message has been staged. Returns whether the transfer was waiting for that.
+    pub(crate) fn on_staged(&mut self) -> bool {
+        let Some(transfer) = self.transfer.as_mut().filter(|t| t.staging > 0) else { return false };
+        transfer.staging -= 1;
+        true
+    }
+
+    /// The last pages have come.
+    ///
+    /// # Panics
+    /// If the commit would leave a page older than the position that the segment then claims.
+    pub(crate) fn begin_commit(&mut self, own: &OwnSegment, token: ControlToken) -> Option<Target> {
+        let transfer = self.transfer.as_mut()?;
+        // The simulator has to find these by the pages that it reads.
+        let planted = [Planted::PagesAboveSclSuffice, Planted::ImagesCountInPart, Planted::RangeTakenForAll];
+        if !planted.into_iter().any(|bug| own.bugs.has(bug)) {
+            transfer.assert_complete(own);
+        }
+        transfer.state = ReceiverState::Committing(token);
+        Some(transfer.target)
+    }
+
+    pub(crate) fn on_committed(&mut self, token: ControlToken) {
+        if let Some(transfer) = self.transfer.as_mut().filter(|t| t.state == ReceiverState::Committing(token)) {
+            transfer.state = ReceiverState::Committed;
+        }
+    }
+
+    /// Ends a transfer whose commit is durable. Returns its target, and who is to be told.
+    pub(crate) fn take_committed(&mut self) -> Option<(Target, Origin)> {
+        let done = self.transfer.take_if(|transfer| transfer.state == ReceiverState::Committed)?;
+        self.retry_limit = RetryLimit::default();
+        Some((done.target, done.sender))
+    }
+
+    pub(crate) fn abandon(&mut self) {
+        self.transfer = None;
+    }
+
+    /// A tail has shed its records up to here, and has no use for pages that are no newer.
+    pub(crate) fn on_shed(&mut self, upto: Lsn) {
+        self.transfer.take_if(|transfer| transfer.is_open() && transfer.target.pg_tail <= upto);
+    }
+
+    /// The segment's images count only up to here. A transfer that leaves out more could not be complete.
+    pub(crate) fn on_coalesced_lowered(&mut self, coalesced: Lsn) {
+        self.transfer.take_if(|transfer| transfer.is_open() && transfer.above > coalesced);
+    }
+}
+
+impl Transfer {
+    fn new(offer: &Images, from: Origin, pages: Range<u64>) -> Self {
+        Self {
+            state: ReceiverState::Requesting,
+            target: Target { at: offer.at, pg_tail: offer.pg_tail },
+            above: offer.above,
+            behalf: offer.source,
+            sources: Sources::new(offer.from, from, pages),
+            has_invited: false,
+            sender: from,
+            staging: 0,
+            covered_pages: 0,
+        }
+    }
+
+    /// Whether pages are still to come.
+    fn is_open(&self) -> bool {
+        matches!(self.state, ReceiverState::Requesting | ReceiverState::Receiving)
+    }
+
+    fn has_room(&self) -> bool {
+        self.is_open() && self.staging < MAX_STAGING
+    }
+
+    fn continues_with(&self, message: &Images) -> bool {
+        self.sources.contains(message.from)
+            && (self.behalf, self.target.at, self.target.pg_tail, self.above)
+                == (message.source, message.at, message.pg_tail, message.above)
+    }
+
+    fn accept(&mut self, own: &OwnSegment, from: Origin, message: &Images) -> Disposition {
+        let sent = message.first_page.get()..message.next_page.map_or(own.pages.end, PageId::get);
+        // Otherwise the message is a duplicate.
+        let Some(pages) = self.sources.on_pages(message.from, from, sent) else { return Disposition::Ignore };
+        self.staging += 1;
+        self.sender = from;
+        self.covered_pages += pages.end - pages.start;
+        if self.covered_pages > 0 {
+            self.state = ReceiverState::Receiving;
+        }
+        let is_last = self.sources.first_missing().is_none()
+            || own.bugs.has(Planted::ImagesCountInPart)
+            || own.bugs.has(Planted::RangeTakenForAll) && message.next_page.is_none();
+        Disposition::Stage { pages, is_last }
+    }
+
+    fn request(&self, own: &OwnSegment, donor: SegmentId, first_page: u64) -> Option<AskImages> {
+        Some(AskImages {
+            to: Address { segment: donor, ..own.address },
+            from: own.address.segment,
+            epochs: own.epochs,
+            source: self.behalf,
+            at: self.target.at,
+            pg_tail: self.target.pg_tail,
+            above: self.above,
+            first_page: PageId::try_new(first_page)?,
+        })
+    }
+
+    /// Every page number was covered by a message as of the target, and a page that was left out has no record that the
+    /// segment's images lack.
+    fn assert_complete(&self, own: &OwnSegment) {
+        let (address, count) = (own.address, own.pages.end - own.pages.start);
+        assert_eq!(self.covered_pages, count, "the transfer to {address:?} does not cover each page once");
+        assert!(
+            self.above <= own.coalesced,
+            "the transfer to {address:?} leaves out changes up to {}, but the images end at {}",
+            self.above,
+            own.coalesced
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use redoubt_page::{MembershipEpoch, PgId, VolumeEpoch};
+
+    use super::*;
+    use crate::stored_page::PageImages;
+
+    /// Commits a transfer to a segment of 100 pages whose images end at LSN 5.
+    fn commit(above: u64, next_page: Option<u64>) {
+        let own = OwnSegment {
+            address: Address { pg: PgId::new(0), segment: SegmentId::new(1) },
+            epochs: Epochs { volume: VolumeEpoch::new(1), membership: MembershipEpoch::new(1) },
+            pages: 0..100,
+            scl: Lsn::new(9),
+            coalesced: Lsn::new(5),
+            is_tail: false,
+            must_stand_in: false,
+            bugs: Bugs::default(),
+        };
+        let message = Images {
+            to: own.address,
+            from: SegmentId::new(2),
+            epochs: own.epochs,
+            source: FillSource::Peer,
+            at: Lsn::new(40),
+            pg_tail: Lsn::new(30),
+            above: Lsn::new(above),
+            first_page: PageId::new(0),
+            next_page: next_page.map(PageId::new),
+            images: PageImages::Stored(Vec::new()),
+        };
+        let mut transfer = Transfer::new(&message, Origin::new(1), 0..100);
+        transfer.accept(&own, Origin::new(1), &message);
+        Receiver { transfer: Some(transfer), ..Receiver::default() }.begin_commit(&own, ControlToken::new(1));
+    }
+
+    #[test]
+    fn only_a_complete_transfer_is_committed() {
+        // What is left out, where the only message ends, and whether that is everything.
+        for (above, next_page, is_complete) in
+            [(0, None, true), (5, None, true), (6, None, false), (5, Some(99), false)]
+        {
+            let committed = std::panic::catch_unwind(|| commit(above, next_page));
+            assert_eq!(committed.is_ok(), is_complete, "{above} {next_page:?}");
+        }
+    }
+}

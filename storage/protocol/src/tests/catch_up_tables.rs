@@ -1,0 +1,277 @@
+//! `CatchUp` under tables of events: the time, what happens, and what must follow.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec;
+use alloc::vec::Vec;
+use core::cell::RefCell;
+use redoubt_page::{Lsn, PageId, PgId};
+
+use super::segment_tables::{OTHER, address, append, create, persisted, said, segment};
+use super::{lsn, six};
+use crate::catch_up::{CatchUp, CatchUpAction, CatchUpEvent, DonationId, LocalSegments, Route};
+use crate::control::ControlState;
+use crate::ids::{ControlToken, NodeId, Origin, SegmentId};
+use crate::message::*;
+use crate::segment::{RestorePoint, SegmentCore};
+use crate::stored_page::PageImages;
+
+const PG: PgId = PgId::new(0);
+const LOCAL: Origin = Origin::new(9);
+
+/// Some segments of a group of six, each on the node of its own number. The first is segment 1.
+struct Shard {
+    segments: RefCell<Vec<SegmentCore>>,
+    is_connected: bool,
+}
+
+impl LocalSegments for Shard {
+    fn visit_group(&self, _: PgId, visit: &mut dyn FnMut(&mut SegmentCore)) {
+        self.segments.borrow_mut().iter_mut().for_each(visit);
+    }
+
+    fn groups_from(&self, _: PgId, _: usize) -> Vec<PgId> {
+        vec![PG]
+    }
+
+    fn route(&self, node: NodeId, _: PgId) -> Option<Route> {
+        match node.get() {
+            _ if self.is_connected => Some(Route::Remote(Origin::new(node.get().into()))),
+            1..=3 => Some(Route::Local(LOCAL)),
+            _ => None,
+        }
+    }
+}
+
+/// A node process with segment 1.
+fn node_process() -> (CatchUp, Shard) {
+    (CatchUp::new(1, true), Shard { segments: vec![segment()].into(), is_connected: true })
+}
+
+/// An embedded shard in which segment 1 is empty, and segment 3 holds records up to 30.
+fn embedded() -> (CatchUp, Shard) {
+    let to = Address { segment: SegmentId::new(3), ..address() };
+    let control = ControlState::created(&CreateSegment { to, ..create(3, six(1)) });
+    let mut ahead = SegmentCore::restore(control.expect("a member"), RestorePoint::default());
+    append(&mut ahead, 0, 1, 30);
+    persisted(&mut ahead, 1);
+    said(&mut ahead);
+    (CatchUp::new(3, false), Shard { segments: vec![segment(), ahead].into(), is_connected: false })
+}
+
+enum Step {
+    Event(CatchUpEvent),
+    /// Segment 1 gets this message, which is reported as a node does.
+    Pages(Images),
+    /// Segment 1 gets and flushes the records that follow this one, up to that one.
+    Records(u64, u64),
+}
+
+const TICK: Step = Step::Event(CatchUpEvent::Tick);
+
+/// A message from a donor to segment 1.
+fn pages(donor: u64, at: u64, first_page: u64, next_page: Option<u64>) -> Images {
+    Images {
+        to: address(),
+        from: SegmentId::new(donor),
+        epochs: segment().control().epochs(),
+        source: FillSource::Peer,
+        at: lsn(at),
+        pg_tail: lsn(30),
+        above: Lsn::ZERO,
+        first_page: PageId::new(first_page),
+        next_page: next_page.map(PageId::new),
+        images: PageImages::Stored(Vec::new()),
+    }
+}
+
+fn describe(action: CatchUpAction, shard: &Shard) -> String {
+    match action {
+        CatchUpAction::Send(to, Message::AskGaps(ask)) => format!("records@{to} above {}", ask.scl),
+        CatchUpAction::Send(to, Message::AskImages(ask)) if ask.at == Lsn::ZERO => format!("invite@{to}"),
+        CatchUpAction::Send(to, Message::AskImages(ask)) => format!("pages@{to} from {}", ask.first_page),
+        CatchUpAction::AskNeighbour(ask) => format!("neighbour {} above {}", ask.to.segment, ask.scl),
+        CatchUpAction::ServePages { request, .. } => format!("serve {} at {}", request.first_page, request.at),
+        CatchUpAction::DropReadAhead(_) => "drop".to_string(),
+        CatchUpAction::PollSegment(_) => said(&mut shard.segments.borrow_mut()[0]),
+        CatchUpAction::GossipRound(_) => String::new(),
+        CatchUpAction::WakeBackground => "wake".to_string(),
+        other => format!("{other:?}"),
+    }
+}
+
+/// Each row has the time, the step, and the actions that follow together with the pin afterwards.
+fn play((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &str)>) {
+    for (row, (now_ms, step, expected)) in table.into_iter().enumerate() {
+        let events = match step {
+            Step::Event(event) => vec![event],
+            Step::Pages(message) => {
+                shard.segments.borrow_mut()[0].on_message(OTHER, Message::Images(message));
+                vec![CatchUpEvent::PagesReceived(PG), CatchUpEvent::GroupChanged(PG)]
+            }
+            Step::Records(after, last) => {
+                let core = &mut shard.segments.borrow_mut()[0];
+                append(core, after, after + 1, last);
+                persisted(core, u64::MAX);
+                said(core);
+                vec![CatchUpEvent::RecordsReceived, CatchUpEvent::GroupChanged(PG)]
+            }
+        };
+        let mut words = vec![said(&mut shard.segments.borrow_mut()[0])];
+        for event in events {
+            let actions = machine.handle(now_ms, event, &*shard);
+            words.extend(actions.into_iter().map(|action| describe(action, shard)));
+        }
+        words.extend(machine.pin(PG).map(|pin| format!("pin {pin}")));
+        words.retain(|word| !word.is_empty());
+        assert_eq!(words.join(", "), expected, "row {row}, at {now_ms} ms");
+    }
+}
+
+#[test]
+fn a_gap_is_asked_of_peers_in_turn_and_less_and_less_often() {
+    let table = vec![
+        (0, Step::Records(20, 25), ""),
+        (200, TICK, "wake, records@4 above 0"),
+        (400, TICK, ""),
+        (600, TICK, "records@5 above 0"),
+        (800, Step::Records(0, 10), ""),
+        (800, TICK, "wake, records@5 above 10"),
+        // An answer between two rounds is followed by the next request at once, and the next round does not repeat that.
+        (800, Step::Records(10, 15), ""),
+        (800, TICK, "wake, records@5 above 15"),
+        (1_000, TICK, ""),
+        // The process was stopped for a minute.
+        (60_000, TICK, "records@6 above 15"),
+        (60_400, TICK, "records@2 above 15"),
+    ];
+    play(&mut node_process(), table);
+}
+
+#[test]
+fn an_idle_node_process_probes_and_an_idle_embedded_shard_sleeps() {
+    let mut process = node_process();
+    play(&mut process, vec![(200, TICK, "records@4 above 0"), (1_600, TICK, ""), (1_800, TICK, "records@5 above 0")]);
+    assert_eq!(process.0.next_deadline(), Some(2_000));
+    let mut shard = embedded();
+    play(&mut shard, vec![(200, TICK, ""), (60_000, TICK, "")]);
+    assert_eq!(shard.0.next_deadline(), None);
+}
+
+#[test]
+fn neighbours_are_asked_until_the_group_is_even() {
+    let mut shard = embedded();
+    let table = vec![
+        (0, Step::Event(CatchUpEvent::GroupChanged(PG)), ""),
+        (0, Step::Event(CatchUpEvent::BackgroundPassed), "neighbour 3 above 0"),
+        (1_000, TICK, ""),
+        (2_000, TICK, "neighbour 3 above 0"),
+        (2_000, Step::Records(0, 30), ""),
+        (4_000, TICK, "wake"),
+    ];
+    play(&mut shard, table);
+    assert_eq!(shard.0.next_deadline(), None);
+}
+
+#[test]
+fn an_embedded_transfer_is_retried_and_then_replaced() {
+    let table = vec![
+        (0, Step::Pages(pages(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
+        (0, Step::Event(CatchUpEvent::BackgroundPassed), ""),
+        (1_000, TICK, ""),
+        (2_000, TICK, "pages@9 from 50"),
+        (4_000, TICK, "pages@9 from 50"),
+        (6_000, TICK, "pages@9 from 50"),
+        (8_000, TICK, "pages@9 from 50"),
+        (10_000, TICK, "wake, neighbour 3 above 0"),
+    ];
+    play(&mut embedded(), table);
+}
+
+#[test]
+fn a_donor_without_a_connection_is_given_up_at_once() {
+    let table = vec![
+        (0, Step::Pages(pages(4, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
+        (2_000, TICK, "wake, neighbour 3 above 0"),
+    ];
+    play(&mut embedded(), table);
+}
+
+#[test]
+fn a_transfer_counts_once_its_commit_is_durable() {
+    let committed = |token| Step::Event(CatchUpEvent::PagesCommitted(address(), ControlToken::new(token)));
+    let mut process = node_process();
+    let table = vec![
+        (0, Step::Pages(pages(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
+        (0, Step::Event(CatchUpEvent::StagingFailed(address())), ""),
+        (0, Step::Pages(pages(3, 40, 50, None)), ""),
+        (0, Step::Pages(pages(3, 40, 0, Some(50))), "stage anew 0, ask@2 0..50 at 40"),
+        (200, TICK, "invite@2, invite@4, invite@5, invite@6"),
+        (400, TICK, ""),
+        (400, Step::Pages(pages(3, 40, 50, None)), "stage 0, commit 1: 30 at 40"),
+        // A commit does not time out.
+        (60_000, TICK, ""),
+        (60_000, committed(2), ""),
+        (60_000, committed(1), "ack@2 30"),
+    ];
+    play(&mut process, table);
+    assert!(!process.1.segments.borrow()[0].is_receiving());
+}
+
+fn requested(at: u64, first_page: u64) -> Step {
+    Step::Event(CatchUpEvent::PagesRequested { to: OTHER, request: pages(3, at, first_page, None) })
+}
+
+fn sent() -> Step {
+    Step::Event(CatchUpEvent::PagesSent(DonationId::of(&pages(3, 0, 0, None))))
+}
+
+fn ended() -> Step {
+    Step::Event(CatchUpEvent::ServingEnded(DonationId::of(&pages(3, 0, 0, None))))
+}
+
+#[test]
+fn a_donor_serves_one_message_at_a_time_and_repeats_less_and_less_often() {
+    let table = vec![
+        (0, requested(40, 0), "serve 0 at 40, pin 40"),
+        (0, requested(40, 0), "pin 40"),
+        (0, sent(), "pin 40"),
+        (0, ended(), "pin 40"),
+        // The first message is always repeated.
+        (0, requested(40, 0), "serve 0 at 40, pin 40"),
+        (0, sent(), "pin 40"),
+        (0, requested(40, 10), "pin 40"),
+        (0, ended(), "serve 10 at 40, pin 40"),
+        (0, sent(), "pin 40"),
+        (0, ended(), "pin 40"),
+        (2_000, requested(40, 10), "serve 10 at 40, pin 40"),
+        (2_000, sent(), "pin 40"),
+        (2_000, ended(), "pin 40"),
+        (4_000, requested(40, 10), "pin 40"),
+        (6_000, requested(40, 10), "serve 10 at 40, pin 40"),
+    ];
+    play(&mut embedded(), table);
+}
+
+#[test]
+fn a_pin_lasts_while_pages_are_requested_or_read() {
+    let out_of_space = || Step::Event(CatchUpEvent::OutOfSpace);
+    let mut shard = embedded();
+    let table = vec![
+        (0, requested(40, 0), "serve 0 at 40, pin 40"),
+        (0, sent(), "pin 40"),
+        // The transfer begins anew while pages of the old point are read.
+        (0, requested(50, 0), "pin 40"),
+        (0, ended(), "serve 0 at 50, wake, pin 50"),
+        (9_000, TICK, "pin 50"),
+        (9_000, out_of_space(), "pin 50"),
+        (9_000, ended(), "pin 50"),
+        (9_000, out_of_space(), "drop, wake"),
+        (9_000, requested(60, 0), "serve 0 at 60, pin 60"),
+        (9_000, ended(), "pin 60"),
+        (14_800, TICK, "pin 60"),
+    ];
+    play(&mut shard, table);
+    assert_eq!(shard.0.next_deadline(), Some(15_000));
+    play(&mut shard, vec![(15_000, TICK, "drop, wake")]);
+}
