@@ -10,14 +10,19 @@ use redoubt_node::ShardHandle;
 use rustix::time::{ClockId, clock_gettime};
 
 /// Starts a thread that ticks the shards when they ask for it, until the sender is dropped.
-pub(crate) fn start_clock(shards: Vec<ShardHandle>, statistics: Vec<PathBuf>) -> io::Result<mpsc::Sender<()>> {
+pub(crate) fn start_clock(
+    shards: Vec<ShardHandle>,
+    statistics: Vec<PathBuf>,
+) -> io::Result<mpsc::Sender<()>> {
     let (keep, ended) = mpsc::channel::<()>();
     thread::Builder::new().name("redoubt-clock".into()).spawn(move || {
         let start = Instant::now();
         loop {
             let (now, company) = (start.elapsed(), LazyCell::new(|| company_time(&statistics)));
             let Some(next) = shards.iter().map(|shard| shard.tick(now, || *company)).min() else { return };
-            if ended.recv_timeout(next.saturating_sub(start.elapsed())) != Err(mpsc::RecvTimeoutError::Timeout) {
+            if ended.recv_timeout(next.saturating_sub(start.elapsed()))
+                != Err(mpsc::RecvTimeoutError::Timeout)
+            {
                 return;
             }
         }

@@ -82,8 +82,7 @@ impl Shards {
         S: Storage + Clone + Send + 'static,
         C: FnOnce() -> io::Result<Box<dyn Outbound>> + Send + 'static,
     {
-        let mut shards =
-            Self { handles: Vec::new(), threads: Vec::new(), clock: None, helpers: Vec::new() };
+        let mut shards = Self { handles: Vec::new(), threads: Vec::new(), clock: None, helpers: Vec::new() };
         let mut executors: Vec<Vec<_>> = (0..plan.executors).map(|_| Vec::new()).collect();
         let helpers = helper_threads(plan);
         let work = PageWork::for_threads(plan.executors + helpers);

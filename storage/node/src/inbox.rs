@@ -350,7 +350,9 @@ impl ShardHandle {
             waiter.into_iter().for_each(Waker::wake);
         }
         // A deadline that has passed is replaced in the turn that begins now, so the next one is not known yet.
-        Duration::from_millis(deadline_ms.clamp(now_ms + CATCH_UP_TICK_MS, (now_ms / NUDGE_MS + 1) * NUDGE_MS))
+        Duration::from_millis(
+            deadline_ms.clamp(now_ms + CATCH_UP_TICK_MS, (now_ms / NUDGE_MS + 1) * NUDGE_MS),
+        )
     }
 
     /// The time of the last tick.

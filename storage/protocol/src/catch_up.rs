@@ -267,7 +267,12 @@ impl CatchUp {
     }
 
     /// Lets each segment that holds less than a neighbour ask the one that holds most.
-    fn compare_neighbours(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
+    fn compare_neighbours(
+        &mut self,
+        now_ms: u64,
+        local: &dyn LocalSegments,
+        actions: &mut Vec<CatchUpAction>,
+    ) {
         self.uneven.retain(|pg| {
             let mut best: Option<(Lsn, Address)> = None;
             local.visit_group(*pg, &mut |core| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use redoubt_page::PgId;
-use redoubt_protocol::Message;
+use redoubt_protocol::{Message, SegmentId};
 
 use crate::faults::{Coverage, Fault, FaultPlan};
 use crate::party::Party;
@@ -40,6 +40,8 @@ pub struct Network {
     next_block: u64,
     /// Positions without records do not arrive.
     pub loses_notices: bool,
+    /// The writer's records do not reach this segment.
+    pub loses_records_to: Option<SegmentId>,
     /// While it is there, gathers who sends anything but reads to which segment.
     pub addressed: Option<Vec<(Party, redoubt_protocol::Address)>>,
     /// The newest message delivered, by direction.
@@ -62,6 +64,7 @@ impl Network {
             blocks: Vec::new(),
             next_block: 1,
             loses_notices: false,
+            loses_records_to: None,
             addressed: None,
             delivered: BTreeMap::new(),
         }
@@ -103,6 +106,12 @@ impl Network {
             addressed.push((from, message.address()));
         }
         if self.loses_notices && matches!(message, Message::Append(append) if append.batch.is_none()) {
+            return false;
+        }
+        if let Message::Append(append) = message
+            && append.batch.is_some()
+            && self.loses_records_to == Some(append.to.segment)
+        {
             return false;
         }
         let (pg, is_long) = (message.address().pg, is_long(message));

@@ -110,6 +110,10 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     if options.script == Some(Script::AwayForARound) {
         (plan.has_cold_pages, plan.is_tight) = (true, true);
     }
+    if options.script.is_some_and(|script| Script::EMBEDDED.contains(&script)) {
+        // A log that goes round would bring the lagging segment its neighbours' images.
+        (plan.is_together, plan.is_tight, plan.has_tails) = (true, false, false);
+    }
     plan.pipelines = options.pipelines;
     plan.shares_work = options.shares_work;
     plan.copies = options.copies;

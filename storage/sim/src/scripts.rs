@@ -2,8 +2,10 @@
 //! all the time, then everything heals.
 
 mod losses;
+mod stalls;
 
 use redoubt_page::{PgId, VolumeEpoch};
+use redoubt_protocol::FillSource;
 
 use crate::party::Party;
 use crate::world::World;
@@ -40,6 +42,10 @@ pub enum Script {
     SlowLinksAndDisks,
     /// Two nodes are away while logs go round, and most pages stay as they were. Peers or a recovery give them the others.
     AwayForARound,
+    /// In an idle embedded cluster a segment lags, and its request for a neighbour's next pages is lost.
+    EmbeddedRequestLost,
+    /// The same, but a recovery passes the pages on, and dies.
+    EmbeddedDonorGone,
 }
 
 impl Script {
@@ -58,7 +64,12 @@ impl Script {
         Script::SparesTakeOver,
         Script::SlowLinksAndDisks,
         Script::AwayForARound,
+        Script::EmbeddedRequestLost,
+        Script::EmbeddedDonorGone,
     ];
+
+    /// Those in which all nodes share one log.
+    pub const EMBEDDED: [Script; 2] = [Script::EmbeddedRequestLost, Script::EmbeddedDonorGone];
 
     /// Those with twelve hosts. Two of three of their seeds have tails.
     pub const WITH_SPARES: [Script; 4] =
@@ -80,6 +91,8 @@ impl Script {
             Script::SparesTakeOver => "spares-take-over",
             Script::SlowLinksAndDisks => "slow-links-and-disks",
             Script::AwayForARound => "away-for-a-round",
+            Script::EmbeddedRequestLost => "embedded-request-lost",
+            Script::EmbeddedDonorGone => "embedded-donor-gone",
         }
     }
 }
@@ -119,6 +132,8 @@ impl World {
             Script::SparesTakeOver => self.spares_take_over(),
             Script::SlowLinksAndDisks => self.slow_links_and_disks(),
             Script::AwayForARound => self.away_for_a_round(),
+            Script::EmbeddedRequestLost => self.stall_transfer(FillSource::Peer),
+            Script::EmbeddedDonorGone => self.stall_transfer(FillSource::Recovery),
         }
     }
 

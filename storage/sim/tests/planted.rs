@@ -124,6 +124,22 @@ fn a_transfer_without_the_pages_of_the_own_log_is_caught() {
 }
 
 #[test]
+fn stalled_transfers_in_an_embedded_cluster_are_caught() {
+    for (planted, script) in [
+        (Planted::EmbeddedRequestNotRepeated, Script::EmbeddedRequestLost),
+        (Planted::EmbeddedTransferNotRestarted, Script::EmbeddedDonorGone),
+    ] {
+        let wrong = Wrong { planted, flush: FlushBug::None };
+        let options = Options { wrong, script: Some(script), ..Options::default() };
+        let found = (0..6).find_map(|seed| run(seed, &options, Trace::Off).failure);
+        assert!(
+            found.as_ref().is_some_and(|failure| failure.contains("still lags")),
+            "{planted:?}: {found:?}"
+        );
+    }
+}
+
+#[test]
 fn wrong_repairs_are_caught() {
     for (planted, script) in [
         (Planted::RepairedVoteAtOnce, Script::ZonePlusOneLost),

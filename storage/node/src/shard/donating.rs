@@ -207,7 +207,8 @@ impl<S: Storage> Shard<S> {
     ) -> Result<Rc<ChangedPages>, ShardError> {
         let (pg, first) = (offer.to.pg, offer.first_page.get());
         let known = self.with_read_ahead(offer, |ahead| ahead.in_log.clone());
-        if let Some((_, known)) = known.filter(|(at, known)| *at == offer.at && known.range.contains(&first)) {
+        if let Some((_, known)) = known.filter(|(at, known)| *at == offer.at && known.range.contains(&first))
+        {
             return Ok(known);
         }
         let (contained, most) =

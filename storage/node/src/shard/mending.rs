@@ -8,7 +8,9 @@ use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
-use redoubt_protocol::{Message, Origin, PageReply, ReadPage, RequestId, SegmentCore, peer_in_turn, served_page};
+use redoubt_protocol::{
+    Message, Origin, PageReply, ReadPage, RequestId, SegmentCore, peer_in_turn, served_page,
+};
 
 use super::Shard;
 use super::read_loop::Job;

@@ -73,7 +73,10 @@ impl<S: Storage> Shard<S> {
                     if is_first {
                         self.drop_staged(slot, segment);
                         let store_id = self.nodes[slot].store.borrow().store_id();
-                        self.transfers.staged.borrow_mut().insert((slot, segment), StagedPages { store_id, staged: Staged::default() });
+                        self.transfers
+                            .staged
+                            .borrow_mut()
+                            .insert((slot, segment), StagedPages { store_id, staged: Staged::default() });
                     }
                     let updates = checked_updates(&self.handle.work, images, pages, upto).await;
                     self.stage_received(slot, segment, updates).await?;
@@ -123,7 +126,10 @@ impl<S: Storage> Shard<S> {
             Err(error) => return Err(error.into()),
         }
         self.count(|counters| counters.peer_images += count);
-        self.transfers.staged.borrow_mut().insert((slot, segment), StagedPages { store_id: store.store_id(), staged });
+        self.transfers
+            .staged
+            .borrow_mut()
+            .insert((slot, segment), StagedPages { store_id: store.store_id(), staged });
         self.report_of(slot, segment, CatchUpEvent::PagesStaged);
         self.deliver();
         Ok(())

@@ -6,8 +6,8 @@ use std::task::Poll;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, Append, CatchUpEvent, CompactOutput, ControlState, CreateSegment, Message, Origin, Output, Refusal, Refused,
-    RequestId, RestorePoint, SegmentCore, SegmentId,
+    Address, Append, CatchUpEvent, CompactOutput, ControlState, CreateSegment, Message, Origin, Output,
+    Refusal, Refused, RequestId, RestorePoint, SegmentCore, SegmentId,
 };
 
 use super::pending::Completed;
@@ -268,7 +268,9 @@ impl<S: Storage> Shard<S> {
             Output::ServeRecords { to, answer, epochs, after, upto, max_bytes } => {
                 self.queue_read(Job::Records { slot, address, to, answer, epochs, after, upto, max_bytes });
             }
-            Output::ServeImages { to, offer } => self.report(CatchUpEvent::PagesRequested { to, request: offer }),
+            Output::ServeImages { to, offer } => {
+                self.report(CatchUpEvent::PagesRequested { to, request: offer })
+            }
             Output::StageImages { is_first, pages, upto, images } => {
                 let segment = address.segment;
                 self.queue_staging(StagingJob::Stage { slot, segment, is_first, pages, upto, images });

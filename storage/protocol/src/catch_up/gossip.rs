@@ -69,7 +69,12 @@ impl Gossip {
         self.active_until_ms.insert(pg, now_ms + CATCH_UP_TICK_MS + IDLE_AFTER_MS);
     }
 
-    pub(super) fn run_round(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
+    pub(super) fn run_round(
+        &mut self,
+        now_ms: u64,
+        local: &dyn LocalSegments,
+        actions: &mut Vec<CatchUpAction>,
+    ) {
         actions.push(CatchUpAction::GossipRound(self.rounds));
         self.rounds += 1;
         self.next_round_ms = now_ms + CATCH_UP_TICK_MS;
@@ -96,7 +101,11 @@ impl Gossip {
     }
 
     /// Records have come, so the segments that still lag ask again without waiting for the next round.
-    pub(super) fn continue_after_answer(&mut self, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
+    pub(super) fn continue_after_answer(
+        &mut self,
+        local: &dyn LocalSegments,
+        actions: &mut Vec<CatchUpAction>,
+    ) {
         // These requests count as the next round's, which might otherwise repeat them a moment later.
         let round_ms = self.next_round_ms;
         self.visit_active(round_ms, local, |gossip, core| {
@@ -117,7 +126,9 @@ impl Gossip {
         let mut active = core::mem::take(&mut self.active_until_ms);
         for (pg, until_ms) in &mut active {
             local.visit_group(*pg, &mut |core| {
-                if !core.is_retired() && (is_behind(core) || core.is_receiving() || core.awaits_full_segments()) {
+                if !core.is_retired()
+                    && (is_behind(core) || core.is_receiving() || core.awaits_full_segments())
+                {
                     *until_ms = now_ms + IDLE_AFTER_MS;
                 }
                 visit(self, core);
@@ -221,9 +232,14 @@ mod tests {
     fn an_open_request_is_repeated_less_and_less_often() {
         let mut request = RecordRequest::default();
         let times_ms = (0..=4_000).step_by(CATCH_UP_TICK_MS as usize);
-        let turns: Vec<_> = times_ms.filter_map(|ms| Some((ms, request.take_turn(ms, Lsn::new(7))?))).collect();
+        let turns: Vec<_> =
+            times_ms.filter_map(|ms| Some((ms, request.take_turn(ms, Lsn::new(7))?))).collect();
         assert_eq!(turns, [(0, 0), (200, 1), (600, 2), (1_200, 3), (2_000, 4), (3_200, 5)]);
         assert_eq!(request.take_turn(4_000, Lsn::new(7)), None, "records for another segment are no reason");
-        assert_eq!(request.take_turn(4_000, Lsn::new(8)), Some(5), "an answer is followed by the next request");
+        assert_eq!(
+            request.take_turn(4_000, Lsn::new(8)),
+            Some(5),
+            "an answer is followed by the next request"
+        );
     }
 }

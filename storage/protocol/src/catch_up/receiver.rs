@@ -51,7 +51,10 @@ pub(crate) enum Disposition {
     /// The offer may have changed the donors. It sends the requests that are due.
     RequestNext,
     /// It stages the pages in this range, and commits if they were the last.
-    Stage { pages: Range<u64>, is_last: bool },
+    Stage {
+        pages: Range<u64>,
+        is_last: bool,
+    },
 }
 
 /// The position that a transfer brings a segment to.
@@ -150,8 +153,9 @@ impl Receiver {
     /// to the target. From a donor it says that the donor cannot serve the target any more. Returns whether the transfer goes on.
     fn take_other_offer(&mut self, from: Origin, offer: &Images) -> bool {
         let retry_limit = self.retry_limit;
-        let is_shared =
-            |t: &&mut Transfer| t.has_invited && t.behalf == offer.source && !t.sources.are_silent(retry_limit);
+        let is_shared = |t: &&mut Transfer| {
+            t.has_invited && t.behalf == offer.source && !t.sources.are_silent(retry_limit)
+        };
         let Some(Transfer { sources, target, above, .. }) = self.transfer.as_mut().filter(is_shared) else {
             return false;
         };
@@ -172,7 +176,10 @@ impl Receiver {
         });
         if own.is_tail {
             // A tail cannot build on images that it may shed at any time.
-            return own.must_stand_in && offer.above == Lsn::ZERO && offer.pg_tail > own.coalesced && is_better;
+            return own.must_stand_in
+                && offer.above == Lsn::ZERO
+                && offer.pg_tail > own.coalesced
+                && is_better;
         }
         offer.above <= own.scl && offer.pg_tail > own.scl && is_better
     }
@@ -183,8 +190,9 @@ impl Receiver {
         let due = transfer.sources.take_due();
         // A donor answers every request for the first message, which would fill a slow link (rule 30).
         let may_ask = |source: &&Source| source.pages.start > own.pages.start || source.unanswered <= 1;
-        let request =
-            |source: &Source| Some((source.origin, transfer.request(own, source.segment, source.pages.start)?));
+        let request = |source: &Source| {
+            Some((source.origin, transfer.request(own, source.segment, source.pages.start)?))
+        };
         due.iter().filter(may_ask).filter_map(request).collect()
     }
 
@@ -195,8 +203,9 @@ impl Receiver {
         full_segments: impl Iterator<Item = SegmentId>,
     ) -> Vec<AskImages> {
         // The first message begins the staging, so no other may overtake it.
-        let is_due =
-            |t: &&mut Transfer| t.state == ReceiverState::Receiving && !t.has_invited && t.behalf == FillSource::Peer;
+        let is_due = |t: &&mut Transfer| {
+            t.state == ReceiverState::Receiving && !t.has_invited && t.behalf == FillSource::Peer
+        };
         let Some(transfer) = self.transfer.as_mut().filter(is_due) else { return Vec::new() };
         transfer.has_invited = true;
         full_segments
@@ -245,7 +254,8 @@ impl Receiver {
     }
 
     pub(crate) fn on_committed(&mut self, token: ControlToken) {
-        if let Some(transfer) = self.transfer.as_mut().filter(|t| t.state == ReceiverState::Committing(token)) {
+        if let Some(transfer) = self.transfer.as_mut().filter(|t| t.state == ReceiverState::Committing(token))
+        {
             transfer.state = ReceiverState::Committed;
         }
     }

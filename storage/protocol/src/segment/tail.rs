@@ -95,7 +95,8 @@ impl SegmentCore {
 
     /// The log has to give up records that may not be shed.
     pub fn note_no_room(&mut self) {
-        let stand_in = self.tail.stuck.filter(|_| self.is_stuck()).map_or(StandIn::Untimed, |stuck| stuck.stand_in);
+        let stand_in =
+            self.tail.stuck.filter(|_| self.is_stuck()).map_or(StandIn::Untimed, |stuck| stuck.stand_in);
         self.tail.stuck = Some(Stuck { coalesced: self.coalesced, scl: None, stand_in });
     }
 
@@ -142,14 +143,16 @@ impl SegmentCore {
     /// It was offered pages because the records that it lacks are gone.
     pub(super) fn note_left_behind(&mut self, from: Origin) {
         if !self.is_stuck() {
-            self.tail.stuck = Some(Stuck { coalesced: self.coalesced, scl: Some(self.scl()), stand_in: StandIn::Untimed });
+            self.tail.stuck =
+                Some(Stuck { coalesced: self.coalesced, scl: Some(self.scl()), stand_in: StandIn::Untimed });
         }
         // A recovery may not know how far it has shed.
         self.send_ack(from);
     }
 
     pub(super) fn must_stand_in(&self) -> bool {
-        self.is_stuck() && self.tail.stuck.is_some_and(|stuck| matches!(stuck.stand_in, StandIn::Requesting { .. }))
+        self.is_stuck()
+            && self.tail.stuck.is_some_and(|stuck| matches!(stuck.stand_in, StandIn::Requesting { .. }))
     }
 
     pub(super) fn note_recovery(&mut self, from: Origin, message: &Message) {

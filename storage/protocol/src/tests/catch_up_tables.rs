@@ -91,7 +91,9 @@ fn describe(action: CatchUpAction, shard: &Shard) -> String {
         CatchUpAction::Send(to, Message::AskImages(ask)) if ask.at == Lsn::ZERO => format!("invite@{to}"),
         CatchUpAction::Send(to, Message::AskImages(ask)) => format!("pages@{to} from {}", ask.first_page),
         CatchUpAction::AskNeighbour(ask) => format!("neighbour {} above {}", ask.to.segment, ask.scl),
-        CatchUpAction::ServePages { request, .. } => format!("serve {} at {}", request.first_page, request.at),
+        CatchUpAction::ServePages { request, .. } => {
+            format!("serve {} at {}", request.first_page, request.at)
+        }
         CatchUpAction::DropReadAhead(_) => "drop".to_string(),
         CatchUpAction::PollSegment(_) => said(&mut shard.segments.borrow_mut()[0]),
         CatchUpAction::GossipRound(_) => String::new(),
@@ -151,7 +153,10 @@ fn a_gap_is_asked_of_peers_in_turn_and_less_and_less_often() {
 #[test]
 fn an_idle_node_process_probes_and_an_idle_embedded_shard_sleeps() {
     let mut process = node_process();
-    play(&mut process, vec![(200, TICK, "records@4 above 0"), (1_600, TICK, ""), (1_800, TICK, "records@5 above 0")]);
+    play(
+        &mut process,
+        vec![(200, TICK, "records@4 above 0"), (1_600, TICK, ""), (1_800, TICK, "records@5 above 0")],
+    );
     assert_eq!(process.0.next_deadline(), Some(2_000));
     let mut shard = embedded();
     play(&mut shard, vec![(200, TICK, ""), (60_000, TICK, "")]);

@@ -64,6 +64,13 @@ fn away_for_a_round() {
 }
 
 #[test]
+fn stalled_transfers_in_an_embedded_cluster() {
+    for script in Script::EMBEDDED {
+        assert_eq!(first_failure(script, 0..6), None);
+    }
+}
+
+#[test]
 fn leaders_fall_silent() {
     assert_eq!(first_failure(Script::LeadersFallSilent, 0..20), None);
 }

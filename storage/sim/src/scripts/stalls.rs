@@ -1,0 +1,66 @@
+//! Page transfers that stall in an idle embedded cluster, where neither gossip nor new records come to their help.
+
+use std::time::Duration;
+
+use redoubt_page::{Lsn, PageId};
+use redoubt_protocol::{Address, AskImages, Epochs, FillSource, Message};
+
+use super::GROUP;
+use crate::party::Party;
+use crate::world::World;
+
+/// By the host's clock: the timeout of a transfer, and time for the next attempt.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(15);
+
+impl World {
+    /// The simulation passes a neighbour's first pages on to a lagging segment, and drops the requests that it gets back.
+    pub(super) fn stall_transfer(&mut self, source: FillSource) {
+        // The writer's work ends.
+        self.shape.work_us = 1_000_000_000;
+        self.go_on_for(100_000);
+        let group = Vec::from_iter(self.addresses_on(0).into_iter().filter(|to| to.pg == GROUP));
+        let (donor, lagging) = (group[0], group[1 + self.strikes.below(group.len() - 1)]);
+        self.network.loses_records_to = Some(lagging.segment);
+        // The neighbours may close the gap before the pages come.
+        let last = (0..20).find_map(|_| self.begin_transfer(donor, lagging, source));
+        let last = last.expect("no transfer begins");
+        let deadline = self.places[0].host.clock() + CAUGHT_UP_WITHIN;
+        while self.statuses[&lagging.segment].scl < last {
+            assert!(self.places[0].host.clock() < deadline, "{lagging:?} still lags behind its neighbours");
+            self.go_on_for(10_000);
+        }
+        self.network.loses_records_to = None;
+    }
+
+    /// Commits records that one segment does not get, and has pages offered to it. Returns the last record, if the segment
+    /// has accepted the offer.
+    fn begin_transfer(&mut self, donor: Address, lagging: Address, source: FillSource) -> Option<Lsn> {
+        let (at, epoch) = (self.computes.len() - 1, self.writer_epoch().expect("the volume is open"));
+        // More than one message holds.
+        let first = self.geometry.pages_of(GROUP).start;
+        let pages = [0, 1, 2].map(|page| PageId::new(first + page));
+        assert!(self.computes[at].append(&pages, 10, &mut self.truth), "an idle writer has no room");
+        let last = Lsn::new(self.computes[at].writer.as_ref()?.next_lsn().get() - 1);
+        self.pump(epoch);
+        let end_us = self.now_us + 1_000_000;
+        while self.statuses[&donor.segment].persisted_vdl < last {
+            assert!(self.now_us < end_us, "{donor:?} does not learn that {last} is durable");
+            self.go_on_for(1_000);
+        }
+        let status = self.statuses[&donor.segment];
+        let ask = AskImages {
+            to: donor,
+            from: lagging.segment,
+            epochs: Epochs { volume: status.volume_epoch, membership: status.membership_epoch },
+            source,
+            at: Lsn::ZERO,
+            pg_tail: Lsn::ZERO,
+            above: Lsn::ZERO,
+            first_page: pages[0],
+        };
+        let received = self.places[0].host.counters().peer_images;
+        self.send(Party::Probe(0), Party::Host(0), Message::AskImages(ask));
+        self.go_on_for(30_000);
+        (self.places[0].host.counters().peer_images > received).then_some(last)
+    }
+}
