@@ -3,6 +3,7 @@
 //! The server owns the counters, so the session crate has the code of the three functions.
 
 mod fingerprint;
+mod tokens;
 
 use crate::Extension;
 use crate::calls::record;
@@ -79,9 +80,9 @@ fn define(x: &mut Definition) {
     .is_public = false;
 }
 
-/// A statement's query id, and its text without constants.
-pub fn normalized_statement(text: &str) -> Option<(i64, String)> {
-    Fingerprint::of(text).map(|print| (print.id, print.query()))
+/// A statement's query id.
+pub fn query_id(text: &str) -> Option<i64> {
+    Fingerprint::of(text).map(|print| print.id)
 }
 
 /// One execution of a statement, or one fetch of several.

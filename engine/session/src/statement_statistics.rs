@@ -7,6 +7,7 @@ use redoubt_plan::Plan;
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
 use redoubt_statement::nested::{Spent, take_planning};
 use redoubt_statement::settings::{Parameter, Settings};
+use redoubt_version::Behavior;
 use std::time::Instant;
 
 /// The time and the counters when a statement began, if it is counted.
@@ -16,6 +17,12 @@ type Began = Option<Box<(Instant, Usage)>>;
 pub(crate) fn if_loaded(settings: &Settings) -> Option<StatementStatistics> {
     let is_loaded = settings.preloads("pg_stat_statements");
     is_loaded.then(|| StatementStatistics::new(settings.int(Parameter::PgStatStatementsMax) as usize))
+}
+
+/// The part of a text between the neighbors of one of its statements.
+pub(crate) fn with_comments<'t>(text: &'t str, statements: &[Statement], index: usize) -> &'t str {
+    let start = index.checked_sub(1).map_or(0, |before| statements[before].text_range.end);
+    &text[start..statements.get(index + 1).map_or(text.len(), |next| next.text_range.start)]
 }
 
 impl Session {
@@ -32,14 +39,15 @@ impl Session {
         }
     }
 
-    /// Counts a statement that was parsed from `text`. EXECUTE counts as what it runs, PREPARE and DEALLOCATE not at all.
+    /// Counts a statement. `text` has it with its comments, and no other. EXECUTE counts as what it runs, PREPARE not at all.
     pub(crate) fn count_parsed(&self, began: Began, statement: &Statement, text: &str, tag: &str) {
         let utility = match &statement.kind {
             StatementKind::Utility(utility) if began.is_some() => Some(&**utility),
             _ => None,
         };
         match utility {
-            Some(UtilityStatement::Prepare { .. } | UtilityStatement::Deallocate { .. }) => {
+            Some(UtilityStatement::Prepare { .. }) => self.count_statement(None, text, tag),
+            Some(UtilityStatement::Deallocate { .. }) if !Behavior::GroupedStatements.is_on() => {
                 self.count_statement(None, text, tag)
             }
             Some(UtilityStatement::Execute(execute)) => {
@@ -49,7 +57,7 @@ impl Session {
                     self.count_statement(began, own, tag);
                 }
             }
-            _ => self.count_statement(began, &text[statement.text_range.clone()], tag),
+            _ => self.count_statement(began, text, tag),
         }
     }
 
@@ -60,9 +68,7 @@ impl Session {
             "off" => false,
             _ => self.instance.statement_statistics.is_some(),
         };
-        (is_wanted && !text.is_empty())
-            .then(|| redoubt_extensions::normalized_statement(text))?
-            .map(|(id, _)| id)
+        is_wanted.then(|| redoubt_extensions::query_id(text))?
     }
 
     /// The same for EXPLAIN VERBOSE. EXECUTE has that of what it runs.

@@ -207,6 +207,10 @@ behaviors! {
     18 {
         /// B-tree families have support function 6, and errors speak of ordering functions.
         SkipSupportFunctions,
+        /// `pg_stat_statements` ignores the length of lists of constants, and the values and names in many utility statements.
+        GroupedStatements,
+        /// `pg_stat_statements` shows a statement from its first token on.
+        LeadingCommentsDropped,
         /// The error about a SQL function's empty body has a context.
         EmptyBodyContext,
         /// RETURNING can name OLD and NEW.

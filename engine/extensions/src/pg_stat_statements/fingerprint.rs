@@ -1,6 +1,8 @@
 //! What makes two statements the same: their tokens, apart from constants.
 
+use super::tokens::{Role, Tokens};
 use redoubt_sql::lexer::{byte_range, lex};
+use redoubt_version::Behavior;
 use sha2::{Digest, Sha256};
 use std::ops::Range;
 
@@ -11,76 +13,74 @@ pub(super) struct Fingerprint<'a> {
     pub id: i64,
     pub is_utility: bool,
     text: &'a str,
+    /// The statement with the comments that are shown.
     whole: Range<usize>,
-    constants: Vec<Range<usize>>,
-    /// The highest `$n` that the statement has itself.
-    parameters: u32,
+    tokens: Tokens<'a>,
 }
 
 impl<'a> Fingerprint<'a> {
-    /// None for a text without a statement. Utility statements keep their constants, but for passwords.
+    /// None for a text without a statement. A comment beyond a semicolon belongs to another statement.
     pub(super) fn of(text: &'a str) -> Option<Self> {
-        let tokens = lex(text).tokens.into_iter().map(|token| byte_range(token.span));
-        let tokens: Vec<Range<usize>> =
-            tokens.filter(|range| !matches!(&text[range.clone()], ";" | "")).collect();
-        let whole = tokens.first()?.start..tokens.last()?.end;
-        let is_utility = !PLANNED.iter().any(|word| word.eq_ignore_ascii_case(&text[tokens[0].clone()]));
-        let (mut hashed, mut constants, mut parameters) = (Vec::with_capacity(text.len()), Vec::new(), 0);
-        // Numbers directly after ORDER BY and GROUP BY name columns.
-        let (mut before, mut in_positions) = ("", false);
-        let mut tokens = tokens.into_iter().peekable();
-        while let Some(mut range) = tokens.next() {
-            if !is_utility
-                && &text[range.clone()] == "-"
-                && expects_operand(before)
-                && let Some(number) = tokens.next_if(|next| is_number(&text[next.clone()]))
-            {
-                range.end = number.end;
-            }
-            let token = &text[range.clone()];
-            let is = |word: &str| token.eq_ignore_ascii_case(word);
-            let is_number =
-                is_number(token) || (token.starts_with('-') && token.ends_with(|c: char| c.is_ascii_digit()));
-            let is_string = token.ends_with('\'') || (token.starts_with('$') && token.ends_with('$'));
-            // Not the words of `IS [NOT] NULL`.
-            let is_word = (is("null") || is("true") || is("false"))
-                && !["is", "not", ".", "as"].iter().any(|word| word.eq_ignore_ascii_case(before));
-            in_positions = is("by") || (in_positions && (is_number || is(",") || is("asc") || is("desc")));
-            if (is_string || is_word || (is_number && !in_positions))
-                && (!is_utility || before.eq_ignore_ascii_case("password"))
-            {
-                constants.push(range);
-            } else if is_string || token.ends_with('"') {
-                hashed.extend(token.bytes());
-            } else {
-                hashed.extend(token.bytes().map(|byte| byte.to_ascii_lowercase()));
-            }
-            hashed.push(0);
-            parameters =
-                parameters.max(token.strip_prefix('$').and_then(|number| number.parse().ok()).unwrap_or(0));
-            before = token;
+        let lexed = lex(text);
+        let mut ranges = Vec::from_iter(lexed.tokens.iter().map(|token| byte_range(token.span)));
+        let is_word = |range: &Range<usize>| !matches!(&text[range.clone()], ";" | "");
+        let (first, last) = (ranges.iter().position(is_word)?, ranges.iter().rposition(is_word)?);
+        let after_previous = first.checked_sub(1).map_or(0, |semicolon| ranges[semicolon].end);
+        let start = Behavior::LeadingCommentsDropped.choose(ranges[first].start, after_previous);
+        let end = match ranges.get(last + 1) {
+            Some(semicolon) => semicolon.start,
+            None if lexed.error.is_some() => ranges[last].end,
+            None => text.len(),
+        };
+        ranges.retain(is_word);
+        let mut tokens = Tokens::new(text, ranges);
+        let is_utility = !tokens.is_any(0, &PLANNED);
+        if is_utility {
+            tokens.mark_utility();
+        } else {
+            tokens.mark_query(0);
         }
-        let id = i64::from_le_bytes(*Sha256::digest(hashed).first_chunk()?);
-        Some(Fingerprint { id, is_utility, text, whole, constants, parameters })
+        let id = i64::from_le_bytes(*Sha256::digest(hashed(&tokens, text.len())).first_chunk()?);
+        Some(Fingerprint { id, is_utility, text, whole: start..end, tokens })
     }
 
     /// The statement with parameters in place of its constants.
-    pub(super) fn query(&self) -> String {
+    pub(super) fn query(mut self) -> String {
+        self.tokens.keep_repeated_keys();
+        let all = &self.tokens.all;
+        // A list may have swallowed parameters, so the others are numbered anew.
+        let has_list = all.iter().any(|token| token.role == Role::List);
+        let own = all.iter().filter_map(|token| token.text.strip_prefix('$')?.parse::<u32>().ok());
+        let mut number = u64::from(own.max().filter(|_| !has_list).unwrap_or(0));
         let (mut query, mut from) = (String::new(), self.whole.start);
-        for (number, constant) in (u64::from(self.parameters) + 1..).zip(&self.constants) {
-            query += &format!("{}${number}", &self.text[from..constant.start]);
-            from = constant.end;
+        for token in all {
+            match token.role {
+                Role::Parameter if !has_list => continue,
+                Role::Constant | Role::Parameter | Role::List => {
+                    number += 1;
+                    let more = if token.role == Role::List { " /*, ... */" } else { "" };
+                    query += &format!("{}${number}{more}", &self.text[from..token.start]);
+                }
+                Role::Continuation => {}
+                Role::Plain | Role::Fixed | Role::Noise => continue,
+            }
+            from = token.start + token.text.len();
         }
-        query + &self.text[from..self.whole.end]
+        (query + &self.text[from..self.whole.end]).trim_ascii().to_string()
     }
 }
 
-fn is_number(token: &str) -> bool {
-    token.trim_start_matches('.').starts_with(|c: char| c.is_ascii_digit())
-}
-
-/// Whether a minus after this token is a sign.
-fn expects_operand(token: &str) -> bool {
-    const WORDS: [&str; 7] = ["select", "and", "or", "between", "when", "then", "else"];
-    token.ends_with(|c| "([,=<>+-*/".contains(c)) || WORDS.iter().any(|word| word.eq_ignore_ascii_case(token))
+fn hashed(tokens: &Tokens<'_>, capacity: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(capacity);
+    for token in &tokens.all {
+        match token.role {
+            Role::Noise | Role::Continuation => continue,
+            Role::Constant => {}
+            Role::List => bytes.push(1),
+            _ if token.text.ends_with(['\'', '"', '$']) => bytes.extend(token.text.bytes()),
+            _ => bytes.extend(token.text.bytes().map(|byte| byte.to_ascii_lowercase())),
+        }
+        bytes.push(0);
+    }
+    bytes
 }

@@ -3,7 +3,7 @@
 //! `pg_stat_statements` keeps comments and the constants of utility statements, as PostgreSQL does. The history keeps
 //! neither. What the lexer cannot read, such as a string that was cut, is dropped.
 
-use redoubt_extensions::normalized_statement;
+use redoubt_extensions::query_id;
 use redoubt_sql::lexer::{byte_range, lex};
 
 /// What follows a node's title in a plan.
@@ -33,7 +33,7 @@ pub(super) fn statement(text: &str) -> (i64, String) {
         is_any(first, &["select", "insert", "update", "delete", "merge", "with", "values", "table", "("])
     };
     let is_plain = tokens.first().is_some_and(is_planned) && tokens.iter().all(|(_, token)| *token != ";");
-    (normalized_statement(if is_plain { text } else { &redacted }).map_or(0, |(id, _)| id), redacted)
+    (query_id(if is_plain { text } else { &redacted }).unwrap_or(0), redacted)
 }
 
 /// A line of EXPLAIN with `?` in place of constants.

@@ -1,0 +1,375 @@
+//! Which tokens of a statement PostgreSQL would replace by parameters. It decides by the analyzed query; tokens give
+//! nearly the same answer, and a statement whose plan is cached is never parsed.
+
+use redoubt_version::Behavior;
+use std::ops::Range;
+
+const QUERY_STARTS: [&str; 9] = ["select", "values", "table", "with", "insert", "update", "delete", "merge", "("];
+const SET_OPERATIONS: [&str; 3] = ["union", "intersect", "except"];
+/// Reserved words that end a list of output columns or of keys, as do the set operations.
+const CLAUSES: [&str; 12] =
+    ["from", "where", "group", "having", "window", "order", "limit", "offset", "fetch", "for", "on", "into"];
+/// Numbers in parentheses after one of these words are a length or a precision.
+const WITH_MODIFIERS: [&str; 22] = [
+    "bit", "bpchar", "char", "character", "current_time", "current_timestamp", "dec", "decimal", "float", "interval",
+    "localtime", "localtimestamp", "nchar", "numeric", "second", "time", "timestamp", "timestamptz", "timetz", "varbit",
+    "varchar", "varying",
+];
+/// Words that go on with the name of a type.
+const IN_TYPE_NAMES: [&str; 9] =
+    ["precision", "varying", "character", "char", "with", "without", "time", "zone", "array"];
+/// A minus after one of these words is a sign.
+const BEFORE_OPERANDS: [&str; 22] = [
+    "select", "distinct", "all", "where", "having", "on", "and", "or", "not", "between", "symmetric", "case", "when",
+    "then", "else", "limit", "offset", "by", "from", "for", "return", "returning",
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// It is shown, and tells statements apart.
+    Plain,
+    /// The same, although it may look like a constant: part of a type, or a column's position.
+    Fixed,
+    /// It is shown, but does not tell statements apart.
+    Noise,
+    /// `$n`.
+    Parameter,
+    Constant,
+    /// The first token of a list of constants whose length does not matter.
+    List,
+    /// A further token of a constant or a list.
+    Continuation,
+}
+
+pub(super) struct Token<'a> {
+    pub text: &'a str,
+    pub start: usize,
+    pub role: Role,
+    /// The index of the next token. For an opening bracket, that of the token behind the closing one.
+    next: usize,
+    /// The index of the bracket that it is in.
+    parent: Option<usize>,
+}
+
+pub(super) struct Tokens<'a> {
+    pub all: Vec<Token<'a>>,
+}
+
+impl<'a> Tokens<'a> {
+    pub(super) fn new(text: &'a str, ranges: Vec<Range<usize>>) -> Self {
+        let (mut all, mut parent) = (Vec::<Token<'a>>::with_capacity(ranges.len()), None::<usize>);
+        for (at, range) in ranges.into_iter().enumerate() {
+            let (start, text) = (range.start, &text[range]);
+            all.push(Token { text, start, role: Role::Plain, next: at + 1, parent });
+            match (text, parent) {
+                ("(" | "[", _) => parent = Some(at),
+                (")" | "]", Some(open)) => (all[open].next, parent) = (at + 1, all[open].parent),
+                _ => {}
+            }
+        }
+        Tokens { all }
+    }
+
+    /// Marks the constants from a token on.
+    pub(super) fn mark_query(&mut self, from: usize) {
+        for at in from..self.all.len() {
+            if self.all[at].role != Role::Plain {
+                continue;
+            }
+            let text = self.text(at);
+            if text.starts_with('$') && is_number(&text[1..]) {
+                self.all[at].role = Role::Parameter;
+            } else if self.is_constant(at) {
+                self.all[at].role = Role::Constant;
+            } else if text == "-" && self.is_sign(at) {
+                self.mark_span(at..at + 2, Role::Constant);
+            } else if text == "::" {
+                self.mark(at + 1..self.end_of_type(at + 1), Role::Fixed);
+            } else if text == "(" && self.has_modifiers(at) {
+                self.mark(self.inside(at), Role::Fixed);
+            } else if self.is(at, "as")
+                && let Some(open) = self.all[at].parent.filter(|open| self.is(open.wrapping_sub(1), "cast"))
+            {
+                self.mark(at + 1..self.inside(open).end, Role::Fixed);
+            } else {
+                for key in self.keys(at) {
+                    if key.len() == 1 && is_number(self.text(key.start)) {
+                        self.mark(key, Role::Fixed);
+                    }
+                }
+            }
+        }
+        if Behavior::GroupedStatements.is_on() {
+            (from..self.all.len()).for_each(|at| self.mark_list(at));
+        }
+    }
+
+    /// Utility statements keep most of their constants. Unlike in PostgreSQL, they lose their passwords.
+    pub(super) fn mark_utility(&mut self) {
+        for at in 1..self.all.len() {
+            if self.is(at - 1, "password") && self.is_constant(at) {
+                self.all[at].role = Role::Constant;
+            }
+        }
+        if !Behavior::GroupedStatements.is_on() {
+            return;
+        }
+        let behind = |word| self.siblings(0..self.all.len()).find(|at| self.is(*at, word)).map(|at| at + 1);
+        let query = match &*self.text(0).to_ascii_lowercase() {
+            "call" => Some(1),
+            "declare" => behind("for"),
+            "explain" if self.is(1, "(") && !self.is_any(2, &QUERY_STARTS) => Some(self.all[1].next),
+            "explain" => Some(1),
+            "create" if (1..4).any(|at| self.is_any(at, &["table", "materialized"])) => behind("as"),
+            "set" => return self.mark_set(),
+            "prepare" if !self.is(1, "transaction") => None,
+            "begin" | "commit" | "rollback" | "release" | "savepoint" | "prepare" | "deallocate" => {
+                return self.mark_name();
+            }
+            _ => None,
+        };
+        if let Some(from) = query.filter(|from| !self.is(*from, "execute")) {
+            self.mark_query(from);
+        }
+    }
+
+    /// A key that repeats an output column or another key only refers to it, so its constants stay in the text.
+    pub(super) fn keep_repeated_keys(&mut self) {
+        let mut repeated = Vec::new();
+        for select in (0..self.all.len()).filter(|at| self.is(*at, "select")) {
+            let first = match self.is_any(select + 1, &["distinct", "all"]) {
+                true if self.is(select + 2, "on") => self.behind(select + 3),
+                is_quantified => select + 1 + usize::from(is_quantified),
+            };
+            let mut known = self.items(first..self.end_of_clause(first));
+            let own = self.siblings(select + 1..self.all.len());
+            let own = Vec::from_iter(own.take_while(|at| !self.ends_select(*at)));
+            // ORDER BY is resolved first, then GROUP BY, then DISTINCT ON.
+            for key in own.into_iter().rev().flat_map(|at| self.keys(at)) {
+                if known.iter().any(|column| self.repeats(&key, column)) {
+                    repeated.push(key);
+                } else {
+                    known.push(key);
+                }
+            }
+        }
+        repeated.into_iter().for_each(|key| self.mark(key, Role::Fixed));
+    }
+
+    pub(super) fn is_any(&self, at: usize, words: &[&str]) -> bool {
+        let text = self.text(at);
+        words.iter().any(|word| text.eq_ignore_ascii_case(word))
+    }
+
+    fn is(&self, at: usize, word: &str) -> bool {
+        self.text(at).eq_ignore_ascii_case(word)
+    }
+
+    /// Empty beyond either end, so that callers may look back with `wrapping_sub`.
+    fn text(&self, at: usize) -> &'a str {
+        self.all.get(at).map_or("", |token| token.text)
+    }
+
+    fn behind(&self, at: usize) -> usize {
+        self.all.get(at).map_or(self.all.len(), |token| token.next)
+    }
+
+    /// The tokens between a bracket and the closing one.
+    fn inside(&self, open: usize) -> Range<usize> {
+        open + 1..self.behind(open).saturating_sub(1).max(open + 1)
+    }
+
+    /// The tokens of a range, without those in brackets and the closing brackets.
+    fn siblings(&self, range: Range<usize>) -> impl Iterator<Item = usize> {
+        let end = range.end.min(self.all.len());
+        std::iter::successors(Some(range.start), |at| Some(self.behind(*at))).take_while(move |at| *at < end)
+    }
+
+    /// The parts between commas.
+    fn items(&self, list: Range<usize>) -> Vec<Range<usize>> {
+        let ends = self.siblings(list.clone()).filter(|at| self.text(*at) == ",").chain([list.end]);
+        let mut start = list.start;
+        ends.map(|end| std::mem::replace(&mut start, end + 1)..end).filter(|item| !item.is_empty()).collect()
+    }
+
+    fn mark(&mut self, range: Range<usize>, role: Role) {
+        self.all.get_mut(range).into_iter().flatten().for_each(|token| token.role = role);
+    }
+
+    /// Marks tokens that are replaced together.
+    fn mark_span(&mut self, range: Range<usize>, role: Role) {
+        self.mark(range.clone(), Role::Continuation);
+        self.mark(range.start..range.start + 1, role);
+    }
+
+    fn is_constant(&self, at: usize) -> bool {
+        let (text, back) = (self.text(at), |count| at.wrapping_sub(count));
+        if is_number(text) || text.ends_with('\'') || (text.starts_with('$') && text.ends_with('$')) {
+            return true;
+        }
+        if self.is_any(at, &["null", "true", "false"]) {
+            let is_test = (self.is(back(1), "not") && self.is(back(2), "is"))
+                || (self.is(at, "null") && self.is(back(1), "from") && self.is(back(2), "distinct"));
+            return !is_test && !self.is_any(back(1), &["is", ".", "as"]);
+        }
+        // The grammar turns these two into constants.
+        (self.is(back(1), "limit") && self.is(at, "all"))
+            || (self.text(back(1)) == "(" && self.is(back(2), "extract") && self.is(at + 1, "from"))
+    }
+
+    /// Whether a minus is part of a number. A cast binds more tightly than it does.
+    fn is_sign(&self, at: usize) -> bool {
+        let before = at.wrapping_sub(1);
+        is_number(self.text(at + 1))
+            && self.text(at + 2) != "::"
+            && (self.text(before).ends_with(|c| "([,:=<>+-*/%^&|#~@!?".contains(c))
+                || self.is_any(before, &BEFORE_OPERANDS))
+    }
+
+    fn has_modifiers(&self, open: usize) -> bool {
+        self.is_any(open.wrapping_sub(1), &WITH_MODIFIERS)
+            && self.inside(open).map(|at| self.text(at)).all(|text| is_number(text) || text == "," || text == "-")
+    }
+
+    fn end_of_type(&self, name: usize) -> usize {
+        let mut at = self.behind(name);
+        loop {
+            at = match self.text(at) {
+                "." => self.behind(at + 1),
+                "(" | "[" => self.behind(at),
+                _ if self.is_any(at, &IN_TYPE_NAMES) => at + 1,
+                _ => return at,
+            };
+        }
+    }
+
+    fn ends_select(&self, at: usize) -> bool {
+        self.is_any(at, &[")", "returning"]) || self.is_any(at, &SET_OPERATIONS)
+    }
+
+    fn end_of_clause(&self, from: usize) -> usize {
+        // Not in `t.order`, `AS order`, `IS DISTINCT FROM` and `WITHIN GROUP`.
+        let is_keyword = |at: usize| !self.is_any(at.wrapping_sub(1), &[".", "as", "distinct", "within"]);
+        let is_end = |at: &usize| self.ends_select(*at) || (self.is_any(*at, &CLAUSES) && is_keyword(*at));
+        self.siblings(from..self.all.len()).find(is_end).unwrap_or(self.all.len())
+    }
+
+    /// The expressions of the GROUP BY, DISTINCT ON or query's ORDER BY that begins here, if one does.
+    fn keys(&self, at: usize) -> Vec<Range<usize>> {
+        let is_of_query = || self.all[at].parent.is_none_or(|open| self.is_any(open + 1, &QUERY_STARTS));
+        let is_grouping = self.is(at + 1, "by") && self.is(at, "group");
+        let list = if is_grouping || (self.is(at + 1, "by") && self.is(at, "order") && is_of_query()) {
+            let first = at + 2 + usize::from(self.is_any(at + 2, &["distinct", "all"]));
+            first..self.end_of_clause(first)
+        } else if self.is(at + 1, "on") && self.is(at, "distinct") {
+            self.inside(at + 2)
+        } else {
+            return Vec::new();
+        };
+        let (mut keys, mut open) = (Vec::new(), self.items(list));
+        open.reverse();
+        while let Some(item) = open.pop() {
+            let is_direction = |at: &usize| self.is_any(*at, &["asc", "desc", "using", "nulls"]);
+            let key = item.start..self.siblings(item.clone()).skip(1).find(is_direction).unwrap_or(item.end);
+            let bracket = match is_grouping {
+                true if self.is_any(key.start, &["rollup", "cube"]) => key.start + 1,
+                true if self.is(key.start, "grouping") && self.is(key.start + 1, "sets") => key.start + 2,
+                _ => key.start,
+            };
+            let is_bracketed = self.text(bracket) == "("
+                && self.behind(bracket) == key.end
+                && !self.is_any(bracket + 1, &["select", "values", "table", "with"]);
+            let parts = if is_bracketed { self.items(self.inside(bracket)) } else { Vec::new() };
+            if parts.len() == 1 || (is_grouping && is_bracketed) {
+                open.extend(parts.into_iter().rev());
+            } else {
+                keys.push(key);
+            }
+        }
+        keys
+    }
+
+    /// Whether a key is the expression of an output column, which may have an alias.
+    fn repeats(&self, key: &Range<usize>, column: &Range<usize>) -> bool {
+        let is_same = |(a, b): (usize, usize)| match self.text(a) {
+            quoted if quoted.ends_with(['\'', '"', '$']) => quoted == self.text(b),
+            word => self.is(b, word),
+        };
+        let has_alias_at_most = match column.len().checked_sub(key.len()) {
+            Some(0 | 1) => true,
+            Some(2) => self.is(column.end - 2, "as"),
+            _ => false,
+        };
+        has_alias_at_most && key.clone().zip(column.clone()).all(is_same)
+    }
+
+    /// Marks the list of an IN or an ARRAY that begins at this bracket, if it has only constants and parameters.
+    fn mark_list(&mut self, open: usize) {
+        let back = |count| open.wrapping_sub(count);
+        let is_in = self.text(open) == "(" && self.is(back(1), "in");
+        if !(is_in || (self.text(open) == "[" && self.is(back(1), "array"))) {
+            return;
+        }
+        let is_value = |at: usize| {
+            let is_typed_string = self.text(at + 1).ends_with('\'') && self.text(at).starts_with(char::is_alphabetic);
+            self.all[at].role != Role::Plain
+                || self.is_any(at, &["(", ")", "::", "cast", "as"])
+                || (is_typed_string && self.is_any(at - 1, &["(", "[", ","]) && !self.is(at, "select"))
+        };
+        let list = self.inside(open);
+        let items = self.items(list.clone());
+        if items.len() < 2 || !items.into_iter().flatten().all(is_value) {
+            return;
+        }
+        // `IN (...)` and `= ANY (ARRAY[...])` are the same statement.
+        if is_in {
+            self.mark(back(1)..list.end + 1, Role::Noise);
+        } else if self.text(back(4)) == "=" && self.is(back(3), "any") && self.text(list.end + 1) == ")" {
+            self.mark(back(4)..list.end + 2, Role::Noise);
+        }
+        self.mark_span(list, Role::List);
+    }
+
+    /// Marks the value of a SET. Only the first of several is replaced.
+    fn mark_set(&mut self) {
+        let has_scope = self.is_any(1, &["local", "session"]) && !self.is_any(2, &["=", "to", "."]);
+        let mut at = 2 + usize::from(has_scope);
+        while self.text(at) == "." {
+            at += 2;
+        }
+        let value = match self.is_any(at, &["=", "to"]) {
+            true => at + 1,
+            false if self.is_any(at - 1, &["schema", "role", "names"]) => at,
+            false => return,
+        };
+        if self.is(1, "session") && has_scope {
+            self.mark(1..2, Role::Noise);
+        }
+        self.mark(at..value, Role::Noise);
+        if !self.is_any(value, &["default", "from", ""]) {
+            self.mark(value..self.all.len(), Role::Noise);
+            let length = 1 + usize::from(self.is_any(value, &["-", "+"]));
+            self.mark_span(value..value + length, Role::Constant);
+        }
+    }
+
+    /// Marks the name of a savepoint, a prepared transaction or a prepared statement, and the words that are optional.
+    fn mark_name(&mut self) {
+        let last = self.all.len() - 1;
+        let has_name = match self.is_any(0, &["begin", "commit", "rollback"]) {
+            true => (1..last).any(|at| self.is_any(at, &["to", "prepared"])),
+            false => last > 0 && !self.is(last, "all"),
+        };
+        for at in 1..=last {
+            if has_name && at == last {
+                self.all[at].role = Role::Constant;
+            } else if self.is_any(at, &["work", "transaction", "savepoint", "prepare"]) {
+                self.all[at].role = Role::Noise;
+            }
+        }
+    }
+}
+
+fn is_number(token: &str) -> bool {
+    token.trim_start_matches('.').starts_with(|c: char| c.is_ascii_digit())
+}
