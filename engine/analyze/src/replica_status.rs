@@ -2,15 +2,17 @@
 //! statements for earlier releases keep their meaning.
 
 use crate::analyzer::Analyzer;
-use crate::query::{Expr, RteKind};
+use crate::query::{Call, Expr, RteKind};
 use crate::scope::NsItem;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::tree as ast;
 
 const AURORA_REPLICA_STATUS: Oid = 8901;
+const REDOUBT_RECEIVED_LSN: Oid = 8973;
 /// A whole row also has `cpu`.
 const COLUMNS_IN_STAR: usize = 10;
+const SERVER_ID: usize = 0;
 const DURABLE_LSN: usize = 2;
 /// Aurora's columns that are not in the row.
 const IMPLIED_COLUMNS: [(&str, Implied); 15] = [
@@ -18,7 +20,7 @@ const IMPLIED_COLUMNS: [(&str, Implied); 15] = [
     ("cur_replay_latency_in_usec", Implied::Null(types::INT8)),
     ("current_read_lsn", Implied::SameAs(DURABLE_LSN)),
     ("feedback_epoch", Implied::Null(types::INT4)),
-    ("highest_lsn_rcvd", Implied::Null(types::INT8)),
+    ("highest_lsn_rcvd", Implied::ReceivedLsn),
     ("iops", Implied::Null(types::INT8)),
     ("is_current", Implied::Null(types::BOOL)),
     ("last_error_timestamp", Implied::Null(types::TIMESTAMPTZ)),
@@ -34,6 +36,8 @@ const IMPLIED_COLUMNS: [(&str, Implied); 15] = [
 enum Implied {
     /// It has the value of the row's column with this index.
     SameAs(usize),
+    /// What the row's instance has received, which only that instance knows.
+    ReceivedLsn,
     /// It is not measured, and has this type.
     Null(Oid),
 }
@@ -57,6 +61,12 @@ impl Analyzer<'_> {
         let Some(((up, at), (_, source))) = found.zip(implied) else { return Ok(None) };
         Ok(Some(match source {
             Implied::SameAs(index) => self.expand_item(up, at, column.pos).swap_remove(index).1,
+            Implied::ReceivedLsn => {
+                let instance = self.expand_item(up, at, column.pos).swap_remove(SERVER_ID).1;
+                let (arg_types, ty) = (vec![types::TEXT], self.plain_type(types::INT8)?);
+                let proc = self.proc_must(REDOUBT_RECEIVED_LSN)?;
+                Expr::Call(Box::new(Call { arg_types, ty, ..self.call_of(&proc, vec![instance]) }))
+            }
             Implied::Null(ty) => Expr::Const { value: Datum::Null, ty: self.plain_type(ty)? },
         }))
     }

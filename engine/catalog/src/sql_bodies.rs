@@ -81,8 +81,7 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
     (8960, "SELECT split_part(current_setting('server_version'), ' ', 1) || '.0'"),
     (
         8961,
-        "SELECT r.server_id, r.session_id, NULL::text, r.durable_lsn, CASE WHEN pg_is_in_recovery() AND r.server_id = \
-         aurora_db_instance_identifier() THEN (pg_last_wal_receive_lsn() - '0/0'::pg_lsn)::int8 END, NULL::int4, \
+        "SELECT r.server_id, r.session_id, NULL::text, r.durable_lsn, pg_catalog.redoubt_received_lsn(r.server_id), NULL::int4, \
          r.feedback_xmin, NULL::int8, r.replica_lag_in_msec::int8 FROM aurora_replica_status() r",
     ),
     (
@@ -111,6 +110,12 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
         8967,
         "SELECT s.slot_name::text, s.active_pid, NULL::int8, NULL::int8, NULL::int8, NULL::text, NULL::timestamptz \
          FROM pg_catalog.pg_replication_slots s WHERE slot_type = 'logical'",
+    ),
+    (8972, AURORA_BUILTINS),
+    (
+        8973,
+        "SELECT CASE WHEN pg_is_in_recovery() AND $1 = aurora_db_instance_identifier() \
+         THEN (pg_last_wal_receive_lsn() - '0/0'::pg_lsn)::int8 END",
     ),
     // Those of information_schema: the elements of an array with their places, the place of a column in an index,
     // and what the type and type modifier of a column mean in the standard's terms.
@@ -145,6 +150,19 @@ pub(crate) static BODIES: &[(Oid, &str)] = &[
         r"SELECT CASE $1 WHEN 1186 THEN upper(substring(format_type($1, $2) FROM '^interval\S* (.*)$')) END",
     ),
 ];
+
+/// The columns are those of psql's `\df+`.
+const AURORA_BUILTINS: &str = "SELECT p.proname::text, pg_get_function_result(p.oid), pg_get_function_arguments(p.oid), 'func', \
+     CASE p.provolatile WHEN 'i' THEN 'immutable' WHEN 's' THEN 'stable' ELSE 'volatile' END, \
+     CASE p.proparallel WHEN 's' THEN 'safe' WHEN 'r' THEN 'restricted' ELSE 'unsafe' END, 'invoker', own.purpose \
+     FROM pg_catalog.pg_proc p JOIN (VALUES \
+         (8900, 'Name of this instance'), (8901, 'Role and lag of each instance'), (8960, 'Version of PostgreSQL'), \
+         (8961, 'Position and lag of each instance'), (8962, 'Position of the cluster'), \
+         (8963, 'Sessions'), (8964, 'Statistics of each database'), (8965, 'Statements of a database by kind; not measured'), \
+         (8966, 'Time spent in commits; not measured'), (8967, 'Logical replication slots'), \
+         (8968, 'Statistics of each statement'), (8969, 'Count and time of each wait event'), \
+         (8970, 'Names of wait events'), (8971, 'Names of the types of wait events'), (8972, 'This list') \
+     ) own (number, purpose) ON p.oid = own.number::oid ORDER BY p.proname";
 
 /// Each token of the document, with the dictionaries its configuration consults and the first that
 /// knows it.
