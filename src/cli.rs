@@ -11,6 +11,7 @@ mod hints;
 mod import;
 mod inspect;
 mod keys;
+mod log_files;
 mod major_upgrade;
 mod nodes;
 mod output;
@@ -125,6 +126,7 @@ pub(crate) fn run(hangups: BlockedHangups) -> ExitCode {
         // It would report a failed write with `eprintln!`, which panics when the terminal has closed or the log's disk is full.
         .log_internal_errors(false)
         .finish()
+        .with(log_files::ToLogFiles)
         .with(crate::instance::events::EventLayer)
         .init();
     program::heed_mapping_limits();

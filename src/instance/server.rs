@@ -140,6 +140,7 @@ impl Front {
         engine.pool().check_redo(checks_redo(&self.settings));
         let _caches = caches::start(engine.pool(), caches, &self.settings).map_err(Error::Threads)?;
         let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
+        instance.open_log_files()?;
         let recording = if self.web.has_console() {
             Recording::start(&instance, engine, &start.directory, self.services.dial_writer).map(Some)
         } else {

@@ -119,7 +119,11 @@ fn vacuum_target(tx: Transaction<'_>, target: &Target, options: Options) -> PgRe
         }
         None => (target, options),
     };
-    if moves { vacuum_full(tx, target, options) } else { vacuum_table(tx, target, options) }
+    if moves {
+        vacuum_full(tx, target, options)
+    } else {
+        vacuum_table(tx, target, options).map(|done| done.is_some())
+    }
 }
 
 /// ANALYZE in a transaction that does more.
@@ -249,12 +253,12 @@ fn lock_target(
     Ok(Some(relation))
 }
 
-/// Vacuums a table where it is; false if it was passed over.
-fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<bool> {
+/// Vacuums a table where it is, and gives a summary of that; none if it was passed over.
+fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<Option<String>> {
     let mode = LockMode::ShareUpdateExclusive;
-    let Some(relation) = lock_target(tx, target, mode, options, "vacuum")? else { return Ok(false) };
+    let Some(relation) = lock_target(tx, target, mode, options, "vacuum")? else { return Ok(None) };
     if relation.kind == 'p' {
-        return Ok(true);
+        return Ok(Some(String::new()));
     }
     let began = Instant::now();
     let _shown = tx.facts.backend.show_progress(Command::Vacuum, relation.oid, &[]);
@@ -289,7 +293,7 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
         pause: pause_of(&relation).filter(|_| options.automatic),
     };
     if !options.process_main {
-        return vacuum_toast(tx, &relation, &table.heap, how).map(|()| true);
+        return vacuum_toast(tx, &relation, &table.heap, how).map(|()| Some(String::new()));
     }
     let run = || table.heap.vacuum(&tx.facts.backend, &trees, VacuumOptions { long_values: false, ..how });
     let stats = redoubt_buffer::blocking(run)?;
@@ -304,27 +308,25 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     let truncate = truncate.unwrap_or_else(|| tx.settings.bool(Parameter::VacuumTruncate));
     let cut = if truncate { truncate_tail(tx, &relation, &stats, &table.heap)? } else { 0 };
     note_sizes(tx, &relation, &table.heap, &stats, began)?;
+    let summary = format!(
+        "\"{}.{}.{}\": index scans: {}\n\
+         pages: {} removed, {} remain, {} scanned\n\
+         tuples: {} removed, {} remain, {} are dead but not yet removable",
+        tx.facts.database_name,
+        table.schema,
+        table.name,
+        stats.index_passes,
+        cut,
+        table.heap.nblocks(),
+        stats.pages_scanned,
+        stats.rows_removed,
+        stats.rows_left,
+        stats.rows_recently_dead,
+    );
     if options.verbose {
-        inform(
-            tx,
-            format!(
-                "finished vacuuming \"{}.{}.{}\": index scans: {}\n\
-             pages: {} removed, {} remain, {} scanned\n\
-             tuples: {} removed, {} remain, {} are dead but not yet removable",
-                tx.facts.database_name,
-                table.schema,
-                table.name,
-                stats.index_passes,
-                cut,
-                table.heap.nblocks(),
-                stats.pages_scanned,
-                stats.rows_removed,
-                stats.rows_left,
-                stats.rows_recently_dead,
-            ),
-        );
+        inform(tx, format!("finished vacuuming {summary}"));
     }
-    Ok(true)
+    Ok(Some(summary))
 }
 
 /// Removes dead long values if that is asked for, and counts it as a vacuum of the TOAST table.
@@ -387,13 +389,13 @@ pub(crate) fn inform(tx: Transaction<'_>, message: String) {
     tx.notice(report);
 }
 
-/// Autovacuum's work on one table.
+/// Autovacuum's work on one table. Gives the summary of its vacuum, if there was one.
 pub fn look_after_table(
     steps: &mut dyn Steps,
     relation: &Relation,
     vacuum: bool,
     analyze: bool,
-) -> PgResult<()> {
+) -> PgResult<Option<String>> {
     let target = Target { relid: relation.oid, name: None, columns: Vec::new() };
     let options = Options {
         analyze,
@@ -411,9 +413,10 @@ pub fn look_after_table(
         truncate: None,
         full: false,
     };
+    let mut summary = None;
     if vacuum {
         steps.tx().ensure_transaction()?;
-        vacuum_table(steps.tx(), &target, options)?;
+        summary = vacuum_table(steps.tx(), &target, options)?;
         steps.commit()?;
     }
     if analyze {
@@ -421,7 +424,7 @@ pub fn look_after_table(
         analyze_table(steps.tx(), &target, options)?;
         steps.commit()?;
     }
-    Ok(())
+    Ok(summary)
 }
 
 /// The numbers of columns that are named.

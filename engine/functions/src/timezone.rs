@@ -129,6 +129,12 @@ impl Zone {
         &self.name
     }
 
+    /// The seconds that it is ahead of UTC at a time, and what that time is called.
+    pub fn offset_and_abbreviation(&self, unix_s: i64) -> (i32, String) {
+        let kind = self.at(unix_s);
+        (kind.offset_s, kind.abbreviation.to_string())
+    }
+
     /// Every kind of local time that it has had.
     pub(crate) fn kinds(&self) -> &[LocalKind] {
         &self.kinds

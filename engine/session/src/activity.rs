@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// How much of a statement's text is shown (`track_activity_query_size`).
-const QUERY_BYTES: usize = 1023;
+pub(crate) const QUERY_BYTES: usize = 1023;
 
 /// A session's state, in the words of `pg_stat_activity.state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -232,8 +232,10 @@ impl Session {
         }
         if end < text.len() {
             text.clone_into(&mut self.long_text.borrow_mut());
+            self.long_text_changed();
         } else if !self.long_text.borrow().is_empty() {
             self.long_text.take();
+            self.long_text_changed();
         }
         let now = self.facts.statement_timestamp_us;
         let mut row = self.registration.activity.lock();

@@ -270,12 +270,15 @@ fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
     let done = session.lifeline().attend(|| {
         redoubt_commands::vacuum::look_after_table(&mut session.steps(), &relation, vacuum, analyze)
     });
-    if let Err(error) = done {
-        session.abort();
-        crate::damage::note(&error, Some(&*session.facts.database_name));
-        tracing::warn!(table = &*relation.name, error = error.message(), "automatic vacuum failed");
-        return Ok(());
-    }
+    let summary = match done {
+        Ok(summary) => summary,
+        Err(error) => {
+            session.abort();
+            crate::damage::note(&error, Some(&*session.facts.database_name));
+            tracing::warn!(table = &*relation.name, error = error.message(), "automatic vacuum failed");
+            return Ok(());
+        }
+    };
     let parameter = Parameter::LogAutovacuumMinDuration;
     let own = relation.option(parameter.definition().name).and_then(|text| text.parse::<f64>().ok());
     let least_ms = own.filter(|ms| *ms >= 0.0).unwrap_or_else(|| instance.settings().int(parameter) as f64);
@@ -285,9 +288,11 @@ fn look_after(instance: &Arc<Instance>, table: TableKey) -> PgResult<()> {
         let name = StatementScope::current(session.tx())?
             .catalog()
             .quote_in_schema(Some(relation.namespace), &relation.name)?;
-        for work in [vacuum.then_some("vacuum"), analyze.then_some("analyze")].into_iter().flatten() {
-            let (database, seconds) = (&session.facts.database_name, elapsed.as_secs_f64());
-            let message = format!("automatic {work} of table \"{database}.{name}\": elapsed: {seconds:.2} s");
+        let vacuumed = summary.map(|summary| format!("vacuum of table {summary}"));
+        let analyzed =
+            analyze.then(|| format!("analyze of table \"{}.{name}\"", session.facts.database_name));
+        for work in vacuumed.into_iter().chain(analyzed) {
+            let message = format!("automatic {work}\nelapsed: {:.2} s", elapsed.as_secs_f64());
             session.tx().notice(PgError::report(Severity::Log, code::SUCCESSFUL_COMPLETION, message));
         }
         session.commit()?;

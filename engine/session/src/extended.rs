@@ -112,6 +112,9 @@ impl Session {
         self.report_running(text);
         let result = self.start_statement_timer().and_then(|()| self.prepare(name, text, types));
         if result.is_ok() {
+            if self.may_log_statements() {
+                self.log_parse(name, text);
+            }
             client.parse_complete();
         } else if name.is_empty() {
             self.prepared.get_mut().remove(name);
@@ -350,8 +353,8 @@ impl Session {
             }
         }
         if self.may_log_statements() {
-            let name = if statement.is_empty() { "<unnamed>" } else { statement };
-            bound.for_log = Some((name.to_string(), self.shown_parameters(bound.bound())?));
+            let parameters = self.shown_parameters(bound.bound())?;
+            bound.for_log = Some(self.log_bind(statement, portal, &prepared.text, parameters));
         }
         if let Some(planned) =
             bound.planned.take_if(|planned| !portal.is_empty() && !changes_rows(&planned.plan))

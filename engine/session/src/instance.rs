@@ -234,6 +234,7 @@ impl Instance {
         self.pending_restart.lock().clone_from(&refused);
         self.shared.engine.txns().limit_change_log(crate::replication::retention_bytes(&adopted));
         *settings = Arc::new(adopted);
+        crate::log::files::adopt(&settings);
         self.reloads.fetch_add(1, Ordering::Release);
         refused
     }

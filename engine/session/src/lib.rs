@@ -65,6 +65,7 @@ pub use configuration_files::{AccessRule, ConfigurationFiles, FileSetting, Place
 pub use function_call::FunctionCall;
 pub use instance::{Durability, Instance};
 pub use lifeline::Lifeline;
+pub use log::log_server_event;
 pub use login::LoginSecret;
 pub use moving::MovedSession;
 pub use notify::QueuePosition;

@@ -207,8 +207,17 @@ fn with_catalog<R>(
     txn: &Txn,
     read: impl FnOnce(CatalogView<'_>) -> PgResult<R>,
 ) -> PgResult<R> {
+    with_catalog_of(instance, TEMPLATE1, txn, read)
+}
+
+fn with_catalog_of<R>(
+    instance: &Instance,
+    database: Oid,
+    txn: &Txn,
+    read: impl FnOnce(CatalogView<'_>) -> PgResult<R>,
+) -> PgResult<R> {
     let snapshot = txn.statement_snapshot()?;
-    let session = instance.shared.catalog.session(TEMPLATE1);
+    let session = instance.shared.catalog.session(database);
     let store = PageStore::new(&instance.shared.engine, &instance.shared.catalog, &session, txn, &snapshot);
     read(session.view_of(&store, snapshot.lsn()))
 }
@@ -304,10 +313,19 @@ pub(crate) fn read_shared<T>(
     instance: &Instance,
     read: impl FnOnce(CatalogView<'_>) -> PgResult<T>,
 ) -> PgResult<T> {
+    read_database(instance, TEMPLATE1, read)
+}
+
+/// The same for the catalogs of a database, which the caller keeps from being dropped.
+pub(crate) fn read_database<T>(
+    instance: &Instance,
+    database: Oid,
+    read: impl FnOnce(CatalogView<'_>) -> PgResult<T>,
+) -> PgResult<T> {
     let backend = instance.shared.engine.txns().connect(0);
     let result = {
         let txn = instance.shared.engine.txns().begin(&backend, Isolation::ReadCommitted);
-        with_catalog(instance, &txn, read)
+        with_catalog_of(instance, database, &txn, read)
     };
     instance.shared.engine.txns().disconnect(&backend);
     result

@@ -404,7 +404,7 @@ impl Session {
         self.facts.backend.set_lock_timeout(millis(Parameter::LockTimeout));
         self.facts.backend.set_deadlock_timeout(millis(Parameter::DeadlockTimeout));
         self.registration.lifeline.check_client_after(millis(Parameter::ClientConnectionCheckInterval));
-        self.apply_log_lock_waits();
+        self.apply_log_settings();
         if let Err(error) = self.update_transaction_timer() {
             self.notice(error.with_severity(Severity::Warning));
         }
@@ -441,6 +441,7 @@ impl Drop for Session {
         self.portals.clear();
         self.tx().abort_statements(0);
         self.cursors.get_mut().clear();
+        self.log_temporary_files();
         self.report_end();
         if let Some(txn) = self.txn.take() {
             txn.abort();

@@ -1,6 +1,7 @@
 //! The simple query protocol: one message, any number of statements.
 
 use crate::session::Session;
+use crate::statement_statistics::with_comments;
 use redoubt_analyze::Params;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult, Severity};
@@ -96,9 +97,10 @@ impl Session {
         let is_fatal =
             error.fields().severity >= Severity::Fatal || self.settings.bool(Parameter::ExitOnError);
         if !is_fatal {
-            self.log(&error, text);
+            self.log_error(&error, text);
         }
         self.fail();
+        self.log_temporary_files();
         if is_fatal {
             return Err(error.with_severity(Severity::Fatal));
         }
@@ -147,7 +149,9 @@ impl Session {
             let cached = if may_be_cached { self.run_from_cache(own, client)? } else { None };
             let audited = if several { own } else { text };
             let tag = cached.map_or_else(|| self.run_statement(statement, text, audited, client), Ok)?;
-            self.count_parsed(began, statement, text, &tag);
+            let counted =
+                if several && began.is_some() { with_comments(text, &statements, index) } else { text };
+            self.count_parsed(began, statement, counted, &tag);
             // Outside a block the last statement's success is the transaction's.
             if index == last || !several {
                 self.finish_implicit()?;

@@ -61,7 +61,7 @@ pub struct StatementState {
     /// The relations whose row types the session has used.
     pub(crate) used_row_types: RefCell<rustc_hash::FxHashSet<Oid>>,
     /// Where statements keep what they hold back.
-    pub(crate) work_space: WorkSpace,
+    pub work_space: WorkSpace,
     /// How many of the running functions run as their owners.
     pub(crate) definers: Cell<u32>,
     /// A security-restricted operation runs, on a table of another role than the one that has asked for it.

@@ -16,7 +16,7 @@ use crate::commit_timestamps::CommitOrigin;
 use crate::dependencies::Dependencies;
 use crate::interrupts::Interrupts;
 use crate::journal::Effects;
-use crate::locks::{HeldLocks, LastWait, LockTag};
+use crate::locks::{HeldLocks, LastWait, LockTag, WaitLog, WaitLogging};
 use crate::rowlocks::OwnedTiles;
 use crate::xid::Xid;
 
@@ -39,9 +39,6 @@ impl BackendId {
         self.0
     }
 }
-
-/// Takes lines about waits for locks.
-type WaitLog = Arc<dyn Fn(String) + Send + Sync>;
 
 /// One connection. Made by [`crate::TxnManager::connect`].
 pub struct Backend {
@@ -77,7 +74,7 @@ pub struct Backend {
     pub(crate) logs_changes: AtomicBool,
     pub(crate) changes: Mutex<Option<crate::changes::Pending>>,
     origin: Mutex<CommitOrigin>,
-    pub(crate) wait_log: Mutex<Option<WaitLog>>,
+    pub(crate) wait_log: Mutex<WaitLogging>,
     /// Of its long command.
     pub progress: crate::progress::Progress,
 }
@@ -108,7 +105,7 @@ impl Backend {
             logs_changes: AtomicBool::new(false),
             changes: Mutex::new(None),
             origin: Mutex::default(),
-            wait_log: Mutex::new(None),
+            wait_log: Mutex::default(),
             progress: Default::default(),
         }
     }
@@ -155,7 +152,7 @@ impl Backend {
 
     /// Names who is told of waits that outlast the deadlock timeout (`log_lock_waits`).
     pub fn log_long_waits(&self, log: Option<WaitLog>) {
-        *self.wait_log.lock() = log;
+        self.wait_log.lock().log = log;
     }
 
     /// Whether it holds locks that outlast transactions.

@@ -58,7 +58,10 @@ pub use commit_record::{commit_time_us, last_commit_time_us, mark_time, mark_tim
 pub use commit_timestamps::{CommitOrigin, CommitTimestamp, TrackedCommits};
 pub use interrupts::{Interrupt, Interrupts};
 pub use journal::{Effects, Outcomes};
-pub use locks::{LockInfo, LockLife, LockManager, LockMode, LockOutcome, LockTag, LockWait, TupleLock};
+pub use locks::{
+    LockInfo, LockLife, LockManager, LockMode, LockOutcome, LockTag, LockWait, LongWait, RowAction, RowWait,
+    TupleLock, WaitLog,
+};
 pub use manager::TxnManager;
 pub use prepared::{PreparedInfo, RowVersion};
 pub use replay::ReplayLocks;

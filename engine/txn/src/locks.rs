@@ -7,15 +7,18 @@
 mod contention;
 mod deadlock;
 mod held;
+mod long_waits;
 mod manager;
 mod row_queue;
 mod shard;
 mod waiting;
 
+pub use long_waits::{LongWait, RowAction, RowWait, WaitLog};
 pub use manager::{LockInfo, LockManager};
 pub use row_queue::TupleLock;
 
 pub(crate) use held::HeldLocks;
+pub(crate) use long_waits::WaitLogging;
 pub(crate) use waiting::LastWait;
 
 use std::fmt;

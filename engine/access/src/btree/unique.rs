@@ -7,7 +7,7 @@
 use redoubt_buffer::{Latched, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, PageId};
-use redoubt_txn::{Txn, Xid};
+use redoubt_txn::{RowAction, Txn, Xid};
 use rustc_hash::FxHashSet;
 
 use crate::btree::cleanup::{VacuumCycle, WORTH_JUDGING};
@@ -142,7 +142,7 @@ impl BTree {
                 continue;
             }
             drop(run);
-            if let Some(other) = self.resolve(txn, heap, key, &new, &mut judged)? {
+            if let Some(other) = self.resolve(txn, heap, key, tid, &new, &mut judged)? {
                 return Ok(Inserted::Conflict(other));
             }
         }
@@ -160,7 +160,7 @@ impl BTree {
             if new.is_empty() {
                 return Ok(None);
             }
-            if let Some(other) = self.resolve(txn, heap, key, &new, &mut judged)? {
+            if let Some(other) = self.resolve(txn, heap, key, except, &new, &mut judged)? {
                 return Ok(Some(other));
             }
         }
@@ -200,6 +200,7 @@ impl BTree {
         txn: &Txn,
         heap: &Heap,
         key: &[u8],
+        own: Tid,
         rows: &[Tid],
         judged: &mut Judged,
     ) -> PgResult<Option<Tid>> {
@@ -209,7 +210,8 @@ impl BTree {
                 Liveness::Live(at) if self.is_same_row(key, tid, judged.cycle)? => return Ok(Some(at)),
                 Liveness::Live(_) => return Ok(None),
                 Liveness::Undecided(xid, _) => {
-                    txn.wait_for(xid)?;
+                    let action = RowAction::Insert { index_file: Some(self.node().0) };
+                    txn.at_row(heap.row_wait(own, action), || txn.wait_for(xid))?;
                     return Ok(None);
                 }
             }

@@ -2,7 +2,7 @@
 
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PatchTarget};
-use redoubt_txn::{LockWait, RowLockMode, Txn, Write, Xid};
+use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, Write, Xid};
 
 use crate::heap::Heap;
 use crate::heap::modify::{RowQueue, Stop, TmResult, check, no_such_row};
@@ -38,7 +38,7 @@ impl Heap {
     fn end_row(&self, queue: &mut RowQueue<'_>, successor: Tid, wait: LockWait) -> PgResult<TmResult> {
         let RowQueue { txn, tid, .. } = *queue;
         let xid = self.xid_of(txn)?;
-        match self.drive(queue, wait, || self.try_delete(txn, tid, successor, xid))? {
+        match self.drive(queue, wait, RowAction::Delete, || self.try_delete(txn, tid, successor, xid))? {
             Ok(references) => {
                 self.note_write(txn, Write::Row(self.row_key(tid)))?;
                 self.end_external(txn, &references)?;

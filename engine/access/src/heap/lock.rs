@@ -1,7 +1,7 @@
 //! Row locks: `SELECT FOR UPDATE` and its kin, foreign keys, and the re-check after waiting.
 
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_txn::{LockWait, RowLockMode, Txn, Xid, XidState};
+use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
@@ -54,7 +54,7 @@ impl Heap {
         redoubt_functions::memory::check()?;
         let RowQueue { txn, tid, mode, .. } = *queue;
         let xid = txn.xid_for_row_locks(self.is_temporary())?;
-        let outcome = self.drive(queue, wait, || {
+        let outcome = self.drive(queue, wait, RowAction::Lock, || {
             // If the row was updated without a change of its key, FOR KEY SHARE locks the later versions first. So this
             // version stays unlocked if one of them cannot be locked.
             let mut followed = Xid::INVALID;
@@ -113,7 +113,7 @@ impl Heap {
                 let (ctid, xmax) = (buf.tuple().ctid(), buf.tuple().xmax());
                 let has_committed =
                     || Ok(xmax.is_valid() && matches!(txn.state_of(xmax)?, XidState::Committed(_)));
-                if self.drive(&mut queue, wait, has_committed)? == Ok(true) {
+                if self.drive(&mut queue, wait, RowAction::Recheck, has_committed)? == Ok(true) {
                     txn.depend_on(xmax);
                     result = TmResult::Updated { ctid, xmax };
                 }

@@ -3,8 +3,8 @@
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::Lsn;
 use redoubt_txn::{
-    CommandId, Isolation, LockMode, LockTag, LockWait, RowKey, RowLockMode, StatusMissing, TupleLock, Txn,
-    Write, Xid, XidState,
+    CommandId, Isolation, LockMode, LockTag, LockWait, RowAction, RowKey, RowLockMode, RowWait,
+    StatusMissing, TupleLock, Txn, Write, Xid, XidState,
 };
 
 use crate::heap::Heap;
@@ -180,7 +180,7 @@ impl<'a> RowQueue<'a> {
     }
 
     /// Waits until `busy` have ended, or the version has; false when the caller does not want to wait.
-    fn wait(&mut self, busy: &[Xid], wait: LockWait) -> PgResult<bool> {
+    fn wait(&mut self, busy: &[Xid], wait: LockWait, action: RowAction) -> PgResult<bool> {
         if wait == LockWait::NoWait {
             return Ok(false);
         }
@@ -194,10 +194,12 @@ impl<'a> RowQueue<'a> {
         } else if self.lock.held() != Some(self.tag()) {
             self.lock.release();
         }
-        for &xid in busy {
-            self.txn.wait_for(xid)?;
-        }
-        Ok(true)
+        self.wait_for_all(busy, action).map(|()| true)
+    }
+
+    fn wait_for_all(&self, busy: &[Xid], action: RowAction) -> PgResult<()> {
+        let row = self.heap.row_wait(self.tid, action);
+        self.txn.at_row(row, || busy.iter().try_for_each(|xid| self.txn.wait_for(*xid)))
     }
 }
 
@@ -218,6 +220,7 @@ impl Heap {
         &self,
         queue: &mut RowQueue<'_>,
         wait: LockWait,
+        action: RowAction,
         mut attempt: impl FnMut() -> Result<T, Stop>,
     ) -> PgResult<Result<T, TmResult>> {
         loop {
@@ -231,14 +234,19 @@ impl Heap {
                 Err(Stop::Status(missing)) => self.txns.load_status(missing)?,
                 Err(Stop::Failed(error)) => return Err(error),
                 Err(Stop::BusyLater(_)) if wait == LockWait::NoWait => return Ok(Err(TmResult::WouldBlock)),
-                Err(Stop::BusyLater(busy)) => busy.into_iter().try_for_each(|xid| queue.txn.wait_for(xid))?,
+                Err(Stop::BusyLater(busy)) => queue.wait_for_all(&busy, action)?,
                 Err(Stop::Busy(busy)) => {
-                    if !queue.wait(&busy, wait)? {
+                    if !queue.wait(&busy, wait, action)? {
                         return Ok(Err(TmResult::WouldBlock));
                     }
                 }
             }
         }
+    }
+
+    /// Describes a wait for one of its rows; see [`Txn::at_row`].
+    pub fn row_wait(&self, tid: Tid, action: RowAction) -> RowWait {
+        RowWait { action, table: self.table.relation, block: tid.block, slot: tid.slot }
     }
 
     /// Long values are reached only through their rows, which stand for them in conflicts.

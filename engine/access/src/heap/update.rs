@@ -7,7 +7,7 @@ use redoubt_buffer::{Latched, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page, PatchTarget};
 use redoubt_txn::progress::Command;
-use redoubt_txn::{LockWait, RowLockMode, Txn, Write, Xid, XidState};
+use redoubt_txn::{LockWait, RowAction, RowLockMode, Txn, Write, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
@@ -136,7 +136,7 @@ impl Heap {
         let mode = options.lock_mode();
         let mut update = Update { heap: self, txn, tid, xid, mode, options, infomask };
         let mut leaves_page = false;
-        let outcome = self.drive(queue, wait, || {
+        let outcome = self.drive(queue, wait, RowAction::Update, || {
             let preview = preview.take().map_or_else(|| look(&mut target, row.len()), Ok)?;
             if !leaves_page && let Some(done) = update.on_same_page(&target, preview, row)? {
                 return Ok(done);

@@ -64,7 +64,10 @@ impl Firing<'_> {
         };
         while let Some(rival) = find_rival(ctx, index, heap, values, tid, read)? {
             match rival.undecided {
-                Some(xid) => ctx.storage.txn.wait_for(xid)?,
+                Some(xid) => {
+                    let row = heap.row_wait(rival.tid, redoubt_txn::RowAction::Exclude);
+                    ctx.storage.txn.at_row(row, || ctx.storage.txn.wait_for(xid))?;
+                }
                 None => return Err(conflicting(ctx, rules, index, values, &rival.values)?),
             }
         }

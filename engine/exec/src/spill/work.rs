@@ -7,8 +7,8 @@ use redoubt_functions::Datum;
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Bytes that a holder may have taken without saying so.
 const STEP_BYTES: usize = 64 << 10;
@@ -45,6 +45,17 @@ impl WorkSpace {
 
     pub(super) fn result_files(&self) -> &ResultFiles {
         &self.files.results
+    }
+
+    /// From now on, notes the removal of files of at least this size (`log_temp_files`), or of none.
+    pub fn note_removed_files(&self, least_bytes: Option<u64>) {
+        self.files.removed().least_bytes = least_bytes;
+    }
+
+    /// The names and sizes of the files that have been noted since the last call.
+    pub fn take_removed_files(&self) -> Vec<(String, u64)> {
+        let noted = std::mem::take(&mut self.files.removed().noted);
+        noted.into_iter().map(|(number, bytes)| (self.files.name(number), bytes)).collect()
     }
 
     /// Bytes in temporary files now.
@@ -105,7 +116,7 @@ impl Work {
     pub fn make_file(&self, block_bytes: usize) -> PgResult<TempFile> {
         let files = &self.space.files;
         let number = files.made.fetch_add(1, Ordering::Relaxed);
-        let path = files.directory.join(format!("pgsql_tmp{}.{number}", files.owner));
+        let path = files.directory.join(files.name(number));
         let open = || OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path);
         let opened = match open() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -118,6 +129,7 @@ impl Work {
             .map_err(|error| file_error(&error, "create"))?;
         Ok(TempFile {
             file: ScratchFile::new(file, block_bytes),
+            number,
             bytes: 0,
             limit: self.file_bytes,
             is_counted_apart: false,
@@ -260,12 +272,32 @@ struct Files {
     /// The bytes of the files that count against [`Work::result_file_bytes`] instead.
     result_bytes: AtomicU64,
     results: ResultFiles,
+    removed: Mutex<Removed>,
+}
+
+impl Files {
+    fn name(&self, number: u64) -> String {
+        format!("pgsql_tmp{}.{number}", self.owner)
+    }
+
+    fn removed(&self) -> MutexGuard<'_, Removed> {
+        self.removed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Files that are gone, and that the session has yet to log.
+#[derive(Debug, Default)]
+struct Removed {
+    least_bytes: Option<u64>,
+    /// Numbers and sizes.
+    noted: Vec<(u64, u64)>,
 }
 
 /// A file without a name.
 #[derive(Debug)]
 pub struct TempFile {
     file: ScratchFile,
+    number: u64,
     bytes: u64,
     limit: Option<u64>,
     is_counted_apart: bool,
@@ -323,6 +355,10 @@ impl TempFile {
 impl Drop for TempFile {
     fn drop(&mut self) {
         self.counter().fetch_sub(self.bytes, Ordering::Relaxed);
+        let mut removed = self.files.removed();
+        if removed.least_bytes.is_some_and(|least| self.bytes >= least) {
+            removed.noted.push((self.number, self.bytes));
+        }
     }
 }
 

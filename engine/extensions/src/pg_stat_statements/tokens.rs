@@ -4,24 +4,64 @@
 use redoubt_version::Behavior;
 use std::ops::Range;
 
-const QUERY_STARTS: [&str; 9] = ["select", "values", "table", "with", "insert", "update", "delete", "merge", "("];
+const QUERY_STARTS: [&str; 9] =
+    ["select", "values", "table", "with", "insert", "update", "delete", "merge", "("];
 const SET_OPERATIONS: [&str; 3] = ["union", "intersect", "except"];
 /// Reserved words that end a list of output columns or of keys, as do the set operations.
 const CLAUSES: [&str; 12] =
     ["from", "where", "group", "having", "window", "order", "limit", "offset", "fetch", "for", "on", "into"];
 /// Numbers in parentheses after one of these words are a length or a precision.
 const WITH_MODIFIERS: [&str; 22] = [
-    "bit", "bpchar", "char", "character", "current_time", "current_timestamp", "dec", "decimal", "float", "interval",
-    "localtime", "localtimestamp", "nchar", "numeric", "second", "time", "timestamp", "timestamptz", "timetz", "varbit",
-    "varchar", "varying",
+    "bit",
+    "bpchar",
+    "char",
+    "character",
+    "current_time",
+    "current_timestamp",
+    "dec",
+    "decimal",
+    "float",
+    "interval",
+    "localtime",
+    "localtimestamp",
+    "nchar",
+    "numeric",
+    "second",
+    "time",
+    "timestamp",
+    "timestamptz",
+    "timetz",
+    "varbit",
+    "varchar",
+    "varying",
 ];
 /// Words that go on with the name of a type.
 const IN_TYPE_NAMES: [&str; 9] =
     ["precision", "varying", "character", "char", "with", "without", "time", "zone", "array"];
 /// A minus after one of these words is a sign.
 const BEFORE_OPERANDS: [&str; 22] = [
-    "select", "distinct", "all", "where", "having", "on", "and", "or", "not", "between", "symmetric", "case", "when",
-    "then", "else", "limit", "offset", "by", "from", "for", "return", "returning",
+    "select",
+    "distinct",
+    "all",
+    "where",
+    "having",
+    "on",
+    "and",
+    "or",
+    "not",
+    "between",
+    "symmetric",
+    "case",
+    "when",
+    "then",
+    "else",
+    "limit",
+    "offset",
+    "by",
+    "from",
+    "for",
+    "return",
+    "returning",
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -228,7 +268,10 @@ impl<'a> Tokens<'a> {
 
     fn has_modifiers(&self, open: usize) -> bool {
         self.is_any(open.wrapping_sub(1), &WITH_MODIFIERS)
-            && self.inside(open).map(|at| self.text(at)).all(|text| is_number(text) || text == "," || text == "-")
+            && self
+                .inside(open)
+                .map(|at| self.text(at))
+                .all(|text| is_number(text) || text == "," || text == "-")
     }
 
     fn end_of_type(&self, name: usize) -> usize {
@@ -311,7 +354,8 @@ impl<'a> Tokens<'a> {
             return;
         }
         let is_value = |at: usize| {
-            let is_typed_string = self.text(at + 1).ends_with('\'') && self.text(at).starts_with(char::is_alphabetic);
+            let is_typed_string =
+                self.text(at + 1).ends_with('\'') && self.text(at).starts_with(char::is_alphabetic);
             self.all[at].role != Role::Plain
                 || self.is_any(at, &["(", ")", "::", "cast", "as"])
                 || (is_typed_string && self.is_any(at - 1, &["(", "[", ","]) && !self.is(at, "select"))

@@ -4,6 +4,7 @@
 //! files, relations' files, temporary files with names) is empty: there are none.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use crate::log::files::{self, Format};
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Inet, Oid, Rows, SnapshotValue, types};
@@ -21,7 +22,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_relation_filepath": |_, _, _| Ok(Datum::Null);
     "pg_numa_available": |_, _, _| Ok(Datum::Bool(false));
     "pg_current_logfile": log_file;
-    "pg_current_logfile_1arg": log_file_of_format;
+    "pg_current_logfile_1arg": log_file;
     "pg_rotate_logfile": rotate_log_file;
     "pg_rotate_logfile_v2": rotate_log_file;
     "pg_collation_actual_version": collation_version;
@@ -106,22 +107,21 @@ fn multixact_age(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
 }
 
 /// The log goes to standard error; what becomes of it there the server does not know.
-fn log_file(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Null)
-}
-
-fn log_file_of_format(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    match args[0].is_null() || matches!(args[0].as_str()?, "stderr" | "csvlog" | "jsonlog") {
-        true => Ok(Datum::Null),
-        false => {
-            let message = format!("log format \"{}\" is not supported", args[0].as_str()?);
-            Err(PgError::new(code::INVALID_PARAMETER_VALUE, message)
-                .hint("The supported log formats are \"stderr\", \"csvlog\", and \"jsonlog\"."))
-        }
+fn log_file(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let name = args.first().filter(|name| !name.is_null()).map(Datum::as_str).transpose()?;
+    let is_meant = |format: &Format| name.is_none_or(|name| name == format.name());
+    if !Format::ALL.iter().any(is_meant) {
+        let message = format!("log format \"{}\" is not supported", name.unwrap_or_default());
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message)
+            .hint("The supported log formats are \"stderr\", \"csvlog\", and \"jsonlog\"."));
     }
+    Ok(Format::ALL.into_iter().filter(is_meant).find_map(files::current).map_or(Datum::Null, Datum::text))
 }
 
 fn rotate_log_file(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    if files::rotate() {
+        return Ok(Datum::Bool(true));
+    }
     let message = "rotation not possible because log collection not active";
     env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
     Ok(Datum::Bool(false))

@@ -154,11 +154,14 @@ fn list(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     Ok(all_rows(names.into_iter().flatten().map(Datum::text).collect()))
 }
 
-/// The server logs to standard error, which an operator may send to this directory.
+/// Of the files of `logging_collector`, only this instance's are listed.
 fn list_logs(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let directory = log_directory(env);
     let names = unless_missing(names_in(&directory), Some(&Datum::Bool(true)), "open the log directory")?;
-    let rows = names.into_iter().flatten().filter(|name| !name.starts_with('.')).filter_map(|name| {
+    let prefix = crate::log::files::name_prefix(&env.tx.settings.borrow());
+    let names =
+        names.into_iter().flatten().filter(|name| !name.starts_with('.') && name.starts_with(&prefix));
+    let rows = names.filter_map(|name| {
         let file = fs::metadata(directory.join(&name)).ok().filter(fs::Metadata::is_file)?;
         Some(record([
             ("name", TEXT, Datum::text(name)),

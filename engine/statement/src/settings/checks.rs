@@ -27,6 +27,10 @@ impl Settings {
     ) -> PgResult<Value> {
         match parameter {
             Parameter::CreateroleSelfGrant => list_of(definition, text, &["set", "inherit"]),
+            Parameter::LogDestination if text.to_ascii_lowercase().contains("syslog") => {
+                Err(PgError::unsupported(format!("setting log_destination to \"{text}\"")))
+            }
+            Parameter::LogDestination => list_of(definition, text, &["stderr", "csvlog", "jsonlog"]),
             Parameter::LogConnections if definition.kind == Kind::Text => {
                 let stages = ["receipt", "authentication", "authorization", "setup_durations", "all"];
                 value::parse(&Definition { kind: Kind::Bool, ..*definition }, text)

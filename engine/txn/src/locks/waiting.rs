@@ -56,14 +56,6 @@ impl Backend {
         let wait = self.last_wait();
         (!wait.is_over).then_some((wait.tag, wait.mode))
     }
-
-    fn log_wait(&self, what: &str) {
-        let LastWait { tag, mode, since, .. } = self.last_wait();
-        if let Some(log) = &*self.wait_log.lock() {
-            let (pid, mode, waited_ms) = (self.pid(), mode.name(), since.elapsed().as_secs_f64() * 1e3);
-            log(format!("process {pid} {what} {mode} on {tag} after {waited_ms:.3} ms"));
-        }
-    }
 }
 
 impl LockManager {
@@ -153,10 +145,12 @@ impl LockManager {
                     // Before anybody else can look, or the same cycle would have a second victim.
                     let tag = backend.last_wait().tag;
                     leave_queue(&mut shards[shard_index(tag)], backend, tag);
+                    drop(shards);
+                    self.log_wait(backend, "detected deadlock while waiting for", false);
                     return Err(deadlock);
                 }
                 drop(shards);
-                backend.log_wait("still waiting for");
+                self.log_wait(backend, "still waiting for", false);
                 continue;
             }
             let until = [check, give_up, counted.review_at].into_iter().flatten().min();
@@ -164,7 +158,7 @@ impl LockManager {
             backend.interrupts().wait(until, || is_granted() || has_changed(backend.last_wait()));
         }
         if backend.last_wait().is_checked {
-            backend.log_wait("acquired");
+            self.log_wait(backend, "acquired", true);
         }
         Ok(())
     }

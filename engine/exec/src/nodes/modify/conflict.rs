@@ -17,7 +17,7 @@ use redoubt_analyze::query::CheckedRow;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::facts::TriggerEvent;
 use redoubt_plan::modify::{Conflict, ConflictUpdate, ModifyTable};
-use redoubt_txn::{Isolation, LockWait};
+use redoubt_txn::{Isolation, LockWait, RowAction};
 
 /// Inserts the new row or does what the clause says about the row in its way.
 pub(super) fn insert<'a>(
@@ -89,7 +89,12 @@ fn find<'a>(
         if excludes {
             while let Some(rival) = exclusion::find(x, node, index, target, Tid::INVALID)? {
                 match rival.undecided {
-                    Some(xid) => x.ctx.storage.txn.wait_for_insertion(xid)?,
+                    Some(xid) => {
+                        let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
+                        txn.at_row(heap.row_wait(rival.tid, RowAction::Exclude), || {
+                            txn.wait_for_insertion(xid)
+                        })?;
+                    }
                     None => return Ok(Some(rival.tid)),
                 }
             }
@@ -121,7 +126,10 @@ fn find_equal<'a>(
         }
         match undecided {
             None => return Ok(Some(tid)),
-            Some(xid) => txn.wait_for_insertion(xid)?,
+            Some(xid) => {
+                let row = heap.row_wait(tid, RowAction::Insert { index_file: None });
+                txn.at_row(row, || txn.wait_for_insertion(xid))?;
+            }
         }
     }
     Ok(None)

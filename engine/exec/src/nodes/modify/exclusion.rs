@@ -61,7 +61,10 @@ pub(super) fn check<'a>(
         match rival.undecided {
             _ if arbitrates => return Ok(Some(Refused)),
             _ if !index.index.immediate => return check_later(x, node, index, own).map(|()| None),
-            Some(xid) => x.ctx.storage.txn.wait_for(xid)?,
+            Some(xid) => {
+                let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
+                txn.at_row(heap.row_wait(rival.tid, redoubt_txn::RowAction::Exclude), || txn.wait_for(xid))?;
+            }
             None => {
                 return Err(conflicting(x.ctx, &node.rules, &index.index, &values(x, index), &rival.values)?);
             }

@@ -1,0 +1,392 @@
+//! One entry of the log, as text, CSV or JSON.
+
+use super::files::{self, Format};
+use chrono::{DateTime, FixedOffset};
+use redoubt_error::{PgError, Report, Severity, code};
+use redoubt_functions::timestamp;
+use redoubt_statement::settings::{Parameter, Settings, zone_by_name};
+use std::fmt::Write as _;
+use std::io::Write as _;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+pub(super) const SECOND_US: i64 = 1_000_000;
+/// From 1970 to 2000.
+const UNIX_EPOCH_US: i64 = 946_684_800 * SECOND_US;
+const IN_SECONDS: &str = "%F %T %Z";
+const IN_MILLISECONDS: &str = "%F %T%.3f %Z";
+
+/// A session's lines of text, and its entries in CSV and JSON.
+#[derive(Default)]
+pub(super) struct LineNumbers {
+    lines: AtomicU64,
+    entries: AtomicU64,
+}
+
+impl LineNumbers {
+    pub(super) const fn new() -> Self {
+        LineNumbers { lines: AtomicU64::new(0), entries: AtomicU64::new(0) }
+    }
+
+    pub(super) fn last(&self) -> u64 {
+        self.lines.load(Ordering::Relaxed).max(self.entries.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn continue_from(&self, last: u64) {
+        self.lines.store(last, Ordering::Relaxed);
+        self.entries.store(last, Ordering::Relaxed);
+    }
+}
+
+/// Who writes an entry, and what it is doing.
+#[derive(Default)]
+pub(super) struct Origin {
+    pub pid: i32,
+    pub backend_type: &'static str,
+    pub started_us: i64,
+    pub client: Option<Client>,
+    pub virtual_xid: Option<(u32, u32)>,
+    pub xid: u32,
+    /// Shown in place of the command tag of `running`.
+    pub phase: Option<&'static str>,
+    /// The beginning of the running statement.
+    pub running: String,
+    pub is_waiting: bool,
+}
+
+/// The names are empty while they are not known.
+pub(super) struct Client {
+    pub user: Arc<str>,
+    pub database: Arc<str>,
+    pub application: String,
+    pub address: Option<(IpAddr, u16)>,
+}
+
+impl Client {
+    fn host(&self) -> String {
+        self.address.map_or("[local]".into(), |(host, _)| host.to_string())
+    }
+}
+
+pub(super) struct Entry<'a> {
+    settings: &'a Settings,
+    report: &'a Report,
+    /// The text in which the report's position counts. It may be empty.
+    statement: &'a str,
+    numbers: &'a LineNumbers,
+    origin: Origin,
+    at_us: i64,
+}
+
+/// Whether a severity is at or above a setting's level. For the log, LOG ranks between ERROR and FATAL.
+fn reaches(severity: Severity, level: &str) -> bool {
+    const ORDER: [&str; 7] = ["info", "notice", "warning", "error", "log", "fatal", "panic"];
+    let rank = |name: &str| ORDER.iter().position(|known| known.eq_ignore_ascii_case(name));
+    rank(severity.as_str()) >= rank(level)
+}
+
+/// The seconds that `log_timezone` is ahead of UTC at a time, and its abbreviation.
+pub(super) fn zone_at(settings: &Settings, at_us: i64) -> (i32, String) {
+    let zone = zone_by_name(settings.text(Parameter::LogTimezone));
+    let unix_s = (at_us + UNIX_EPOCH_US).div_euclid(SECOND_US);
+    zone.map_or((0, "GMT".into()), |zone| zone.offset_and_abbreviation(unix_s))
+}
+
+/// A time in `log_timezone`, by a pattern of `strftime`. A pattern with an unknown escape stands for itself.
+pub(super) fn format_time(settings: &Settings, at_us: i64, pattern: &str) -> String {
+    let (offset_s, abbreviation) = zone_at(settings, at_us);
+    let time = DateTime::from_timestamp_micros(at_us + UNIX_EPOCH_US).zip(FixedOffset::east_opt(offset_s));
+    let (named, mut text) = (pattern.replace("%Z", &abbreviation), String::new());
+    match time.map(|(time, offset)| write!(text, "{}", time.with_timezone(&offset).format(&named))) {
+        Some(Ok(())) => text,
+        _ => pattern.to_string(),
+    }
+}
+
+/// The number of the character at a byte of a text, from 1.
+fn character_at(text: &str, byte: Option<usize>) -> Option<usize> {
+    text.get(..byte?).map(|before| before.chars().count() + 1)
+}
+
+impl<'a> Entry<'a> {
+    /// None if `log_min_messages` leaves the report out.
+    pub(super) fn new(
+        settings: &'a Settings,
+        report: &'a PgError,
+        statement: &'a str,
+        numbers: &'a LineNumbers,
+        origin: impl FnOnce() -> Origin,
+    ) -> Option<Self> {
+        let report = report.fields();
+        reaches(report.severity, settings.text(Parameter::LogMinMessages)).then(|| Entry {
+            settings,
+            report,
+            statement,
+            numbers,
+            origin: origin(),
+            at_us: timestamp::now_us(),
+        })
+    }
+
+    /// Writes it to each destination. What no file takes goes to standard error, as text.
+    pub(super) fn write(&self) {
+        let is_written = match self.settings.bool(Parameter::LoggingCollector) {
+            true => self.write_to_files(),
+            false => self.settings.text(Parameter::LogDestination).is_empty(),
+        };
+        if !is_written {
+            // A log that cannot be written is no reason to fail a statement.
+            let _written = std::io::stderr().write_all(self.text().as_bytes());
+        }
+    }
+
+    /// Whether every file has taken it.
+    pub(super) fn write_to_files(&self) -> bool {
+        let number = self.numbers.entries.fetch_add(1, Ordering::Relaxed) + 1;
+        let mut is_written = true;
+        for format in Format::ALL.into_iter().filter(|format| format.is_wanted(self.settings)) {
+            let text = match format {
+                Format::Text => self.text(),
+                Format::Csv => self.csv(number),
+                Format::Json => self.json(number),
+            };
+            is_written &= files::append(format, &text);
+        }
+        is_written
+    }
+
+    fn text(&self) -> String {
+        let (report, mut out) = (self.report, String::new());
+        let mut line = |label: &str, text: &str| {
+            let number = self.numbers.lines.fetch_add(1, Ordering::Relaxed) + 1;
+            // No client can make up a line of its own.
+            out += &format!("{}{label}:  {text}", self.prefix(number)).replace('\n', "\n\t");
+            out.push('\n');
+        };
+        let state = if self.is_verbose() { format!("{}: ", report.code) } else { String::new() };
+        let position = self.position().or(self.internal_position());
+        let position = position.map_or(String::new(), |at| format!(" at character {at}"));
+        line(report.severity.as_str(), &format!("{state}{}{position}", report.message));
+        if self.settings.text(Parameter::LogErrorVerbosity) != "terse" {
+            let more = [
+                ("DETAIL", report.detail.as_deref()),
+                ("HINT", report.hint.as_deref()),
+                ("QUERY", self.internal_query()),
+                ("CONTEXT", report.context.as_deref()),
+            ];
+            for (label, text) in more {
+                text.into_iter().for_each(|text| line(label, text));
+            }
+        }
+        self.location().into_iter().for_each(|location| line("LOCATION", &location));
+        self.shown_statement().into_iter().for_each(|statement| line("STATEMENT", statement));
+        out
+    }
+
+    fn prefix(&self, number: u64) -> String {
+        let (mut out, mut rest) = (String::new(), self.settings.text(Parameter::LogLinePrefix));
+        while let Some((plain, escape)) = rest.split_once('%') {
+            let behind = escape.trim_start_matches(|c: char| c == '-' || c.is_ascii_digit());
+            let padding: i16 = escape[..escape.len() - behind.len()].parse().unwrap_or(0);
+            let mut letters = behind.chars();
+            let letter = letters.next();
+            out += plain;
+            if letter == Some('q') && self.origin.client.is_none() {
+                return out;
+            }
+            let text = letter.and_then(|letter| self.escape(letter, number)).unwrap_or_default();
+            let width = usize::from(padding.unsigned_abs());
+            out += &if padding < 0 { format!("{text:<width$}") } else { format!("{text:>width$}") };
+            rest = letters.as_str();
+        }
+        out + rest
+    }
+
+    fn escape(&self, letter: char, number: u64) -> Option<String> {
+        let (origin, client) = (&self.origin, self.origin.client.as_ref());
+        let name = |name: &str| if name.is_empty() { "[unknown]" } else { name }.to_string();
+        Some(match letter {
+            'a' => name(&client?.application),
+            'u' => name(&client?.user),
+            'd' => name(&client?.database),
+            'h' => client?.host(),
+            'r' => client?.address.map_or("[local]".into(), |(host, port)| format!("{host}({port})")),
+            'b' => origin.backend_type.into(),
+            'p' => origin.pid.to_string(),
+            't' => self.time(self.at_us, IN_SECONDS),
+            'm' => self.time(self.at_us, IN_MILLISECONDS),
+            's' => self.time(origin.started_us, IN_SECONDS),
+            'n' => format!("{:.3}", (self.at_us + UNIX_EPOCH_US) as f64 / SECOND_US as f64),
+            'c' => self.session_id(),
+            'e' => self.report.code.to_string(),
+            'l' => number.to_string(),
+            'i' => self.command()?,
+            'v' => self.virtual_xid()?,
+            'x' => origin.xid.to_string(),
+            'Q' => self.query_id().to_string(),
+            '%' => "%".into(),
+            _ => return None,
+        })
+    }
+
+    /// PostgreSQL's 26 columns.
+    fn csv(&self, number: u64) -> String {
+        let (report, origin, client) = (self.report, &self.origin, self.origin.client.as_ref());
+        let quoted = |text: Option<&str>| {
+            text.map_or(String::new(), |text| format!("\"{}\"", text.replace('"', "\"\"")))
+        };
+        let plain = |number: Option<usize>| number.map_or(String::new(), |number| number.to_string());
+        let peer = client
+            .map(|client| client.address.map_or(client.host(), |(host, port)| format!("{host}:{port}")));
+        let columns = [
+            self.time(self.at_us, IN_MILLISECONDS),
+            quoted(self.user()),
+            quoted(self.database()),
+            origin.pid.to_string(),
+            quoted(peer.as_deref()),
+            self.session_id(),
+            number.to_string(),
+            quoted(self.command().as_deref()),
+            self.time(origin.started_us, IN_SECONDS),
+            self.virtual_xid().unwrap_or_default(),
+            origin.xid.to_string(),
+            report.severity.as_str().to_string(),
+            report.code.to_string(),
+            quoted(Some(&report.message)),
+            quoted(report.detail.as_deref()),
+            quoted(report.hint.as_deref()),
+            quoted(self.internal_query()),
+            plain(self.internal_position()),
+            quoted(report.context.as_deref()),
+            quoted(self.shown_statement()),
+            plain(self.shown_statement().and(self.position())),
+            quoted(self.location().as_deref()),
+            quoted(Some(client.map_or("", |client| &client.application))),
+            quoted(Some(origin.backend_type)),
+            // There are no parallel workers, so nobody has a leader.
+            String::new(),
+            self.query_id().to_string(),
+        ];
+        columns.join(",") + "\n"
+    }
+
+    /// PostgreSQL's keys in its order, by which tools recognize the format. Those without a value are left out.
+    fn json(&self, number: u64) -> String {
+        fn value(value: Option<impl Into<serde_json::Value>>) -> Option<serde_json::Value> {
+            value.map(Into::into)
+        }
+        let (report, origin, client) = (self.report, &self.origin, self.origin.client.as_ref());
+        let source = self.is_verbose().then_some(&report.source);
+        let fields = [
+            ("timestamp", value(Some(self.time(self.at_us, IN_MILLISECONDS)))),
+            ("user", value(self.user())),
+            ("dbname", value(self.database())),
+            ("pid", value(Some(origin.pid))),
+            ("remote_host", value(client.map(Client::host))),
+            ("remote_port", value(client.and_then(|client| client.address).map(|(_, port)| port))),
+            ("session_id", value(Some(self.session_id()))),
+            ("line_num", value(Some(number))),
+            ("ps", value(self.command())),
+            ("session_start", value(Some(self.time(origin.started_us, IN_SECONDS)))),
+            ("vxid", value(self.virtual_xid())),
+            ("txid", value(Some(origin.xid))),
+            ("error_severity", value(Some(report.severity.as_str()))),
+            ("state_code", value((report.code != code::SUCCESSFUL_COMPLETION).then(|| report.code.as_str()))),
+            ("message", value(Some(report.message.as_str()))),
+            ("detail", value(report.detail.as_deref())),
+            ("hint", value(report.hint.as_deref())),
+            ("internal_query", value(self.internal_query())),
+            ("internal_position", value(self.internal_position())),
+            ("context", value(report.context.as_deref())),
+            ("statement", value(self.shown_statement())),
+            ("cursor_position", value(self.shown_statement().and(self.position()))),
+            ("func_name", value(source.map(|source| source.routine()))),
+            ("file_name", value(source.map(|source| source.file()))),
+            ("file_line_num", value(source.map(|source| source.line()))),
+            (
+                "application_name",
+                value(client.map(|client| &*client.application).filter(|name| !name.is_empty())),
+            ),
+            ("backend_type", value(Some(origin.backend_type))),
+            ("query_id", value(Some(self.query_id()))),
+        ];
+        let pairs = fields.into_iter().filter_map(|(key, value)| Some(format!("\"{key}\":{}", value?)));
+        format!("{{{}}}\n", Vec::from_iter(pairs).join(","))
+    }
+
+    fn time(&self, at_us: i64, pattern: &str) -> String {
+        format_time(self.settings, at_us, pattern)
+    }
+
+    fn user(&self) -> Option<&str> {
+        self.origin.client.as_ref().map(|client| &*client.user).filter(|name| !name.is_empty())
+    }
+
+    fn database(&self) -> Option<&str> {
+        self.origin.client.as_ref().map(|client| &*client.database).filter(|name| !name.is_empty())
+    }
+
+    fn session_id(&self) -> String {
+        format!("{:x}.{:x}", (self.origin.started_us + UNIX_EPOCH_US) / SECOND_US, self.origin.pid)
+    }
+
+    fn virtual_xid(&self) -> Option<String> {
+        self.origin.virtual_xid.map(|(backend, transaction)| format!("{backend}/{transaction}"))
+    }
+
+    fn is_verbose(&self) -> bool {
+        self.settings.text(Parameter::LogErrorVerbosity) == "verbose"
+    }
+
+    fn location(&self) -> Option<String> {
+        let source = &self.report.source;
+        self.is_verbose().then(|| format!("{}, {}:{}", source.routine(), source.file(), source.line()))
+    }
+
+    fn shown_statement(&self) -> Option<&str> {
+        let is_wanted = reaches(self.report.severity, self.settings.text(Parameter::LogMinErrorStatement));
+        (is_wanted && !self.statement.is_empty()).then_some(self.statement)
+    }
+
+    fn position(&self) -> Option<usize> {
+        character_at(self.statement, self.report.position)
+    }
+
+    fn internal_query(&self) -> Option<&str> {
+        self.report.internal_query.as_ref().map(|(query, _)| query.as_str())
+    }
+
+    fn internal_position(&self) -> Option<usize> {
+        self.report.internal_query.as_ref().and_then(|(query, at)| character_at(query, *at))
+    }
+
+    /// What PostgreSQL shows in a process's title. It is worked out here, so that statements need not note it.
+    fn command(&self) -> Option<String> {
+        let origin = &self.origin;
+        origin.client.as_ref()?;
+        if let Some(phase) = origin.phase {
+            return Some(phase.to_string());
+        }
+        let word = origin.running.split_whitespace().next().unwrap_or_default().to_ascii_uppercase();
+        let tag = match &*word {
+            "SELECT" | "INSERT" | "UPDATE" | "DELETE" | "MERGE" => word,
+            _ => {
+                let statements = redoubt_sql::parse(&origin.running).unwrap_or_default();
+                statements.first().map_or(String::new(), |statement| statement.kind.tag())
+            }
+        };
+        Some(if origin.is_waiting { tag + " waiting" } else { tag })
+    }
+
+    /// 0 if there is none, or only the beginning of the statement is at hand.
+    fn query_id(&self) -> i64 {
+        let is_wanted = match self.settings.text(Parameter::ComputeQueryId) {
+            "auto" => self.settings.preloads("pg_stat_statements"),
+            other => other != "off",
+        };
+        let running = self.origin.running.as_str();
+        let text = if running.len() + 4 > crate::activity::QUERY_BYTES { self.statement } else { running };
+        is_wanted.then(|| redoubt_extensions::query_id(text)).flatten().unwrap_or(0)
+    }
+}

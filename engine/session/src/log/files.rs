@@ -1,0 +1,239 @@
+//! The files of `logging_collector`. Whoever logs appends to them, and first begins new ones if that is due.
+
+use super::entry::{SECOND_US, format_time, zone_at};
+use crate::instance::Instance;
+use parking_lot::Mutex;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{memory, timestamp};
+use redoubt_statement::settings::{Parameter, Settings};
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// It belongs to the process, as do the server's own events. Nothing may use `tracing` while it is locked.
+static COLLECTOR: Mutex<Option<Collector>> = Mutex::new(None);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Format {
+    Text,
+    Csv,
+    Json,
+}
+
+impl Format {
+    pub(crate) const ALL: [Format; 3] = [Format::Text, Format::Csv, Format::Json];
+
+    /// Its word in `log_destination`.
+    pub(crate) fn name(self) -> &'static str {
+        ["stderr", "csvlog", "jsonlog"][self as usize]
+    }
+
+    pub(super) fn is_wanted(self, settings: &Settings) -> bool {
+        settings.text(Parameter::LogDestination).to_ascii_lowercase().contains(self.name())
+    }
+}
+
+struct Collector {
+    settings: Arc<Settings>,
+    started_us: i64,
+    /// By [`Format`].
+    files: [Option<LogFile>; 3],
+    /// When the period of `log_rotation_age` began in which the files were opened.
+    period_us: Option<i64>,
+    /// A file could not be opened. The old ones stay in use until the next reload or `pg_rotate_logfile`.
+    is_stuck: bool,
+}
+
+struct LogFile {
+    file: File,
+    /// Relative to the data directory, unless `log_directory` is absolute.
+    path: PathBuf,
+    bytes: u64,
+}
+
+impl Instance {
+    /// Opens the log files, if `logging_collector` is on.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn open_log_files(&self) -> PgResult<()> {
+        let (settings, started_us) = (self.settings(), timestamp::now_us());
+        if !settings.bool(Parameter::LoggingCollector) {
+            let _absent = fs::remove_file(list_path(&settings));
+            return Ok(());
+        }
+        let period_us = period_us(&settings, started_us);
+        let mut collector =
+            Collector { settings, started_us, files: Default::default(), period_us, is_stuck: false };
+        collector.open(&Format::ALL, started_us, false)?;
+        let directory = collector.settings.text(Parameter::LogDirectory).to_string();
+        tracing::info!(directory, "sessions log to files from now on");
+        *COLLECTOR.lock() = Some(collector);
+        Ok(())
+    }
+}
+
+/// Whether the format has a file, and that has taken the text.
+pub(super) fn append(format: Format, text: &str) -> bool {
+    with_collector(|collector| {
+        collector.rotate_if_due(format);
+        let Some(log) = &mut collector.files[format as usize] else { return false };
+        log.bytes += text.len() as u64;
+        log.file.write_all(text.as_bytes()).is_ok()
+    })
+    .unwrap_or(false)
+}
+
+/// The server's settings, and when it opened the first files.
+pub(super) fn settings_and_start() -> Option<(Arc<Settings>, i64)> {
+    with_collector(|collector| (collector.settings.clone(), collector.started_us))
+}
+
+/// The file that a format's next entry goes to.
+pub(crate) fn current(format: Format) -> Option<String> {
+    with_collector(|collector| {
+        collector.rotate_if_due(format);
+        collector.files[format as usize].as_ref().map(|log| log.path.display().to_string())
+    })?
+}
+
+/// Begins new files. False without `logging_collector`.
+pub(crate) fn rotate() -> bool {
+    with_collector(|collector| collector.reopen(&Format::ALL, timestamp::now_us(), false)).is_some()
+}
+
+/// Takes over reloaded settings.
+pub(crate) fn adopt(settings: &Arc<Settings>) {
+    with_collector(|collector| {
+        let (old, now_us) =
+            (std::mem::replace(&mut collector.settings, settings.clone()), timestamp::now_us());
+        let has_moved = [Parameter::LogDirectory, Parameter::LogFilename]
+            .into_iter()
+            .any(|parameter| old.text(parameter) != settings.text(parameter));
+        if period_us(&old, now_us) != period_us(settings, now_us) {
+            collector.period_us = period_us(settings, now_us);
+        }
+        let has_changed = |format: &Format| {
+            has_moved
+                || collector.is_stuck
+                || format.is_wanted(settings) != collector.files[*format as usize].is_some()
+        };
+        let formats = Vec::from_iter(Format::ALL.into_iter().filter(has_changed));
+        collector.reopen(&formats, now_us, false);
+    });
+}
+
+/// What the names of this instance's files begin with. Instances may share a directory, and their sessions' numbers overlap.
+pub(crate) fn name_prefix(settings: &Settings) -> String {
+    match settings.text(Parameter::InstanceName) {
+        name if !name.is_empty() && settings.bool(Parameter::LoggingCollector) => format!("{name}-"),
+        _ => String::new(),
+    }
+}
+
+fn with_collector<T>(act: impl FnOnce(&mut Collector) -> T) -> Option<T> {
+    memory::uncharged(|| COLLECTOR.lock().as_mut().map(act))
+}
+
+/// The file that lists the current files.
+fn list_path(settings: &Settings) -> PathBuf {
+    let data = Path::new(settings.text(Parameter::DataDirectory));
+    data.join(settings.text(Parameter::InstanceName)).join("current_logfiles")
+}
+
+/// The last multiple of `log_rotation_age` in local time, if files are rotated by age.
+fn period_us(settings: &Settings, now_us: i64) -> Option<i64> {
+    let length_us =
+        Some(settings.int(Parameter::LogRotationAge) * 60 * SECOND_US).filter(|length| *length > 0)?;
+    let local_us = now_us + i64::from(zone_at(settings, now_us).0) * SECOND_US;
+    Some(now_us - local_us.rem_euclid(length_us))
+}
+
+fn file_path(settings: &Settings, format: Format, at_us: i64) -> PathBuf {
+    let name = format_time(settings, at_us, settings.text(Parameter::LogFilename));
+    let stem = name.strip_suffix(".log").unwrap_or(&name);
+    let name = match format {
+        Format::Text => name.clone(),
+        Format::Csv => format!("{stem}.csv"),
+        Format::Json => format!("{stem}.json"),
+    };
+    PathBuf::from(format!("{}/{}{name}", settings.text(Parameter::LogDirectory), name_prefix(settings)))
+}
+
+fn open_file(settings: &Settings, path: &Path, truncates: bool) -> io::Result<LogFile> {
+    let data = Path::new(settings.text(Parameter::DataDirectory));
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(data.join(settings.text(Parameter::LogDirectory)))?;
+    // The server must be able to write it, whatever the setting says.
+    let (whole, mode) = (data.join(path), (settings.int(Parameter::LogFileMode) as u32 | 0o200) & 0o666);
+    let is_new = !whole.exists();
+    let file = OpenOptions::new().create(true).append(true).mode(mode).open(whole)?;
+    if is_new {
+        // The umask has taken its share.
+        file.set_permissions(Permissions::from_mode(mode))?;
+    } else if truncates {
+        file.set_len(0)?;
+    }
+    Ok(LogFile { bytes: file.metadata()?.len(), file, path: path.to_path_buf() })
+}
+
+impl Collector {
+    fn rotate_if_due(&mut self, format: Format) {
+        if self.is_stuck {
+            return;
+        }
+        let now_us = timestamp::now_us();
+        let most_bytes = self.settings.int(Parameter::LogRotationSize) as u64 * 1024;
+        if let Some(period_us) = period_us(&self.settings, now_us).filter(|new| Some(*new) > self.period_us) {
+            self.period_us = Some(period_us);
+            self.reopen(&Format::ALL, period_us, self.settings.bool(Parameter::LogTruncateOnRotation));
+        } else if let Some(log) = &self.files[format as usize]
+            && (1..=log.bytes).contains(&most_bytes)
+            && log.path != file_path(&self.settings, format, now_us)
+        {
+            self.reopen(&[format], now_us, false);
+        }
+    }
+
+    fn reopen(&mut self, formats: &[Format], at_us: i64, may_truncate: bool) {
+        let opened = self.open(formats, at_us, may_truncate);
+        self.is_stuck = opened.is_err();
+        if let Err(error) = opened {
+            let _written = writeln!(
+                io::stderr(),
+                "{}; log files are not rotated until the next reload",
+                error.message()
+            );
+        }
+    }
+
+    /// Opens the files of those formats that are wanted, under the names for a time, and closes the others.
+    fn open(&mut self, formats: &[Format], at_us: i64, may_truncate: bool) -> PgResult<()> {
+        for &format in formats {
+            let (path, slot) = (file_path(&self.settings, format, at_us), &mut self.files[format as usize]);
+            let truncates = may_truncate && slot.as_ref().is_some_and(|log| log.path != path);
+            let opened =
+                format.is_wanted(&self.settings).then(|| open_file(&self.settings, &path, truncates));
+            *slot = opened.transpose().map_err(|error| {
+                PgError::new(
+                    code::IO_ERROR,
+                    format!("could not open log file \"{}\": {error}", path.display()),
+                )
+            })?;
+        }
+        let open =
+            Format::ALL.iter().zip(&self.files).filter_map(|(format, log)| Some((format, log.as_ref()?)));
+        let list = String::from_iter(
+            open.map(|(format, log)| format!("{} {}\n", format.name(), log.path.display())),
+        );
+        let path = list_path(&self.settings);
+        let new = path.with_extension("tmp");
+        // Logging goes on without the list.
+        let _listed = fs::write(&new, list).and_then(|()| fs::rename(&new, &path));
+        Ok(())
+    }
+}

@@ -1,0 +1,99 @@
+//! The log's entries about long waits for locks, and about deadlocks.
+
+use super::{Subject, entry};
+use crate::instance::Instance;
+use crate::session::Session;
+use redoubt_catalog::CatalogView;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, interrupts};
+use redoubt_statement::settings::Parameter;
+use redoubt_txn::{LongWait, RowAction, RowWait};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+impl Session {
+    /// Passes `log_lock_waits` on to the transaction layer.
+    pub(super) fn apply_log_lock_waits(&self) {
+        let is_wanted = self.settings.bool(Parameter::LogLockWaits);
+        if is_wanted == self.subject.logs_lock_waits.load(Ordering::Relaxed) {
+            return;
+        }
+        self.subject.logs_lock_waits.store(is_wanted, Ordering::Relaxed);
+        *self.subject.long_text.lock() =
+            if is_wanted { self.long_text.borrow().clone() } else { String::new() };
+        let log = is_wanted.then(|| {
+            let (subject, instance) = (self.subject.clone(), Arc::downgrade(&self.instance));
+            let database = self.facts.database;
+            Arc::new(move |wait: LongWait| {
+                if let Some(instance) = instance.upgrade() {
+                    subject.write_wait(&instance, database, wait);
+                }
+            }) as _
+        });
+        self.facts.backend.log_long_waits(log);
+    }
+
+    /// The client's text is too long for the activity, or is so no longer.
+    pub(crate) fn long_text_changed(&self) {
+        if self.subject.logs_lock_waits.load(Ordering::Relaxed) {
+            *self.subject.long_text.lock() = self.long_text.borrow().clone();
+        }
+    }
+
+    /// Logs an error. Only the log has the statements of the sessions in a deadlock, which the client may not see.
+    pub(crate) fn log_error(&self, error: &PgError, statement: &str) {
+        let cycle = error.fields().detail.as_ref().filter(|_| error.code() == code::T_R_DEADLOCK_DETECTED);
+        let Some(cycle) = cycle else { return self.log(error, statement) };
+        let (mut detail, activities) = (cycle.clone(), self.instance.activities());
+        for line in cycle.lines() {
+            let waits = |pid: &i32| line.starts_with(&format!("Process {pid} waits for "));
+            if let Some((pid, activity)) = activities.iter().find(|(pid, _)| waits(pid)) {
+                detail += &format!("\nProcess {pid}: {}", activity.query);
+            }
+        }
+        self.log(&error.clone().detail(detail), statement);
+    }
+}
+
+impl Subject {
+    fn write_wait(&self, instance: &Instance, database: Oid, wait: LongWait) {
+        let mut report = entry(wait.message);
+        if let Some((holders, queue)) = wait.holders_and_queue {
+            let list = |pids: &[i32]| Vec::from_iter(pids.iter().map(i32::to_string)).join(", ");
+            let noun = if holders.len() == 1 { "Process" } else { "Processes" };
+            let (holders, queue) = (list(&holders), list(&queue));
+            report = report.detail(format!("{noun} holding the lock: {holders}. Wait queue: {queue}."));
+        }
+        if let Some(row) = wait.row {
+            // The session is asleep in the middle of a statement, so its own view of the catalogs is out of reach.
+            let read =
+                || crate::login::read_database(instance, database, |catalog| relation_name(catalog, row));
+            let name = interrupts::deferring(read).ok().flatten().unwrap_or_else(|| row.table.to_string());
+            let action = match row.action {
+                RowAction::Update => "updating tuple",
+                RowAction::Delete => "deleting tuple",
+                RowAction::Lock => "locking tuple",
+                RowAction::Recheck => "rechecking updated tuple",
+                RowAction::Insert { .. } => "inserting index tuple",
+                RowAction::Exclude => "checking exclusion constraint on tuple",
+            };
+            report =
+                report.context(format!("while {action} ({},{}) in relation \"{name}\"", row.block, row.slot));
+        }
+        let long_text = self.long_text.lock().clone();
+        let statement = if long_text.is_empty() { self.activity.lock().query.clone() } else { long_text };
+        self.write(&instance.settings(), &report, &statement);
+    }
+}
+
+fn relation_name(catalog: CatalogView<'_>, row: RowWait) -> PgResult<Option<String>> {
+    let Some(table) = catalog.relation_by_oid(row.table)? else { return Ok(None) };
+    if let RowAction::Insert { index_file: Some(file) } = row.action {
+        for index in catalog.indexes_of(&table)? {
+            if catalog.relation_by_oid(index.oid)?.is_some_and(|index| index.node.0 == file) {
+                return Ok(Some(index.name.to_string()));
+            }
+        }
+    }
+    Ok(Some(table.name.to_string()))
+}

@@ -1,0 +1,221 @@
+//! The log's entries about statements, their durations and their temporary files.
+
+use super::entry;
+use crate::session::Session;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::timestamp;
+use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
+use redoubt_statement::settings::Parameter;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
+
+const STATEMENTS: u8 = 1;
+const TEMPORARY_FILES: u8 = 2;
+
+/// The name and the parameters of a statement of the extended protocol.
+type Bound = (String, Option<String>);
+
+/// Only the session's own thread uses this.
+#[derive(Default)]
+pub(super) struct State {
+    /// Which of [`STATEMENTS`] and [`TEMPORARY_FILES`] may be logged. While it is 0, a statement reads nothing else.
+    wanted: AtomicU8,
+    /// Whether `log_transaction_sample_rate` has chosen the transaction, and the time of the message at which it chose.
+    is_sampled: AtomicBool,
+    sampled_us: AtomicI64,
+    /// When the last duration ended. An Execute that directly follows its Bind has no time of arrival of its own.
+    timed_us: AtomicI64,
+}
+
+/// The values of `log_statement`; each logs what those before it do.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum Logged {
+    Ddl,
+    Mod,
+    All,
+}
+
+/// True with this probability. The session's own generator must go on as `setseed` has left it.
+fn draw(rate: f64) -> bool {
+    rate > 0.0 && f64::from(RandomState::new().hash_one(0) as u32) < rate * (f64::from(u32::MAX) + 1.0)
+}
+
+impl Session {
+    /// Whether a statement may come to be logged.
+    #[inline]
+    pub(crate) fn may_log_statements(&self) -> bool {
+        self.subject.statements.wanted.load(Relaxed) & STATEMENTS != 0
+    }
+
+    /// Runs what a client has sent, and logs it as the settings say.
+    #[inline]
+    pub(crate) fn logged(
+        &mut self,
+        text: &str,
+        bound: Option<&Bound>,
+        run: impl FnOnce(&mut Session) -> PgResult<()>,
+    ) -> PgResult<()> {
+        let is_logged = self.may_log_statements() && self.log_start(text, bound);
+        run(self)?;
+        if self.subject.statements.wanted.load(Relaxed) != 0 {
+            self.log_temporary_files();
+            self.log_duration(is_logged, |before| self.with_text(before, text, bound));
+        }
+        Ok(())
+    }
+
+    /// Logs the duration of a Parse.
+    #[cold]
+    pub(crate) fn log_parse(&self, name: &str, text: &str) {
+        let name = if name.is_empty() { "<unnamed>" } else { name };
+        self.log_step("PARSE", |before| entry(format!("{before}parse {name}: {text}")));
+    }
+
+    /// Logs the duration of a Bind, and gives what the log needs of it at Execute.
+    #[cold]
+    pub(crate) fn log_bind(&self, name: &str, portal: &str, text: &str, parameters: Option<String>) -> Bound {
+        let name = if name.is_empty() { "<unnamed>" } else { name };
+        let name = if portal.is_empty() { name.to_string() } else { format!("{name}/{portal}") };
+        self.log_step("BIND", |before| {
+            parameters.iter().fold(entry(format!("{before}bind {name}: {text}")), PgError::detail)
+        });
+        (name, parameters)
+    }
+
+    /// Logs the temporary files that have been removed since the last call. Other threads may have removed them.
+    #[cold]
+    pub(crate) fn log_temporary_files(&self) {
+        if self.subject.statements.wanted.load(Relaxed) & TEMPORARY_FILES == 0 {
+            return;
+        }
+        for (name, bytes) in self.state.work_space.take_removed_files() {
+            let report = entry(format!("temporary file: path \"pgsql_tmp/{name}\", size {bytes}"));
+            match self.has_client {
+                true => self.notice_in(&report, &self.sent_text()),
+                false => self.log(&report, &self.sent_text()),
+            }
+        }
+    }
+
+    pub(super) fn apply_statement_logging(&self) {
+        let (state, settings) = (&self.subject.statements, self.settings.borrow());
+        let has_statements = settings.text(Parameter::LogStatement) != "none"
+            || settings.bool(Parameter::LogDuration)
+            || settings.int(Parameter::LogMinDurationStatement) >= 0
+            || settings.int(Parameter::LogMinDurationSample) >= 0
+            || settings.real(Parameter::LogTransactionSampleRate) > 0.0
+            || state.is_sampled.load(Relaxed);
+        let least_bytes = u64::try_from(settings.int(Parameter::LogTempFiles)).ok().map(|kib| kib * 1024);
+        drop(settings);
+        if least_bytes.is_some() || state.wanted.load(Relaxed) & TEMPORARY_FILES != 0 {
+            self.log_temporary_files();
+            self.state.work_space.note_removed_files(least_bytes);
+        }
+        let files = if least_bytes.is_some() { TEMPORARY_FILES } else { 0 };
+        state.wanted.store(if has_statements { STATEMENTS | files } else { files }, Relaxed);
+    }
+
+    /// Decides whether all of a transaction is logged, if one begins with this message.
+    fn sample_transaction(&self) {
+        let (state, now_us) = (&self.subject.statements, self.facts.statement_timestamp_us);
+        let begins = self.is_between_transactions() || self.facts.transaction_timestamp_us.get() == now_us;
+        if begins && state.sampled_us.swap(now_us, Relaxed) != now_us {
+            let is_sampled = draw(self.settings.real(Parameter::LogTransactionSampleRate));
+            if state.is_sampled.swap(is_sampled, Relaxed) && !is_sampled {
+                self.apply_statement_logging();
+            }
+        }
+    }
+
+    /// Logs a statement before it runs, and says whether it has.
+    #[cold]
+    fn log_start(&self, text: &str, bound: Option<&Bound>) -> bool {
+        self.sample_transaction();
+        let is_logged = self.logs_text(text);
+        if is_logged {
+            let idle = if self.is_between_transactions() { "idle" } else { "idle in transaction" };
+            let report = self.with_text("", text, bound);
+            self.subject.in_phase(bound.is_none().then_some(idle), || self.notice_in(&report, ""));
+        }
+        is_logged
+    }
+
+    fn log_step(&self, phase: &'static str, with_text: impl FnOnce(&str) -> PgError) {
+        self.sample_transaction();
+        self.subject.in_phase(Some(phase), || self.log_duration(false, with_text));
+    }
+
+    /// `with_text` puts the statement behind a text, and is used unless the statement `is_logged` already.
+    #[cold]
+    fn log_duration(&self, is_logged: bool, with_text: impl FnOnce(&str) -> PgError) {
+        if !self.may_log_statements() {
+            return;
+        }
+        let (state, now_us) = (&self.subject.statements, timestamp::now_us());
+        let took_us =
+            (now_us - state.timed_us.swap(now_us, Relaxed).max(self.facts.statement_timestamp_us)).max(0);
+        let exceeds = |least| (0..=took_us / 1000).contains(&self.settings.int(least));
+        let is_chosen = exceeds(Parameter::LogMinDurationStatement)
+            || state.is_sampled.load(Relaxed)
+            || (exceeds(Parameter::LogMinDurationSample)
+                && draw(self.settings.real(Parameter::LogStatementSampleRate)));
+        let duration = || format!("duration: {:.3} ms", took_us as f64 / 1e3);
+        if is_chosen && !is_logged {
+            self.notice_in(&with_text(&(duration() + "  ")), "");
+        } else if is_chosen || self.settings.bool(Parameter::LogDuration) {
+            self.notice_in(&entry(duration()), "");
+        }
+    }
+
+    fn with_text(&self, before: &str, text: &str, bound: Option<&Bound>) -> PgError {
+        let (message, detail) = match bound {
+            None => (format!("{before}statement: {text}"), self.executed_definition(text)),
+            Some((name, parameters)) => (format!("{before}execute {name}: {text}"), parameters.clone()),
+        };
+        detail.into_iter().fold(entry(message), PgError::detail)
+    }
+
+    /// The PREPARE of the first EXECUTE in a text.
+    fn executed_definition(&self, text: &str) -> Option<String> {
+        text.as_bytes().windows("execute".len()).find(|word| word.eq_ignore_ascii_case(b"execute"))?;
+        redoubt_sql::parse(text).ok()?.iter().find_map(|statement| {
+            let StatementKind::Utility(utility) = &statement.kind else { return None };
+            let UtilityStatement::Execute(execute) = &**utility else { return None };
+            Some(format!("prepare: {}", self.find_prepared(execute.name.as_str()).ok()?.text))
+        })
+    }
+
+    fn logs_text(&self, text: &str) -> bool {
+        let level = match &*self.settings.text(Parameter::LogStatement) {
+            "none" => return false,
+            "all" => return true,
+            "ddl" => Logged::Ddl,
+            _ => Logged::Mod,
+        };
+        redoubt_sql::parse(text).iter().flatten().any(|statement| self.logged_from(statement) <= level)
+    }
+
+    fn logged_from(&self, statement: &Statement) -> Logged {
+        use UtilityStatement as U;
+        let utility = match &statement.kind {
+            StatementKind::Utility(utility) => utility,
+            StatementKind::Query(_) => return Logged::All,
+            _ => return Logged::Mod,
+        };
+        match &**utility {
+            U::Truncate { .. } => Logged::Mod,
+            U::Copy(copy) if copy.is_from => Logged::Mod,
+            U::Prepare { statement, .. } => self.logged_from(statement),
+            U::Explain(explain) if crate::explain::runs(explain) => self.logged_from(&explain.statement),
+            U::Execute(execute) => {
+                let prepared =
+                    self.find_prepared(execute.name.as_str()).ok().filter(|prepared| prepared.dml.is_some());
+                if prepared.is_some_and(|prepared| !prepared.is_query()) { Logged::Mod } else { Logged::All }
+            }
+            U::AlterSystem(_) | U::Cluster { .. } => Logged::Ddl,
+            other if crate::utility::defines_nothing(other) => Logged::All,
+            _ => Logged::Ddl,
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! What is told of a wait that outlasts the deadlock timeout (`log_lock_waits`).
+
+use std::sync::Arc;
+
+use crate::backend::Backend;
+use crate::locks::{LastWait, LockManager};
+use crate::transaction::Txn;
+
+/// Takes the reports. It is called on the waiting thread, which holds no shard and no latch.
+pub type WaitLog = Arc<dyn Fn(LongWait) + Send + Sync>;
+
+/// A report about a long wait.
+pub struct LongWait {
+    /// Who has waited for what, and how long.
+    pub message: String,
+    /// The process ids of the lock's holders and of its queue, unless the lock has been granted.
+    pub holders_and_queue: Option<(Vec<i32>, Vec<i32>)>,
+    /// The row that the wait is about.
+    pub row: Option<RowWait>,
+}
+
+/// The row because of which a transaction waits for another.
+#[derive(Clone, Copy, Debug)]
+pub struct RowWait {
+    /// What it wants to do.
+    pub action: RowAction,
+    /// OID of the table.
+    pub table: u32,
+    /// The row's block.
+    pub block: u32,
+    /// Its slot there.
+    pub slot: u16,
+}
+
+/// What a transaction does with a row that it has to wait for.
+#[derive(Clone, Copy, Debug)]
+pub enum RowAction {
+    /// It updates the row.
+    Update,
+    /// It deletes the row.
+    Delete,
+    /// It locks the row.
+    Lock,
+    /// It follows the row to a later version.
+    Recheck,
+    /// It inserts a key that must be unique.
+    Insert {
+        /// The index's file number, if the key is being put into it.
+        index_file: Option<u32>,
+    },
+    /// It checks an exclusion constraint against the row.
+    Exclude,
+}
+
+#[derive(Default)]
+pub(crate) struct WaitLogging {
+    pub(crate) log: Option<WaitLog>,
+    row: Option<RowWait>,
+}
+
+impl Txn {
+    /// Runs `wait`, whose waits the log attributes to a row.
+    #[cold]
+    pub fn at_row<T>(&self, row: RowWait, wait: impl FnOnce() -> T) -> T {
+        self.backend().wait_log.lock().row = Some(row);
+        let result = wait();
+        self.backend().wait_log.lock().row = None;
+        result
+    }
+}
+
+impl LockManager {
+    /// Reports the backend's current or last wait, if it logs waits. `what` is its verb.
+    pub(super) fn log_wait(&self, backend: &Backend, what: &str, is_granted: bool) {
+        let logging = backend.wait_log.lock();
+        let (Some(log), row) = (logging.log.clone(), logging.row) else { return };
+        drop(logging);
+        let LastWait { tag, mode, since, .. } = backend.last_wait();
+        let (pid, mode, waited_ms) = (backend.pid(), mode.name(), since.elapsed().as_secs_f64() * 1e3);
+        let holders_and_queue = (!is_granted).then(|| {
+            let shard = self.shard(tag);
+            let Some(lock) = shard.get(&tag) else { return Default::default() };
+            let queue = Vec::from_iter(lock.queue.iter().map(|waiter| waiter.backend.pid()));
+            let mut holders = Vec::from_iter(lock.holders().map(|(holder, _)| holder.pid()));
+            holders.dedup();
+            holders.retain(|holder| !queue.contains(holder));
+            (holders, queue)
+        });
+        let message = format!("process {pid} {what} {mode} on {tag} after {waited_ms:.3} ms");
+        log(LongWait { message, holders_and_queue, row });
+    }
+}
