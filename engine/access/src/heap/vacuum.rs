@@ -165,7 +165,7 @@ impl Heap {
             self.save_free_space()?;
         }
         self.vacuum_long_values(backend, options)?;
-        vacuum.stats.empty_tail_pages = self.count_empty_tail(u32::MAX)?;
+        vacuum.stats.empty_tail_pages = self.scan_empty_tail(u32::MAX, || backend.check_for_interrupts())?;
         Ok(vacuum.stats)
     }
 
@@ -184,9 +184,15 @@ impl Heap {
     /// # Errors
     /// What the volume says.
     pub fn count_empty_tail(&self, max_blocks: u32) -> PgResult<u32> {
+        self.scan_empty_tail(max_blocks, || Ok(()))
+    }
+
+    /// Counts as [`Heap::count_empty_tail`] does, and calls `check` before each block.
+    fn scan_empty_tail(&self, max_blocks: u32, check: impl Fn() -> PgResult<()>) -> PgResult<u32> {
         let (end, window) = (self.nblocks(), self.most_ahead().max(1));
         let first = end.saturating_sub(max_blocks);
         for (count, block) in (0..).zip((first..end).rev()) {
+            check()?;
             if count > 0 && (count as usize - 1).is_multiple_of(window) {
                 self.read_ahead((first..=block).rev().take(window), Access::Normal);
             }
