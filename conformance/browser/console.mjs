@@ -78,7 +78,7 @@ psql('CREATE TABLE counted AS SELECT generate_series(1, 3) AS v');
 psql(`CREATE ROLE "${HOSTILE} role" LOGIN; CREATE INDEX "${HOSTILE} index" ON counted (v)`);
 psql(`CREATE DATABASE "<img src>  db"`);
 psql('SELECT v FROM counted;'.repeat(7));
-await see(/FROM counted7[\d.]+ m?s3postgres/, 'tr');
+await see(/FROM counted7([\d.]+ m?s){2}3postgres/, 'tr');
 const { instances } = JSON.parse(execFileSync(REDOUBT_BIN, ['ctl', 'status', '--json', '-D', `${WORK}/data`]));
 const reader = instances.find(instance => instance.role === 'reader');
 for (const application of [`${HOSTILE} app`, '__proto__']) {
@@ -91,10 +91,35 @@ await divideBy('Client', '127.0.0.1');
 await divideBy('Instance', 'instance-1', 'instance-2');
 await divideBy('Wait', 'Lock:transactionid');
 for (const reading of [/Memory[\d.]+ [MG]B/, /Reader lag[\d.]+ m?s/, /Free disk[\d.]+ [MGT]B/]) await see(reading, 'figure');
-for (const chart of ['Commits per second', 'Statement latency', 'Commit latency', 'Processor', 'Cache hits', 'Storage reads per second']) {
+for (const chart of ['Commits per second', 'Statement latency', 'Commit latency', 'Processor', 'Cache hits', 'Storage reads per second',
+  'Connections', 'Errors per second', 'Deadlocks per second']) {
   await see(new RegExp(`${chart}\\d`), 'figure');
 }
+await see(/Latency percentilesp50 [\d.]+ m?sp95 [\d.]+ m?sp99 [\d.]+ m?s/, 'figure');
 await picture('load');
+
+const topSql = page.locator('section', { has: page.getByRole('heading', { name: 'Top SQL' }) });
+const seeFirst = hasText => topSql.locator('tr:nth-child(2)', { hasText }).waitFor();
+const search = page.getByLabel('Search statements');
+psql('SELECT generate_series(1, 5000) AS many');
+await press('Rows/call');
+await see('Rows/call', 'th[aria-sort=descending]');
+await seeFirst('AS many');
+await press('Calls');
+await see('Calls', 'th[aria-sort=descending]');
+// The page is drawn again between the keys.
+await search.pressSequentially('COUNTED');
+await seeFirst('SELECT v FROM counted');
+await topSql.getByText('AS many').waitFor({ state: 'detached' });
+await page.keyboard.press('Home');
+await page.keyboard.type(`${HOSTILE} `, { delay: 300 });
+assert.equal(await search.inputValue(), `${HOSTILE} COUNTED`);
+await search.fill(`${HOSTILE} nowhere`);
+await see('No statement of this period matches');
+assert.equal(await page.locator('img').count(), 0);
+await search.fill('');
+await press('Sessions');
+await see('Sessions', 'th[aria-sort=descending]');
 
 // The left of the period is before the cluster's start.
 await drag(1, 0.05, 0.2);
@@ -119,6 +144,8 @@ await press('Log out');
 await logIn('plain');
 await see('Top SQL');
 assert.doesNotMatch(await page.textContent('body'), /pg_sleep|DELETE/);
+await open('Events');
+await see('This page is for members of pg_monitor');
 await open('Sessions');
 await see('<insufficient privilege>');
 assert.doesNotMatch(await page.textContent('body'), /pg_sleep|DELETE/);
@@ -141,7 +168,11 @@ process.kill(parseInt(readFileSync(`${WORK}/data/node-3/pid`, 'utf8')), 'SIGKILL
 await see('node 3 down', '.chip.bad');
 await see('Writes survive 1 more failure');
 await picture('cluster');
+await open('Events');
+await see('storage node 3 is down', 'td');
 background(REDOUBT_BIN, ['start', '-D', `${WORK}/data`, '--processes', '--node', '3']);
+await see('storage node 3 is up again', 'td');
+await open('Cluster');
 await see('node 3 up', '.chip.good');
 
 const { proven } = JSON.parse(execFileSync(REDOUBT_BIN, ['ctl', 'backup', 'drill', '--json', '-D', `${WORK}/data`]));
@@ -161,9 +192,20 @@ await open('Cluster');
 await press('Fail over');
 await confirm(/starting again|is the writer/);
 await logIn('postgres');
-await see('postgres on reader instance-1');
+await see('postgres on writer instance-2');
 assert.equal(psql('SHOW redoubt.instance'), 'instance-2');
-await open('Load');
+
+await open('Events');
+for (const event of [
+  /Failoverinstance-1stepping down/, /Failoverinstance-2promoted/, /Restartinstance-1started as a reader/,
+  /Repairinstance-1storage node 3 is down/, /Backupinstance-1the snapshot "before-migration" is taken/, /a drill has proven the archive/,
+]) await see(event, 'tr');
+await picture('events');
+await press('Failover');
+await row('storage node 3').first().waitFor({ state: 'detached' });
+await press('Load', row('promoted'));
+await see('Zoom out');
+await see(/Failoverinstance-2promoted/, 'tr');
 await press('1 hour');
 await divideBy('Instance', 'instance-1', 'instance-2');
 await press('Plan', row(`DELETE FROM "${HOSTILE}"`));

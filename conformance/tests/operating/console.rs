@@ -1,6 +1,7 @@
 //! The console's guards and answers. Its pages are tested by `make test-console`.
 
 mod history;
+mod incidents;
 
 use super::*;
 use serde_json::json;

@@ -1,7 +1,7 @@
 use super::store::WEEK_S;
 use super::*;
 use redoubt_error::{PgError, PgResult};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const START_S: u64 = 1_800_000_000;
 const HEAVY: StatementKey = StatementKey(10, 5, -1);
@@ -119,5 +119,97 @@ fn the_next_writer_completes_a_save_and_counts_nothing_twice() {
                 assert_eq!(shown(history, Dimension::Instance, window_s, u64::MAX, START_S + 30).1, 120);
             }
         }
+    }
+}
+
+#[test]
+fn statements_beyond_the_first_are_sorted_and_searched() {
+    let (memory, mut one) = (Arc::default(), second("a", START_S, 0));
+    for id in 1..=40 {
+        let figures = Figures { calls: id, time_us: 1000 - id, rows: id % 7 * id, ..Figures::default() };
+        let key = StatementKey(10, 5, id as i64);
+        one.summary.statements.insert(key, figures);
+        one.texts.push(((key, None), format!("Ünique {id:02}")));
+    }
+    [(10, 94), (500, 5), (9000, 1)].into_iter().for_each(|(us, count)| one.summary.add_latency(us, count));
+    let writer = open(&memory);
+    writer.record(one);
+    writer.save(START_S + 1).unwrap();
+    let report = |top: Value| {
+        let viewer = Viewer { sees_all: true, roles: [(10, "ann".into())].into(), databases: BTreeMap::new() };
+        let (period, top) = (Period { window_s: 10, to_s: Some(START_S + 10) }, serde_json::from_value(top).unwrap());
+        open(&memory).report(&viewer, &period, Dimension::Wait, &top, START_S + 60).unwrap()
+    };
+    for (sort, search, first, count) in [
+        ("load", "", "heavy", 25),
+        ("calls", "", "Ünique 40", 25),
+        ("total_time", "", "Ünique 01", 25),
+        ("mean_time", "ünique", "Ünique 01", 25),
+        ("rows_per_call", "", "Ünique 06", 25),
+        ("load", " ANN  39 ", "Ünique 39", 1),
+    ] {
+        let rows = report(json!({ "sort": sort, "search": search }))["statements"].take();
+        assert_eq!((rows[0]["query"].as_str(), rows.as_array().unwrap().len()), (Some(first), count), "{sort}");
+    }
+    assert_eq!(report(json!({}))["percentiles_ms"], json!({ "p50": [0.01], "p95": [0.5], "p99": [0.5] }));
+}
+
+/// An instance whose events are saved in these pages.
+fn with_events(name: &str, memory: &Arc<Mutex<Memory>>) -> (Arc<RecentEvents>, History) {
+    let recent = Arc::<RecentEvents>::default();
+    recent.set_instance(name);
+    let events = EventLog::new(recent.clone(), Box::new(memory.clone()));
+    (recent, History::new(Box::new(Arc::<Mutex<Memory>>::default()), events))
+}
+
+/// Messages and counts, newest first.
+fn listed(history: &History) -> Vec<(String, u64)> {
+    let list = history.events.list();
+    let events = list["events"].as_array().unwrap().iter();
+    events.map(|event| (event["message"].as_str().unwrap().into(), event["count"].as_u64().unwrap())).collect()
+}
+
+#[test]
+fn a_flood_of_events_is_bounded_and_spares_other_kinds() {
+    let memory = Arc::default();
+    let (recent, writer) = with_events("a", &memory);
+    recent.record(0, EventKind::Failover, EventLevel::Info, "rare", "");
+    for at_ms in 1..=300 {
+        let detail = if at_ms % 9 == 0 { "\u{1}é".repeat(5000) } else { "x".repeat(300) };
+        recent.record(at_ms, EventKind::Backup, EventLevel::Info, &format!("number {at_ms}"), &detail);
+        recent.record(at_ms, EventKind::Repair, EventLevel::Warning, "repeated", "");
+        assert!(writer.events.save().unwrap());
+    }
+    assert!(!writer.events.save().unwrap());
+    let saved = listed(&with_events("b", &memory).1);
+    assert!(listed(&writer).iter().all(|event| saved.contains(event)));
+    assert!((60..200).contains(&saved.len()), "{}", saved.len());
+    for (message, count) in [("rare", 1), ("repeated", 300), ("number 300", 1)] {
+        assert!(saved.contains(&(message.into(), count)), "{message}");
+    }
+    assert_eq!(memory.lock().slots.len(), 1 + 1 + 8);
+}
+
+#[test]
+fn the_next_writer_saves_the_events_of_the_last_once() {
+    for writes in 0..2 {
+        let slots = (0..50).map(|slot| (slot, b"[\xff".to_vec())).collect();
+        let memory = Arc::new(Mutex::new(Memory { slots, writes_left: Some(writes) }));
+        let ((of_writer, writer), (of_reader, reader)) = (with_events("a", &memory), with_events("b", &memory));
+        of_writer.record(1, EventKind::Restart, EventLevel::Info, "first", "");
+        of_reader.record(2, EventKind::Restart, EventLevel::Info, "second", "");
+        // Release 0.5.0 sends no more than this.
+        let mut answer: News = serde_json::from_str(r#"{"known": [], "seconds": []}"#).unwrap();
+        for sent in [(0, 1), (2, 0), (0, 0)] {
+            let news = reader.news_for(&answer);
+            writer.receive(&news, START_S);
+            answer = writer.news_for(&news);
+            reader.receive(&answer, START_S);
+            assert_eq!((news.events.len(), answer.events.len()), sent);
+        }
+        writer.events.save().unwrap_err();
+        memory.lock().writes_left = None;
+        reader.events.save().unwrap();
+        assert_eq!(listed(&with_events("c", &memory).1), [("second".into(), 1), ("first".into(), 1)]);
     }
 }

@@ -19,19 +19,19 @@ impl Console {
         Console { server, url: format!("http://127.0.0.1:{}", port + 17 + instance) }
     }
 
-    fn ask_as(&self, role: &str, question: Value) -> Value {
+    pub(super) fn ask_as(&self, role: &str, question: Value) -> Value {
         self.log_in(role, "", "postgres")
             .and_then(|ticket| self.ask(&ticket, question))
             .unwrap_or_else(|error| json!({ "error": error }))
     }
 
-    fn load(&self, role: &str, by: &str) -> Value {
+    pub(super) fn load(&self, role: &str, by: &str) -> Value {
         self.ask_as(role, json!({ "ask": "load", "window_s": WEEK_S, "by": by }))
     }
 
     /// Waits until a statement has exactly so many calls.
     #[track_caller]
-    fn statement(&self, query: &str, calls: u64) -> Value {
+    pub(super) fn statement(&self, query: &str, calls: u64) -> Value {
         let mut found = None;
         wait(|| {
             let load = self.load("postgres", "wait");

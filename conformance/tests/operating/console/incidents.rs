@@ -1,0 +1,130 @@
+//! What explains an incident: events, errors and latencies, Top SQL, and the address that follows the writer.
+
+use super::*;
+use redoubt_conformance::{OpenSession, members, unused_ports};
+use std::path::Path;
+
+const UNCLEAN: &str = "the previous writer ended without a clean stop";
+
+impl Console {
+    /// The one that follows the writer.
+    fn start_at_writer(dir: &Path, arguments: &[&str]) -> Console {
+        let port = unused_ports(21);
+        let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
+        let writers = format!("-credoubt.writer_console_port={}", port + 20);
+        let arguments = [arguments, &[&own, &writers, "-credoubt.writer_lease_ms=60s"]].concat();
+        Console { server: Server::start_with(dir, port, &arguments), url: format!("http://127.0.0.1:{}", port + 20) }
+    }
+
+    /// Each as `kind, instance: message`, newest first.
+    fn events(&self) -> Vec<String> {
+        let answer = self.ask_as("postgres", json!({ "ask": "events" }));
+        let line = |event: &Value| {
+            let [kind, instance, message] = ["kind", "instance", "message"].map(|key| event[key].as_str().unwrap());
+            format!("{kind}, {instance}: {message}")
+        };
+        answer["events"].as_array().into_iter().flatten().map(line).collect()
+    }
+
+    #[track_caller]
+    fn wait_for_event(&self, line: &str) {
+        wait(|| self.events().iter().any(|event| event == line));
+    }
+}
+
+#[test]
+fn events_outlive_a_stop_and_a_crash() {
+    let dir = scratch_dir("events").join("data");
+    let start = || Console::start_at_writer(&dir, &["--copies=1", "-carchive_mode=on"]);
+    let console = start();
+    console.wait_for_event("backup, writer: a base backup is done");
+    ctl(&console.server, "snapshot create first");
+    console.server.psql("CREATE ROLE ann LOGIN");
+    assert_has(&console.ask_as("ann", json!({ "ask": "events" })).to_string(), "403 must be a member of pg_monitor");
+    assert_eq!(console.server.stop(), Some(0));
+
+    let console = start();
+    console.wait_for_event("restart, writer: stopped");
+    let mut events = console.events();
+    assert!(events.contains(&"backup, writer: the snapshot \"first\" is taken".into()), "{events:?}");
+    events.retain(|event| event.starts_with("restart"));
+    let started = "restart, writer: started as the writer";
+    assert_eq!(events, [started, "restart, writer: stopped", started]);
+    // The keeper has had its rounds once a statement shows, and the commit makes their records durable.
+    console.server.psql("SELECT 1 AS shown");
+    console.statement("SELECT $1 AS shown", 1);
+    console.server.psql("DROP ROLE ann");
+    console.server.kill();
+
+    start().wait_for_event(&format!("restart, writer: {UNCLEAN}"));
+}
+
+#[test]
+fn one_address_follows_the_writer_and_lists_its_failovers() {
+    let dir = scratch_dir("events").join("data");
+    let console = Console::start_at_writer(&dir, &["--processes", "--copies=1", "--readers=1"]);
+    let wait_for_writer = |name: &str| {
+        wait(|| {
+            let about = console.ask_as("postgres", json!({ "ask": "about" }));
+            about["instance"] == name && about["is_reader"] == false
+        });
+    };
+    wait_for_writer("instance-1");
+    console.wait_for_event("restart, instance-2: started as a reader");
+    assert_has(&ctl(&console.server, "failover"), "instance-2 is the writer");
+    wait_for_writer("instance-2");
+    console.wait_for_event("restart, instance-1: started as a reader");
+    let mut events = console.events();
+    events.retain(|event| event.starts_with("failover"));
+    assert_eq!(events, ["failover, instance-2: promoted", "failover, instance-1: stepping down"]);
+
+    console.server.psql("CREATE TABLE durable ()");
+    members::signal(&dir, "instance-2", "-KILL");
+    wait_for_writer("instance-1");
+    console.wait_for_event(&format!("failover, instance-1: {UNCLEAN}"));
+    console.wait_for_event("failover, instance-1: promoted");
+    console.wait_for_event("failover, instance-2: promoted");
+    console.server.stop();
+}
+
+#[test]
+fn the_writers_port_is_checked() {
+    let (dir, port) = (scratch_dir("events").join("data"), unused_ports(2));
+    let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 1);
+    let writers = format!("-credoubt.writer_console_port={}", port + 1);
+    let refusal = |arguments: &[&str]| Server::start_that_fails(&dir, port, arguments).stderr;
+    assert_has(&refusal(&[&writers]), "redoubt.writer_console_port needs redoubt.console_address");
+    assert_has(&refusal(&[&writers, &own]), "redoubt.writer_console_port needs a port of its own");
+}
+
+#[test]
+fn errors_connections_and_latencies_are_charted_and_statements_are_found() {
+    let console = Console::start_at_writer(&scratch_dir("events").join("data"), &["--copies=1"]);
+    let mut sessions = [(); 2].map(|()| OpenSession::start(&console.server));
+    assert_eq!(sessions[0].run("SELECT 1 / 0;"), "22012");
+    assert_eq!(sessions[1].run("DO 'BEGIN RAISE deadlock_detected; END';"), "40P01");
+    sessions[0].run("SELECT pg_sleep(0.5);");
+    sessions[0].run("SELECT generate_series(1, 100) AS many;");
+    sessions[0].run(&"SELECT 1 AS often;".repeat(30));
+    console.statement("SELECT $1 AS often", 30);
+
+    let load = |sort: &str, search: &str| {
+        console.ask_as("postgres", json!({ "ask": "load", "window_s": 110, "sort": sort, "search": search }))
+    };
+    let values = |line: &Value| Vec::from_iter(line.as_array().expect("a line").iter().filter_map(Value::as_f64));
+    let answer = load("load", "");
+    assert_eq!(answer["bar_s"], 1);
+    let chart = |name: &str| values(&answer["charts"][name]["writer"]);
+    assert_eq!(["errors_per_s", "deadlocks_per_s"].map(|name| chart(name).iter().sum::<f64>()), [2.0, 1.0]);
+    assert!(chart("connections").iter().any(|count| *count >= 2.0), "{answer}");
+    assert!(values(&answer["percentiles_ms"]["p99"]).iter().any(|ms| *ms > 400.0), "{answer}");
+    console.server.psql("CREATE ROLE ann LOGIN");
+    assert_eq!(console.load("ann", "wait").get("percentiles_ms"), Some(&Value::Null));
+
+    let first = |sort, search| load(sort, search)["statements"][0]["query"].clone();
+    assert_eq!(first("calls", "AS"), "SELECT $1 AS often");
+    assert_has(&first("rows_per_call", "").to_string(), "AS many");
+    assert_eq!(first("calls", "PG_SLEEP postgres"), "SELECT pg_sleep($1)");
+    assert_eq!(first("calls", "often many"), Value::Null);
+    assert_has(&load("unknown", "").to_string(), "422");
+}
