@@ -186,7 +186,7 @@ fn record(covered: &[Range<u64>], differing: &[u64]) -> Result<()> {
         return Ok(());
     }
     if let Some(page) = differing.iter().find(|page| !known.contains(**page)) {
-        tracing::error!(page, "the storage nodes' copies of a page differ; see redoubt ctl repair");
+        tracing::error!(target: "event::repair", page, "the storage nodes' copies of a page differ; see redoubt ctl repair");
     }
     damage::update(|list: &mut Vec<Damage>| {
         DifferingPages::change(list, |pages| {

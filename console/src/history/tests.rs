@@ -136,8 +136,10 @@ fn statements_beyond_the_first_are_sorted_and_searched() {
     writer.record(one);
     writer.save(START_S + 1).unwrap();
     let report = |top: Value| {
-        let viewer = Viewer { sees_all: true, roles: [(10, "ann".into())].into(), databases: BTreeMap::new() };
-        let (period, top) = (Period { window_s: 10, to_s: Some(START_S + 10) }, serde_json::from_value(top).unwrap());
+        let viewer =
+            Viewer { sees_all: true, roles: [(10, "ann".into())].into(), databases: BTreeMap::new() };
+        let (period, top) =
+            (Period { window_s: 10, to_s: Some(START_S + 10) }, serde_json::from_value(top).unwrap());
         open(&memory).report(&viewer, &period, Dimension::Wait, &top, START_S + 60).unwrap()
     };
     for (sort, search, first, count) in [
@@ -149,7 +151,11 @@ fn statements_beyond_the_first_are_sorted_and_searched() {
         ("load", " ANN  39 ", "Ünique 39", 1),
     ] {
         let rows = report(json!({ "sort": sort, "search": search }))["statements"].take();
-        assert_eq!((rows[0]["query"].as_str(), rows.as_array().unwrap().len()), (Some(first), count), "{sort}");
+        assert_eq!(
+            (rows[0]["query"].as_str(), rows.as_array().unwrap().len()),
+            (Some(first), count),
+            "{sort}"
+        );
     }
     assert_eq!(report(json!({}))["percentiles_ms"], json!({ "p50": [0.01], "p95": [0.5], "p99": [0.5] }));
 }
@@ -166,7 +172,9 @@ fn with_events(name: &str, memory: &Arc<Mutex<Memory>>) -> (Arc<RecentEvents>, H
 fn listed(history: &History) -> Vec<(String, u64)> {
     let list = history.events.list();
     let events = list["events"].as_array().unwrap().iter();
-    events.map(|event| (event["message"].as_str().unwrap().into(), event["count"].as_u64().unwrap())).collect()
+    events
+        .map(|event| (event["message"].as_str().unwrap().into(), event["count"].as_u64().unwrap()))
+        .collect()
 }
 
 #[test]
@@ -195,7 +203,8 @@ fn the_next_writer_saves_the_events_of_the_last_once() {
     for writes in 0..2 {
         let slots = (0..50).map(|slot| (slot, b"[\xff".to_vec())).collect();
         let memory = Arc::new(Mutex::new(Memory { slots, writes_left: Some(writes) }));
-        let ((of_writer, writer), (of_reader, reader)) = (with_events("a", &memory), with_events("b", &memory));
+        let ((of_writer, writer), (of_reader, reader)) =
+            (with_events("a", &memory), with_events("b", &memory));
         of_writer.record(1, EventKind::Restart, EventLevel::Info, "first", "");
         of_reader.record(2, EventKind::Restart, EventLevel::Info, "second", "");
         // Release 0.5.0 sends no more than this.

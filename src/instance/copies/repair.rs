@@ -93,7 +93,7 @@ impl Copies {
             let page = id.get();
             outcomes.push(match self.repair_page(*id, choice, &mut slow) {
                 Ok(saved) => {
-                    tracing::warn!(page, ?saved, "ctl repair has replaced a page");
+                    tracing::warn!(target: "event::repair", page, ?saved, "ctl repair has replaced a page");
                     repaired.push(page..page + 1);
                     Outcome { page, saved, error: None }
                 }

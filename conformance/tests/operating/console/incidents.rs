@@ -13,14 +13,18 @@ impl Console {
         let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
         let writers = format!("-credoubt.writer_console_port={}", port + 20);
         let arguments = [arguments, &[&own, &writers, "-credoubt.writer_lease_ms=60s"]].concat();
-        Console { server: Server::start_with(dir, port, &arguments), url: format!("http://127.0.0.1:{}", port + 20) }
+        Console {
+            server: Server::start_with(dir, port, &arguments),
+            url: format!("http://127.0.0.1:{}", port + 20),
+        }
     }
 
     /// Each as `kind, instance: message`, newest first.
     fn events(&self) -> Vec<String> {
         let answer = self.ask_as("postgres", json!({ "ask": "events" }));
         let line = |event: &Value| {
-            let [kind, instance, message] = ["kind", "instance", "message"].map(|key| event[key].as_str().unwrap());
+            let [kind, instance, message] =
+                ["kind", "instance", "message"].map(|key| event[key].as_str().unwrap());
             format!("{kind}, {instance}: {message}")
         };
         answer["events"].as_array().into_iter().flatten().map(line).collect()
@@ -40,7 +44,10 @@ fn events_outlive_a_stop_and_a_crash() {
     console.wait_for_event("backup, writer: a base backup is done");
     ctl(&console.server, "snapshot create first");
     console.server.psql("CREATE ROLE ann LOGIN");
-    assert_has(&console.ask_as("ann", json!({ "ask": "events" })).to_string(), "403 must be a member of pg_monitor");
+    assert_has(
+        &console.ask_as("ann", json!({ "ask": "events" })).to_string(),
+        "403 must be a member of pg_monitor",
+    );
     assert_eq!(console.server.stop(), Some(0));
 
     let console = start();
@@ -111,7 +118,8 @@ fn errors_connections_and_latencies_are_charted_and_statements_are_found() {
     let load = |sort: &str, search: &str| {
         console.ask_as("postgres", json!({ "ask": "load", "window_s": 110, "sort": sort, "search": search }))
     };
-    let values = |line: &Value| Vec::from_iter(line.as_array().expect("a line").iter().filter_map(Value::as_f64));
+    let values =
+        |line: &Value| Vec::from_iter(line.as_array().expect("a line").iter().filter_map(Value::as_f64));
     let answer = load("load", "");
     assert_eq!(answer["bar_s"], 1);
     let chart = |name: &str| values(&answer["charts"][name]["writer"]);
