@@ -63,7 +63,7 @@ impl Host {
             session.fire_login_triggers()?;
             Ok(DirectSession { session, credential, instance: self.instance.clone() })
         };
-        start().inspect_err(|error| self.instance.log(visitor.origin.peer(), error))
+        start().inspect_err(|error| self.instance.log(None, visitor.origin.peer(), error))
     }
 }
 

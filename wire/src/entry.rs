@@ -55,11 +55,11 @@ pub(crate) async fn serve(
 ) {
     let origin = visitor.origin;
     let limit = Duration::from_secs(instance.authentication_timeout_s());
-    instance.log_arrival(origin.peer());
+    let logged_id = instance.log_arrival(origin.peer());
     let rules = door.rules();
     let visit = door.visit();
     let entered = tokio::select! {
-        entered = tokio::time::timeout(limit, enter(socket.clone(), visitor, &instance, &rules)) => entered,
+        entered = tokio::time::timeout(limit, enter(socket.clone(), visitor, logged_id, &instance, &rules)) => entered,
         () = visit.shown_out() => {
             tracing::warn!(?origin, "a client that had not said who it is gave way to others");
             return;
@@ -84,7 +84,7 @@ impl<S: Transport> Guest<S> {
     }
 }
 
-async fn enter(stream: Socket, visitor: Visitor, instance: &Arc<Instance>, rules: &Rules) -> Option<Entered> {
+async fn enter(stream: Socket, visitor: Visitor, logged_id: Option<i32>, instance: &Arc<Instance>, rules: &Rules) -> Option<Entered> {
     let origin = visitor.origin;
     let mut input = BytesMut::with_capacity(8192);
     // TLS is for what crosses a network.
@@ -96,7 +96,7 @@ async fn enter(stream: Socket, visitor: Visitor, instance: &Arc<Instance>, rules
         Behavior::ExtendedHandshake.is_on() && stream.fill_buf().await.ok()? == [HANDSHAKE_RECORD];
     let opening = if is_direct { Ok(Opening::Tls) } else { open(&mut stream, &mut input, encryption).await };
     let (Ok(Opening::Tls), Some(tls)) = (&opening, offered) else {
-        let door = Threshold { visitor, instance, rules, tls: None };
+        let door = Threshold { visitor, logged_id, instance, rules, tls: None };
         let session = door.cross(&mut stream, &mut input, opening).await?;
         return Some(Entered::Plain(Box::new(Guest { stream: stream.into_inner(), input, session })));
     };
@@ -109,7 +109,7 @@ async fn enter(stream: Socket, visitor: Visitor, instance: &Arc<Instance>, rules
         }
     };
     let opening = open(&mut stream, &mut input, Encryption::Done).await;
-    let door = Threshold { visitor, instance, rules, tls: Some(tls) };
+    let door = Threshold { visitor, logged_id, instance, rules, tls: Some(tls) };
     let session = door.cross(&mut stream, &mut input, opening).await?;
     Some(Entered::Encrypted(Box::new(Guest { stream, input, session })))
 }
@@ -117,6 +117,7 @@ async fn enter(stream: Socket, visitor: Visitor, instance: &Arc<Instance>, rules
 /// Between the opening packet and the session.
 struct Threshold<'a> {
     visitor: Visitor,
+    logged_id: Option<i32>,
     instance: &'a Arc<Instance>,
     rules: &'a Rules,
     tls: Option<&'a Tls>,
@@ -133,7 +134,7 @@ impl Threshold<'_> {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (instance, peer) = (self.instance, self.visitor.origin.peer());
+        let (instance, logged_id, peer) = (self.instance, self.logged_id, self.visitor.origin.peer());
         let entered = match opening {
             Ok(Opening::Gone | Opening::Tls) => return None,
             Ok(Opening::Cancel { pid, secret }) => {
@@ -147,7 +148,7 @@ impl Threshold<'_> {
             Ok(session) => Some(session),
             Err(error) => {
                 if error.code() != code::CONNECTION_FAILURE {
-                    instance.log(peer, &error.clone().with_severity(Severity::Fatal));
+                    instance.log(logged_id, peer, &error.clone().with_severity(Severity::Fatal));
                 }
                 refuse(stream, &error).await;
                 None
@@ -190,8 +191,9 @@ impl Threshold<'_> {
                 _ => self.scram(stream, input, user, found).await?,
             }
         }
-        let mut session =
-            Session::start(self.instance, self.visitor.session_start(packet.parameters, system_user))?;
+        let mut start = self.visitor.session_start(packet.parameters, system_user);
+        start.logged_id = self.logged_id;
+        let mut session = Session::start(self.instance, start)?;
         if packet.minor >= LONG_SECRET_MINOR {
             session.lengthen_secret()?;
         }

@@ -118,6 +118,7 @@ impl Visitor {
             is_admitted: false,
             keeps_user: false,
             is_automatic: false,
+            logged_id: None,
         }
     }
 }

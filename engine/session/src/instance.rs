@@ -24,12 +24,15 @@ use redoubt_txn::{Interrupt, Interrupts};
 use rustc_hash::FxHashMap;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 mod member;
 pub(crate) mod statistics;
+
+/// Process ids stay below this. Linux's have at most seven digits, and monitors such as pganalyze's collector rely on that.
+const PROCESS_IDS: u32 = 10_000_000;
 
 /// The durable end of the log, waited for without blocking a thread.
 pub trait Durability: Send + Sync {
@@ -57,7 +60,7 @@ pub struct Instance {
     /// Some session has left the register.
     session_left: Condvar,
     on_session_left: OnceLock<Box<dyn Fn() + Send + Sync>>,
-    next_process_id: AtomicI32,
+    next_process_id: AtomicU32,
     stopping: AtomicBool,
     started_us: i64,
     pub(crate) autovacuum: Arc<Autovacuum>,
@@ -173,7 +176,7 @@ impl Instance {
             sessions: Mutex::default(),
             session_left: Condvar::new(),
             on_session_left: OnceLock::new(),
-            next_process_id: AtomicI32::new(1),
+            next_process_id: AtomicU32::new(1),
             stopping: AtomicBool::new(false),
             started_us: redoubt_functions::timestamp::now_us(),
             autovacuum: Arc::default(),
@@ -454,10 +457,16 @@ impl Instance {
         Some(self.settings.read().int(Parameter::MaxConnections) - clients as i64)
     }
 
+    /// The next process id in turn, which a session may still have.
+    pub(crate) fn draw_process_id(&self) -> i32 {
+        (self.next_process_id.fetch_add(1, Ordering::Relaxed) % PROCESS_IDS).max(1).cast_signed()
+    }
+
     /// Enters a session into the register, within the limits on connections. Workers have limits of their own.
     pub(crate) fn register(
         self: &Arc<Self>,
         is_worker: bool,
+        logged_id: Option<i32>,
         cancel_key: Option<(i32, CancelSecret)>,
         backend: impl FnOnce(i32) -> Arc<Interrupts>,
     ) -> PgResult<Registration> {
@@ -472,12 +481,10 @@ impl Instance {
         if is_full(limit) {
             return fatal(code::TOO_MANY_CONNECTIONS, "sorry, too many clients already");
         }
-        let process_id = loop {
-            let candidate = self.next_process_id.fetch_add(1, Ordering::Relaxed) & i32::MAX;
-            if candidate != 0 && !sessions.contains_key(&candidate) {
-                break candidate;
-            }
-        };
+        let mut process_id = logged_id.unwrap_or_else(|| self.draw_process_id());
+        while sessions.contains_key(&process_id) {
+            process_id = self.draw_process_id();
+        }
         let cancel_key = cancel_key.filter(|(known, _)| !sessions.contains_key(known));
         let (process_id, secret) = cancel_key.unwrap_or((process_id, CancelSecret::random_short()?));
         let waker = Arc::default();

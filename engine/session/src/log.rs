@@ -78,7 +78,7 @@ impl Subject {
         numbers.last()
     }
 
-    pub(crate) fn restore_moved(&self, lines: u64) {
+    pub(crate) fn continue_after(&self, lines: u64) {
         self.numbers.continue_from(lines);
     }
 
@@ -130,7 +130,7 @@ impl Subject {
             virtual_xid: (backend.as_ref())
                 .map(|backend| (backend.id().get(), if in_transaction { backend.local_xid() } else { 0 })),
             xid: backend.as_ref().and_then(|backend| backend.top_xid()).map_or(0, |xid| xid.get() as u32),
-            phase: phase.or((!is_active && backend.is_some()).then(|| activity.doing.as_str())),
+            phase: phase.or((!is_active).then(|| activity.doing.as_str())),
             running: if is_active { activity.statement().to_string() } else { String::new() },
             is_waiting,
         }
@@ -139,19 +139,27 @@ impl Subject {
 
 impl Instance {
     /// Logs a report about a client that has no session.
-    pub fn log(&self, peer: Option<(IpAddr, u16)>, report: &PgError) {
-        let subject = Subject::default();
-        let mut activity = subject.activity.lock();
-        (activity.client_address, activity.session_start_us) = (peer, timestamp::now_us());
-        drop(activity);
-        subject.write(&self.settings(), report, "");
+    pub fn log(&self, logged_id: Option<i32>, address: Option<(IpAddr, u16)>, report: &PgError) {
+        let origin = || Origin {
+            pid: logged_id.unwrap_or_else(|| self.draw_process_id()),
+            backend_type: "not initialized",
+            started_us: timestamp::now_us(),
+            client: Some(Client { user: "".into(), database: "".into(), application: String::new(), address }),
+            ..Origin::default()
+        };
+        let (settings, numbers) = (self.settings(), LineNumbers::new());
+        // An error follows the entry about the arrival, if there was one.
+        numbers.continue_from((logged_id.is_some() && report.fields().severity > Severity::Log).into());
+        if let Some(entry) = Entry::new(&settings, report, "", &numbers, origin) {
+            entry.write();
+        }
     }
 
-    /// A client has connected.
-    pub fn log_arrival(&self, peer: Option<(IpAddr, u16)>) {
-        if self.settings().lists(Parameter::LogConnections, "receipt") {
-            self.log(peer, &entry(format!("connection received: {}", host_and_port(peer))));
-        }
+    /// A client has connected. If that is logged, its session is to have this process id, by which tools join its entries.
+    pub fn log_arrival(&self, peer: Option<(IpAddr, u16)>) -> Option<i32> {
+        let logged_id = self.settings().lists(Parameter::LogConnections, "receipt").then(|| self.draw_process_id())?;
+        self.log(Some(logged_id), peer, &entry(format!("connection received: {}", host_and_port(peer))));
+        Some(logged_id)
     }
 }
 

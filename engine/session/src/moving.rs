@@ -291,7 +291,7 @@ impl Session {
         self.state.restore_moved(state);
         self.routines.restore_moved(routines);
         self.registration.activity.lock().restore_moved(activity);
-        self.subject.restore_moved(log_lines);
+        self.subject.continue_after(log_lines);
         for CachedValues { sequence, node, last, cached, increment } in cached_values {
             let known = self.sequences.get_mut().of(sequence, RelNode(node));
             (known.last, known.cached, known.increment) = (last, cached, increment);

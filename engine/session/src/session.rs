@@ -44,6 +44,8 @@ pub struct SessionStart {
     pub keeps_user: bool,
     /// The server's own work, which counts towards no CONNECTION LIMIT and gives way to DROP DATABASE.
     pub is_automatic: bool,
+    /// The process id under which the log has its arrival.
+    pub logged_id: Option<i32>,
 }
 
 /// One connection's session. It is driven by its connection alone and never waits for its own commits:
@@ -117,8 +119,8 @@ impl Session {
         is_worker: bool,
         cancel_key: Option<(i32, CancelSecret)>,
     ) -> PgResult<Session> {
-        let mut backend = None;
-        let registration = instance.register(is_worker, cancel_key, |process_id| {
+        let (mut backend, logged_id) = (None, start.logged_id);
+        let registration = instance.register(is_worker, logged_id, cancel_key, |process_id| {
             let connected = instance.shared.engine.txns().connect(process_id);
             let interrupts = connected.interrupts().clone();
             backend = Some(connected);
@@ -130,6 +132,8 @@ impl Session {
             (LoginRoles::default(), start.encryption.clone(), start.keeps_user);
         let mut session = Session::open(instance, start, registration, backend.clone(), &mut roles)
             .inspect_err(|_| instance.shared.engine.txns().disconnect(&backend))?;
+        // The entry about its arrival was the first.
+        session.subject.continue_after(logged_id.is_some().into());
         redoubt_catalog::read_catalogs_ahead(&instance.shared.engine, session.facts.database);
         let finished = session.finish_login_settings(if keeps_user { LoginRoles::default() } else { roles });
         session.notices.is_starting = false;

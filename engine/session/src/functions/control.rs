@@ -102,8 +102,9 @@ fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
         ("full_page_writes", BOOL, Datum::Bool(false)),
         ("next_xid", TEXT, Datum::text(format!("{}:{}", next.get() >> 32, next.low_bits()))),
         ("next_oid", OID, Datum::Null),
-        ("next_multixact_id", XID, Datum::Null),
-        ("next_multi_offset", XID, Datum::Null),
+        // As in a PostgreSQL that has never made a multixact. pganalyze's collector fails on NULL.
+        ("next_multixact_id", XID, Datum::Oid(1)),
+        ("next_multi_offset", XID, Datum::Oid(0)),
         ("oldest_xid", XID, Datum::Oid(Xid::FIRST_NORMAL.low_bits())),
         ("oldest_xid_dbid", OID, Datum::Null),
         (
@@ -111,7 +112,7 @@ fn checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRes
             XID,
             Datum::Oid(env.scope.snapshot.in_progress().first().unwrap_or(&next).low_bits()),
         ),
-        ("oldest_multi_xid", XID, Datum::Null),
+        ("oldest_multi_xid", XID, Datum::Oid(1)),
         ("oldest_multi_dbid", OID, Datum::Null),
         ("oldest_commit_ts_xid", XID, oldest_tracked),
         ("newest_commit_ts_xid", XID, newest_tracked),

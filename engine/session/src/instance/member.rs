@@ -31,7 +31,7 @@ impl Instance {
 
     /// Sessions keep their process ids when they move, so an instance that may receive some counts from a random place.
     pub fn choose_process_ids(&self, random: u64) {
-        self.next_process_id.store((random % 2000) as i32 * 1_000_000, Ordering::Relaxed);
+        self.next_process_id.store((random % u64::from(super::PROCESS_IDS)) as u32, Ordering::Relaxed);
     }
 
     /// The process ids of the sessions that have been told to end.
