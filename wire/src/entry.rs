@@ -84,7 +84,13 @@ impl<S: Transport> Guest<S> {
     }
 }
 
-async fn enter(stream: Socket, visitor: Visitor, logged_id: Option<i32>, instance: &Arc<Instance>, rules: &Rules) -> Option<Entered> {
+async fn enter(
+    stream: Socket,
+    visitor: Visitor,
+    logged_id: Option<i32>,
+    instance: &Arc<Instance>,
+    rules: &Rules,
+) -> Option<Entered> {
     let origin = visitor.origin;
     let mut input = BytesMut::with_capacity(8192);
     // TLS is for what crosses a network.

@@ -22,6 +22,10 @@ fn every_instance_tells_any_role_the_topology_before_and_after_a_failover() {
             wait(topology, || client.run(TOPOLOGY) == topology);
             client.check(OWN_NAME_IF_WRITER, name);
             client.check(
+                "SELECT count(highest_lsn_rcvd), pg_backend_pid() < 1e7 FROM aurora_replica_status()",
+                if name.is_empty() { "1|t" } else { "0|t" },
+            );
+            client.check(
                 "SELECT count(*), count(visibility_lag_in_msec) FROM aurora_global_db_instance_status()",
                 "2|1",
             );

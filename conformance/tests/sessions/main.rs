@@ -15,6 +15,7 @@ mod released_sql;
 mod replication;
 mod row_locks;
 mod serializable;
+mod server_log;
 mod system_views;
 mod two_phase;
 mod versioned_configuration;

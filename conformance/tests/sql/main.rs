@@ -36,6 +36,7 @@ mod sequences;
 mod shapes;
 mod sort_key;
 mod spatial;
+mod statement_texts;
 mod temporary;
 mod unrelated_objects;
 mod unsupported_18;

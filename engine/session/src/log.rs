@@ -144,7 +144,12 @@ impl Instance {
             pid: logged_id.unwrap_or_else(|| self.draw_process_id()),
             backend_type: "not initialized",
             started_us: timestamp::now_us(),
-            client: Some(Client { user: "".into(), database: "".into(), application: String::new(), address }),
+            client: Some(Client {
+                user: "".into(),
+                database: "".into(),
+                application: String::new(),
+                address,
+            }),
             ..Origin::default()
         };
         let (settings, numbers) = (self.settings(), LineNumbers::new());
@@ -157,7 +162,8 @@ impl Instance {
 
     /// A client has connected. If that is logged, its session is to have this process id, by which tools join its entries.
     pub fn log_arrival(&self, peer: Option<(IpAddr, u16)>) -> Option<i32> {
-        let logged_id = self.settings().lists(Parameter::LogConnections, "receipt").then(|| self.draw_process_id())?;
+        let logged_id =
+            self.settings().lists(Parameter::LogConnections, "receipt").then(|| self.draw_process_id())?;
         self.log(Some(logged_id), peer, &entry(format!("connection received: {}", host_and_port(peer))));
         Some(logged_id)
     }

@@ -1,0 +1,153 @@
+//! The log's files and formats, and its entries about lock waits, temporary files and samples of statements.
+
+use super::{ask, begin, start, wait_until};
+use redoubt_conformance::Server;
+use redoubt_conformance::raw_client::RawClient;
+use serde_json::Value;
+use std::os::unix::fs::PermissionsExt;
+
+const JSON: [&str; 3] = ["-clogging_collector=on", "-clog_destination=jsonlog", "-clog_filename=server.log"];
+
+fn read(server: &Server, name: &str) -> String {
+    std::fs::read_to_string(server.dir.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+}
+
+/// The whole entries of `server.json` whose messages contain a text.
+fn entries(server: &Server, text: &str) -> Vec<Value> {
+    let log = read(server, "log/server.json");
+    let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+    let all = lines.map(|line| serde_json::from_str::<Value>(line).expect("an entry is JSON"));
+    all.filter(|entry| entry["message"].as_str().is_some_and(|message| message.contains(text))).collect()
+}
+
+#[test]
+fn each_format_has_its_files() {
+    let more = ["-clog_destination=stderr, csvlog, jsonlog", "-clog_file_mode=0640", "-clog_connections=on"];
+    let server = start("log-files", &[JSON[0], JSON[2], more[0], more[1], more[2]]);
+    let client = &mut RawClient::session(server.port);
+    let pid = ask(client, "SELECT pg_backend_pid()");
+    assert_eq!(ask(client, "SELECT 'ä,\"\n', missing"), "42703");
+    assert!(
+        read(&server, "log/server.log")
+            .contains("ERROR:  column \"missing\" does not exist at character 16\n")
+    );
+    assert!(!Server::log(&server.dir).contains("does not exist"));
+    let error = &entries(&server, "does not exist")[0];
+    let fields =
+        ["pid", "user", "ps", "state_code", "cursor_position", "line_num"].map(|key| error[key].to_string());
+    assert_eq!(fields.join(" "), format!(r#"{pid} "postgres" "SELECT" "42703" 16 3"#));
+    assert_eq!(error["statement"], "SELECT 'ä,\"\n', missing");
+    assert!(entries(&server, "connection received").iter().any(|entry| entry["pid"] == error["pid"]));
+    wait_until("the server's own event", || !entries(&server, "ready to accept").is_empty());
+    let mode = std::fs::metadata(server.dir.join("log/server.csv")).expect("it exists").permissions().mode();
+    assert_eq!(mode & 0o777, 0o640);
+
+    let columns = Vec::from_iter((1..=26).map(|number| format!("c{number} text"))).join(", ");
+    ask(client, &format!("CREATE TABLE log ({columns}, PRIMARY KEY (c6, c7))"));
+    assert_eq!(
+        ask(client, &format!("COPY log FROM '{}' CSV", server.dir.join("log/server.csv").display())),
+        ""
+    );
+    assert_eq!(
+        server.psql("SELECT c2, c4, c8, c12, c20, c21, c24 FROM log WHERE c13 = '42703'"),
+        format!("postgres|{pid}|SELECT|ERROR|SELECT 'ä,\"\n', missing|16|client backend")
+    );
+
+    assert_eq!(ask(client, "ALTER SYSTEM SET log_destination = syslog"), "0A000");
+    assert_eq!(ask(client, "ALTER SYSTEM SET log_destination = paper"), "22023");
+    for change in ["log_filename = '%Y-%H%M%S%.6f'", "log_rotation_size = 1"] {
+        assert_eq!(ask(client, &format!("ALTER SYSTEM SET {change}")), "");
+    }
+    ask(client, "SELECT pg_reload_conf()");
+    wait_until("the reload", || ask(client, "SHOW log_rotation_size") == "1kB");
+    let mut names = vec!["log/server.csv".to_string()];
+    for sql in ["", "SELECT pg_rotate_logfile()", "SELECT repeat('x', 2000)::int"] {
+        ask(client, sql);
+        let name = ask(client, "SELECT pg_current_logfile('csvlog')");
+        assert!(name.ends_with(".csv") && !names.contains(&name), "{sql}: {name}");
+        names.push(name);
+    }
+    assert!(read(&server, "current_logfiles").contains("\ncsvlog log/2"));
+    assert_eq!(ask(client, "SELECT count(*) >= 4 FROM pg_ls_logdir() WHERE name ~ 'csv$'"), "t");
+}
+
+/// What the holder does, what the waiter does, and the context of its wait.
+#[rustfmt::skip]
+const WAITS: [(&str, &str, &str); 6] = [
+    ("UPDATE t SET b = 1", "UPDATE t SET b = 2", r#"updating tuple (0,1) in relation "t""#),
+    ("SELECT FROM t FOR SHARE", "DELETE FROM t", r#"deleting tuple (0,1) in relation "t""#),
+    ("DELETE FROM t", "SELECT FROM t FOR UPDATE", r#"locking tuple (0,1) in relation "t""#),
+    ("INSERT INTO u VALUES (1)", "INSERT INTO u VALUES (1)", r#"inserting index tuple (0,2) in relation "u_pkey""#),
+    ("INSERT INTO v VALUES (1)", "INSERT INTO v VALUES (1) ON CONFLICT DO NOTHING", r#"inserting index tuple (0,1) in relation "v""#),
+    ("INSERT INTO x VALUES ('[1,5]')", "INSERT INTO x VALUES ('[2,3]')", r#"checking exclusion constraint on tuple (0,1) in relation "x""#),
+];
+
+#[test]
+fn a_lock_wait_names_the_holder_the_queue_and_the_row() {
+    let server = start("log-waits", &[&JSON[..], &["-clog_lock_waits=on", "-cdeadlock_timeout=1"]].concat());
+    let [mut holder, mut waiter] = [(); 2].map(|()| RawClient::session(server.port));
+    let [holding, waiting] = [&mut holder, &mut waiter].map(|client| ask(client, "SELECT pg_backend_pid()"));
+    server.psql(
+        "CREATE TABLE t AS SELECT 0 AS b; CREATE TABLE u (a int PRIMARY KEY); CREATE TABLE v (a int PRIMARY KEY);
+         CREATE TABLE x (r int4range, EXCLUDE USING gist (r WITH &&))",
+    );
+    let own = |what: &str| entries(&server, &format!("process {waiting} {what}"));
+    for (earlier, (first, second, context)) in WAITS.into_iter().enumerate() {
+        let second = format!("BEGIN; {second}; ROLLBACK -- {}", "long".repeat(500));
+        ask(&mut holder, &format!("BEGIN; {first}"));
+        begin(&mut waiter, &second);
+        wait_until(context, || own("still waiting").len() > earlier);
+        ask(&mut holder, "ROLLBACK");
+        waiter.until_ready();
+        let (wait, end) = (own("still waiting").remove(earlier), own("acquired").remove(earlier));
+        assert_eq!(wait["detail"], format!("Process holding the lock: {holding}. Wait queue: {waiting}."));
+        assert_eq!(wait["statement"], second);
+        assert_eq!(wait["context"], format!("while {context}"));
+        assert_eq!((&end["context"], &end["detail"]), (&wait["context"], &Value::Null));
+    }
+    ask(&mut holder, "BEGIN; LOCK u");
+    ask(&mut waiter, "BEGIN; LOCK v");
+    begin(&mut waiter, "LOCK u");
+    wait_until("the first wait of the cycle", || own("still waiting").len() > WAITS.len());
+    assert_eq!(ask(&mut holder, "LOCK v"), "40P01");
+    assert_eq!(entries(&server, "detected deadlock while waiting for AccessExclusiveLock").len(), 1);
+    let detail = entries(&server, "deadlock detected")[0]["detail"].to_string();
+    assert!(detail.contains(&format!("Process {holding}: LOCK v\\nProcess {waiting}: LOCK u")), "{detail}");
+}
+
+#[test]
+fn temporary_files_and_samples_of_statements_are_logged() {
+    let server = start("log-samples", &JSON);
+    let client = &mut RawClient::session(server.port);
+    let sort = "SELECT n FROM generate_series(1, 20000) n ORDER BY md5(n::text) OFFSET 19999";
+    for (least, is_logged) in [("-1", false), ("1GB", false), ("0", true)] {
+        ask(client, &format!("SET work_mem = 64; SET log_temp_files = '{least}'"));
+        ask(client, sort);
+        let files = entries(&server, "temporary file: path");
+        assert_eq!(!files.is_empty(), is_logged, "{least}");
+        assert!(files.iter().all(|file| file["statement"] == sort));
+    }
+    for (settings, expected) in [
+        ("log_min_duration_sample = 0; SET log_statement_sample_rate = 0", 0..=0),
+        ("log_min_duration_sample = 0; SET log_statement_sample_rate = 0.5", 1..=59),
+        ("log_min_duration_sample = '1h'", 0..=0),
+        ("log_min_duration_statement = 0; SET log_statement_sample_rate = 0", 60..=60),
+        ("log_transaction_sample_rate = 1", 60..=60),
+    ] {
+        let before = entries(&server, "SELECT 'sample'").len();
+        ask(client, &format!("RESET ALL; SET {settings}"));
+        for _ in 0..60 {
+            ask(client, "SELECT 'sample'");
+        }
+        let count = entries(&server, "SELECT 'sample'").len() - before;
+        assert!(expected.contains(&count), "{settings}: {count}");
+    }
+    ask(client, "SET log_transaction_sample_rate = 0.5");
+    for number in 0..60 {
+        for sql in ["BEGIN", "SELECT 1", "COMMIT"] {
+            ask(client, &format!("{sql} -- transaction {number}."));
+        }
+    }
+    let counts = (0..60).map(|number| entries(&server, &format!("transaction {number}.")).len());
+    assert_eq!(Vec::from_iter(std::collections::BTreeSet::from_iter(counts)), [0, 3]);
+}
