@@ -224,6 +224,8 @@ impl Backend {
             dependencies: _,
             // Temporary objects close the session.
             temporary_commits: _,
+            // So does a replication origin.
+            origin: _,
             // These belong to this instance.
             id: _,
             local_xid: _,
