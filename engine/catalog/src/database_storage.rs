@@ -2,7 +2,7 @@
 
 use crate::nodes::{has_system_node, node_of, system_node, unshared_system_relations};
 use crate::pages::{PageStore, open_catalog, scan_heap};
-use crate::rows::{CatalogRow, PgClass};
+use crate::rows::{CatalogRow, PgClass, PgCollation};
 use crate::store::{WriteStore, catalog_of};
 use redoubt_access::{Engine, visit_blocks};
 use redoubt_buffer::{Access, PinnedPage, RelKey, RelNode};
@@ -37,6 +37,25 @@ pub fn copy_database(store: &PageStore<'_>, template: Oid, database: Oid) -> PgR
         for (id, old) in found {
             let new = PgClass { relfilenode: copy.0, ..old.clone() };
             target.update(catalog, id, &old.to_datums(), &new.to_datums())?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives the built-in collations of `libc` a version, in a database that was just copied and stores nothing.
+///
+/// # Errors
+/// Those of reading and writing pages.
+pub fn set_collation_version(store: &PageStore<'_>, database: Oid, version: &str) -> PgResult<()> {
+    let session = store.catalog().session(database);
+    let target = PageStore::new(store.engine(), store.catalog(), &session, store.txn(), &store.snapshot());
+    for oid in redoubt_functions::collation::ENGLISH {
+        let key = [redoubt_functions::Datum::Oid(oid)];
+        for (id, old) in crate::store::probe_rows::<PgCollation>(&target, crate::index_oids::COLLATION_OID, &key)? {
+            if old.collversion.as_deref() != Some(version) {
+                let new = PgCollation { collversion: Some(version.into()), ..old.clone() };
+                target.update(catalog_of::<PgCollation>(), id, &old.to_datums(), &new.to_datums())?;
+            }
         }
     }
     Ok(())

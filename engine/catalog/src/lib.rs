@@ -52,7 +52,7 @@ pub use bootstrap::{CATALOG_VERSION, bootstrap};
 pub use cache::{Key, Pending};
 pub use database_storage::{
     copy_database, database_pages, database_relations, drop_database_storage, is_empty_database,
-    read_catalogs_ahead,
+    read_catalogs_ahead, set_collation_version,
 };
 pub use index_methods::{BLOOM, BRIN, GIN, HNSW, INDEX_METHODS, IVFFLAT, IndexMethod};
 pub use major_upgrade::{MajorUpgrade, export_catalogs, import_catalogs};

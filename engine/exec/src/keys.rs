@@ -122,13 +122,17 @@ pub(crate) fn compare_key(x: &Exec<'_>, key: &SortKey, left: &Datum, right: &Dat
     Ok(if key.descending { order.reverse() } else { order })
 }
 
-/// The beginning of the normalised key of the row in the slots. A collator's sort key would cost more than it saves.
+/// The beginning of the normalised key of the row in the slots.
 pub(crate) fn sort_prefix(x: &Exec<'_>, keys: &[SortKey]) -> Prefix {
     let mut prefix = PrefixBuilder::default();
-    let is_whole = keys.iter().all(|key| {
-        key.less.is_none()
-            && key.collator.is_none()
-            && prefix.push(key.type_oid, x.get(key.slot), key.descending, key.nulls_first)
+    let is_whole = keys.iter().all(|key| match (&key.less, key.collator) {
+        (Some(_), _) => false,
+        (None, None) => prefix.push(key.type_oid, x.get(key.slot), key.descending, key.nulls_first),
+        (None, collator) => {
+            let order = ValueOrder { type_oid: key.type_oid, collator };
+            prefix.push_collated(order, x.get(key.slot), key.descending, key.nulls_first);
+            false
+        }
     });
     prefix.finish(is_whole)
 }

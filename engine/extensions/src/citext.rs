@@ -4,7 +4,7 @@
 
 use crate::Extension;
 use crate::calls::{call, scalar, stored_text};
-use crate::definition::{Aggregate, COMPARISONS, Definition, order};
+use crate::definition::{Aggregate, COMPARISONS, Definition, order_in};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{ExtensionType, Letters, TypeIo, arg};
 use redoubt_functions::{CallContext, Datum, Env, Rows, ScalarFn, io, set_returning, types};
@@ -33,17 +33,17 @@ static CITEXT: ExtensionType = ExtensionType {
 fn define(x: &mut Definition) {
     x.base_type(&CITEXT).is_string = true;
     x.equality("citext");
-    x.btree_class("citext_ops", "citext", "citext", COMPARISONS);
+    x.btree_class_by::<true>("citext_ops", "citext", "citext", COMPARISONS);
     x.btree_class("citext_pattern_ops", "citext", "citext_pattern", ["~<~", "~<=~", "=", "~>=~", "~>~"])
         .not_default();
     x.hash_class("citext_ops", "citext", "citext_hash");
     x.function(
         "citext_smaller(citext, citext) citext",
-        scalar!(|a: &Datum, b: &Datum| if order(a, b).is_lt() { a } else { b }.clone()),
+        scalar!(ctx, |a: &Datum, b: &Datum| if order_in::<true>(ctx, a, b)?.is_lt() { a } else { b }.clone()),
     );
     x.function(
         "citext_larger(citext, citext) citext",
-        scalar!(|a: &Datum, b: &Datum| if order(a, b).is_gt() { a } else { b }.clone()),
+        scalar!(ctx, |a: &Datum, b: &Datum| if order_in::<true>(ctx, a, b)?.is_gt() { a } else { b }.clone()),
     );
     x.aggregate("min(citext) citext", Aggregate { transition: "citext_smaller", last: None, initial: None });
     x.aggregate("max(citext) citext", Aggregate { transition: "citext_larger", last: None, initial: None });

@@ -244,18 +244,29 @@ impl Definition {
         prefix: &str,
         operators: [&'static str; 5],
     ) -> &mut OperatorClass {
+        self.btree_class_by::<false>(class, name, prefix, operators)
+    }
+
+    /// As [`Definition::btree_class`]; if `COLLATED`, the keys are text under the call's collation.
+    pub(crate) fn btree_class_by<const COLLATED: bool>(
+        &mut self,
+        class: &str,
+        name: &'static str,
+        prefix: &str,
+        operators: [&'static str; 5],
+    ) -> &mut OperatorClass {
         let [lt, le, _, ge, gt] = operators;
         let mut add = |suffix, code: ScalarFn, [own, commutator, negator]: [&'static str; 3], estimator| {
             let signature = format!("{prefix}_{suffix}({name}, {name}) bool");
             self.function(&signature, code).comparison(own, commutator, negator, estimator);
         };
-        add("lt", scalar!(|a: &Datum, b: &Datum| order(a, b).is_lt()), [lt, gt, ge], "scalarlt");
-        add("le", scalar!(|a: &Datum, b: &Datum| order(a, b).is_le()), [le, ge, gt], "scalarle");
-        add("ge", scalar!(|a: &Datum, b: &Datum| order(a, b).is_ge()), [ge, le, lt], "scalarge");
-        add("gt", scalar!(|a: &Datum, b: &Datum| order(a, b).is_gt()), [gt, lt, le], "scalargt");
+        add("lt", scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_lt()), [lt, gt, ge], "scalarlt");
+        add("le", scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_le()), [le, ge, gt], "scalarle");
+        add("ge", scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_ge()), [ge, le, lt], "scalarge");
+        add("gt", scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_gt()), [gt, lt, le], "scalargt");
         self.function(
             &format!("{prefix}_cmp({name}, {name}) int4"),
-            scalar!(|a: &Datum, b: &Datum| order(a, b) as i32),
+            scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)? as i32),
         );
         self.class(class, BTREE, name, vec![(1, format!("{prefix}_cmp"))]).numbered(&operators)
     }
@@ -420,6 +431,16 @@ impl OperatorClass {
 /// The order of two values of an extension's type, which needs no OID.
 pub fn order(a: &Datum, b: &Datum) -> std::cmp::Ordering {
     compare::cmp(0, a, b)
+}
+
+/// As [`order`]; if `COLLATED`, under the call's collation, or the database's where the inputs disagree.
+pub(crate) fn order_in<const COLLATED: bool>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<std::cmp::Ordering> {
+    use redoubt_functions::collation::{DEFAULT, INDETERMINATE, ValueOrder, for_order};
+    if !COLLATED {
+        return Ok(order(a, b));
+    }
+    let collation = if ctx.collation == INDETERMINATE { DEFAULT } else { ctx.collation };
+    Ok(ValueOrder { type_oid: 0, collator: for_order(ctx.env, collation)? }.compare(a, b))
 }
 
 fn hash(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> {

@@ -55,17 +55,17 @@ pub(crate) mod encoding {
 
 pub(crate) mod collator {
     use super::*;
-    use crate::collation::{Collator, collator};
+    use crate::collation::Collator;
 
     type Order = Option<&'static Collator>;
 
     pub(crate) fn serialize<S: Serializer>(order: &Order, output: S) -> Result<S::Ok, S::Error> {
-        order.map(|collator| (&collator.locale, collator.deterministic)).serialize(output)
+        order.map(|collator| (collator.name(), collator.deterministic)).serialize(output)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Order, D::Error> {
         let named = Option::<(String, bool)>::deserialize(input)?;
-        let order = named.map(|(locale, deterministic)| collator(&locale, deterministic));
+        let order = named.map(|(locale, deterministic)| Collator::named(&locale, deterministic));
         order.transpose().map_err(de::Error::custom)
     }
 }

@@ -4,12 +4,14 @@
 //! each string replaced by its sort key. `C` and `C.UTF-8` have no collator and need no stand-ins.
 
 mod case;
+mod collator;
+mod glibc;
 mod locale;
 mod nested_domains;
 pub(crate) mod ops;
 pub(crate) mod search;
 
-pub(crate) use locale::collator;
+pub use collator::{Collator, Version};
 pub use locale::{builtin_locale, language_tag};
 pub use nested_domains::{nests_loose_domain, without_loose_parts};
 pub use ops::{greatest, least, stand_in_call};
@@ -17,16 +19,13 @@ pub use ops::{greatest, least, stand_in_call};
 use crate::text::bpchar_key;
 use crate::text::unicode::Letters;
 use crate::{ArrayValue, CallContext, Datum, Env, Oid, RecordValue, TupleDesc, compare, key, types};
-use icu_collator::CollatorBorrowed;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::is_built_in;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-/// Names the sort keys that this program makes. Indexes store them: see `docs/decisions/0030-collations.md`.
-pub const VERSION: &str = "icu4x-2.4";
-/// The version of Unicode that those keys cover.
+/// The version of Unicode that ICU's sort keys cover.
 pub(crate) const UNICODE_VERSION: &str = "18.0";
 /// The version of the provider `builtin`, whose order is that of code points.
 const BUILTIN_VERSION: &str = "1";
@@ -34,6 +33,8 @@ const BUILTIN_VERSION: &str = "1";
 pub const DEFAULT: Oid = 100;
 /// `pg_collation.oid` of `"C"`.
 pub const C: Oid = 950;
+/// `pg_collation.oid` of the built-in collations of `libc` that have a language: `"en_US.utf8"` and `"en_US"`.
+pub const ENGLISH: [Oid; 2] = [16010, 16011];
 /// Stands for the collation of an expression whose inputs disagree. It is never stored.
 pub const INDETERMINATE: Oid = Oid::MAX;
 
@@ -88,7 +89,13 @@ impl Collation {
 
     /// The version of its order; `"C"` and `"C.utf8"` have none.
     pub fn version(self) -> Option<std::sync::Arc<str>> {
-        self.collator.map(|_| VERSION).or(self.is_builtin.then_some(BUILTIN_VERSION)).map(Into::into)
+        let of_language = self.collator.map(|collator| collator.version.name());
+        of_language.or(self.is_builtin.then_some(BUILTIN_VERSION)).map(Into::into)
+    }
+
+    /// Its collator, if that orders `citext` and `jsonb` too.
+    pub fn for_all_types(self) -> Option<&'static Collator> {
+        self.collator.filter(|collator| collator.orders_all_types)
     }
 
     /// One of those that are known without the catalog.
@@ -148,44 +155,6 @@ impl Collation {
     }
 }
 
-/// The order of a language. The process has one for each locale that it has met.
-pub struct Collator {
-    rules: CollatorBorrowed<'static>,
-    pub(crate) locale: Box<str>,
-    /// Strings that the rules take for equal are ordered by code point.
-    pub deterministic: bool,
-}
-
-impl std::fmt::Debug for Collator {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Collator").field("deterministic", &self.deterministic).finish_non_exhaustive()
-    }
-}
-
-impl PartialEq for Collator {
-    fn eq(&self, other: &Self) -> bool {
-        std::ptr::eq(self, other)
-    }
-}
-
-impl Collator {
-    /// The order of two strings.
-    pub fn compare(&self, a: &str, b: &str) -> Ordering {
-        self.rules.compare(a, b).then_with(|| if self.deterministic { a.cmp(b) } else { Ordering::Equal })
-    }
-
-    /// Bytes that compare as the string does: ICU's key, which has no zero, then a zero and the string to break ties.
-    pub fn sort_key(&self, text: &str) -> Vec<u8> {
-        let mut key = Vec::with_capacity(2 * text.len() + 8);
-        let Ok(()) = self.rules.write_sort_key_to(text, &mut key);
-        if self.deterministic {
-            key.push(0);
-            key.extend_from_slice(text.as_bytes());
-        }
-        key
-    }
-}
-
 /// The collator by which a collation orders.
 ///
 /// # Errors
@@ -196,6 +165,27 @@ pub fn for_order(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Coll
         INDETERMINATE => Err(indeterminate("string comparison")),
         _ => Ok(env.collation(collation)?.collator),
     }
+}
+
+/// As [`for_order`], for values of a type. `jsonb` has no collation, and follows the database's.
+///
+/// # Errors
+/// As [`for_order`].
+pub fn for_values(env: &dyn Env, mut type_oid: Oid, collation: Oid) -> PgResult<Option<&'static Collator>> {
+    if collation != 0 {
+        return for_order(env, collation);
+    }
+    let Some(collator) = for_jsonb(env)? else { return Ok(None) };
+    while !matches!(type_oid, 0 | types::JSONB) {
+        let info = env.type_info(type_oid)?;
+        type_oid = info.map_or(0, |info| if info.basetype == 0 { info.elem } else { info.basetype });
+    }
+    Ok((type_oid == types::JSONB).then_some(collator))
+}
+
+/// The collator of the strings in `jsonb`.
+pub(crate) fn for_jsonb(env: &dyn Env) -> PgResult<Option<&'static Collator>> {
+    Ok(env.collation(DEFAULT)?.for_all_types())
 }
 
 /// The collator that equality has to ask: that of a nondeterministic collation.
@@ -250,6 +240,15 @@ impl ValueOrder {
             (Some(collator), Datum::Text(a), Datum::Text(b)) => {
                 collator.compare(self.unpadded(a), self.unpadded(b))
             }
+            (Some(collator), Datum::Jsonb(a), Datum::Jsonb(b)) if collator.orders_all_types => {
+                a.compare_under(b, Some(collator))
+            }
+            (Some(collator), ..)
+                if collator.orders_all_types
+                    && let (Some(a), Some(b)) = (citext_key(a), citext_key(b)) =>
+            {
+                collator.compare(a, b)
+            }
             _ => compare::cmp(self.type_oid, &self.stand_in(a), &self.stand_in(b)),
         }
     }
@@ -260,7 +259,7 @@ impl ValueOrder {
     /// As [`for_order`]; `42P22` for rows whose fields have different orders.
     #[inline]
     pub fn compare_in(self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<Ordering> {
-        if !is_nested(a) {
+        if !is_nested(a) && !matches!(a, Datum::Jsonb(_)) {
             return Ok(self.compare(a, b));
         }
         self.compare_nested(env, a, b, &|collation| for_order(env, collation))
@@ -304,17 +303,14 @@ impl ValueOrder {
     /// # Errors
     /// `XX002` for bytes that are no such key.
     pub fn decode_key(self, descending: bool, bytes: &mut &[u8]) -> PgResult<Datum> {
-        if self.collator.is_none() {
-            return key::decode(self.type_oid, descending, bytes);
-        }
+        let Some(collator) = self.collator else { return key::decode(self.type_oid, descending, bytes) };
         let Datum::Bytea(sort_key) = key::decode(types::BYTEA, descending, bytes)? else {
             return Ok(Datum::Null);
         };
-        let text = memchr::memrchr(0, &sort_key).and_then(|at| str::from_utf8(&sort_key[at + 1..]).ok());
-        text.map(Datum::text).ok_or_else(key::damaged)
+        collator.read_key(&sort_key).map(Datum::text).ok_or_else(key::damaged)
     }
 
-    fn unpadded(self, text: &str) -> &str {
+    pub(crate) fn unpadded(self, text: &str) -> &str {
         if self.type_oid == types::BPCHAR { bpchar_key(text) } else { text }
     }
 
@@ -361,6 +357,7 @@ impl ValueOrder {
             (Datum::Text(x), Datum::Text(y)) if x.ends_with(' ') || y.ends_with(' ') => {
                 Ok(self.of_part(env)?.compare(a, b))
             }
+            (Datum::Jsonb(a), Datum::Jsonb(b)) => Ok(a.compare_under(b, for_jsonb(env)?)),
             _ => Ok(self.compare(a, b)),
         }
     }
@@ -382,6 +379,14 @@ impl ValueOrder {
             }
             (Datum::Text(text), Some(collator)) => {
                 Some(Datum::Bytea(collator.sort_key(self.unpadded(text)).into()))
+            }
+            (Datum::Jsonb(value), Some(collator)) if collator.orders_all_types => {
+                let mut key = Vec::new();
+                value.encode_key(Some(collator), &mut key);
+                Some(Datum::Bytea(key.into()))
+            }
+            (Datum::Extension { .. }, Some(collator)) if collator.orders_all_types => {
+                citext_key(value).map(|text| Datum::Bytea(collator.sort_key(text).into()))
             }
             (Datum::Array(array), _)
                 if let Some(env) = env
@@ -452,6 +457,12 @@ fn have_one_form(a: &Datum, b: &Datum) -> bool {
     }
 }
 
+/// The lower case of a `citext`, which is the only extension's type that has a collation.
+fn citext_key(value: &Datum) -> Option<&str> {
+    let Datum::Extension { key_bytes, bytes } = value else { return None };
+    str::from_utf8(bytes.get(..*key_bytes as usize)?).ok()
+}
+
 fn is_nested(value: &Datum) -> bool {
     matches!(value, Datum::Record(_) | Datum::Array(_))
 }
@@ -473,7 +484,7 @@ fn live_fields<'r>(
 impl CallContext<'_> {
     /// How the call orders values of a type.
     pub(crate) fn order(&self, type_oid: Oid) -> PgResult<ValueOrder> {
-        ValueOrder { type_oid, collator: for_order(self.env, self.collation)? }.of_part(self.env)
+        ValueOrder { type_oid, collator: for_values(self.env, type_oid, self.collation)? }.of_part(self.env)
     }
 
     /// As [`CallContext::order`], where only equality is asked.

@@ -71,7 +71,7 @@ fn cmp_other(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         }
         (Datum::Record(a), Datum::Record(b)) => cmp_records(a, b),
         (Datum::Range(a), Datum::Range(b)) | (Datum::Multirange(a), Datum::Multirange(b)) => {
-            crate::range::cmp_spans(&a.spans, &b.spans, a.subtype)
+            crate::range::cmp_spans(&a.spans, &b.spans, a.order())
         }
         _ => panic!("cannot compare {} with {} as type {type_oid}", a.kind(), b.kind()),
     }

@@ -7,6 +7,7 @@ mod stored;
 
 pub use stored::JsonbValue;
 
+use crate::collation::Collator;
 use crate::Datum;
 use crate::hash::{Width, hash_bytes, hash_numeric, hash_u32};
 use crate::json::parse::{Escapes, MAX_DEPTH, Node, NodeKind, parse, too_deep};
@@ -203,6 +204,11 @@ impl Jsonb {
     /// PostgreSQL's order of whole values. A scalar that is the whole value counts as an array of
     /// one element that precedes real arrays of one element, so that the empty array comes first.
     pub fn compare(&self, other: &Self) -> Ordering {
+        self.compare_under(other, None)
+    }
+
+    /// As [`Jsonb::compare`], with strings and keys in a collator's order.
+    pub(crate) fn compare_under(&self, other: &Self, collator: Option<&Collator>) -> Ordering {
         match (self, other) {
             (Jsonb::Array(items), scalar) if scalar.is_scalar() => {
                 if items.is_empty() {
@@ -218,62 +224,66 @@ impl Jsonb {
                     Ordering::Less
                 }
             }
-            _ => self.compare_nested(other),
+            _ => self.compare_nested(other, collator),
         }
     }
 
-    fn compare_nested(&self, other: &Self) -> Ordering {
+    fn compare_nested(&self, other: &Self, collator: Option<&Collator>) -> Ordering {
+        let strings = |a: &str, b: &str| collator.map_or_else(|| a.cmp(b), |collator| collator.compare(a, b));
         match (self, other) {
             (Jsonb::Bool(a), Jsonb::Bool(b)) => a.cmp(b),
             (Jsonb::Number(a), Jsonb::Number(b)) => a.cmp(b),
-            (Jsonb::String(a), Jsonb::String(b)) => a.as_bytes().cmp(b.as_bytes()),
+            (Jsonb::String(a), Jsonb::String(b)) => strings(a, b),
             (Jsonb::Array(a), Jsonb::Array(b)) => a.len().cmp(&b.len()).then_with(|| {
-                let orders = a.iter().zip(b).map(|(a, b)| a.compare_nested(b));
+                let orders = a.iter().zip(b).map(|(a, b)| a.compare_nested(b, collator));
                 orders.into_iter().find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
             }),
             (Jsonb::Object(a), Jsonb::Object(b)) => a.len().cmp(&b.len()).then_with(|| {
                 let orders = a
                     .iter()
                     .zip(b)
-                    .map(|(a, b)| a.0.as_bytes().cmp(b.0.as_bytes()).then_with(|| a.1.compare_nested(&b.1)));
+                    .map(|(a, b)| strings(&a.0, &b.0).then_with(|| a.1.compare_nested(&b.1, collator)));
                 orders.into_iter().find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
             }),
             _ => self.rank().cmp(&other.rank()),
         }
     }
 
-    /// Appends bytes whose order is [`Jsonb::compare`]'s.
-    pub(crate) fn encode_key(&self, out: &mut Vec<u8>) {
+    /// Appends bytes whose order is [`Jsonb::compare_under`]'s.
+    pub(crate) fn encode_key(&self, collator: Option<&Collator>, out: &mut Vec<u8>) {
         if self.is_scalar() {
             // An array of one element, marked as smaller than a real one.
             out.push(4);
             out.extend_from_slice(&1_u32.to_be_bytes());
             out.push(0);
         }
-        self.encode_nested_key(out);
+        self.encode_nested_key(collator, out);
     }
 
-    fn encode_nested_key(&self, out: &mut Vec<u8>) {
+    fn encode_nested_key(&self, collator: Option<&Collator>, out: &mut Vec<u8>) {
+        let string = |text: &str, out: &mut Vec<u8>| match collator {
+            Some(collator) => crate::key::encode_bytes(&collator.sort_key(text), out),
+            None => {
+                out.extend_from_slice(text.as_bytes());
+                out.push(0);
+            }
+        };
         out.push(self.rank());
         match self {
             Jsonb::Null => {}
             Jsonb::Bool(value) => out.push(u8::from(*value)),
             Jsonb::Number(value) => value.encode_key(out),
-            Jsonb::String(value) => {
-                out.extend_from_slice(value.as_bytes());
-                out.push(0);
-            }
+            Jsonb::String(value) => string(value, out),
             Jsonb::Array(items) => {
                 out.extend_from_slice(&(items.len() as u32).to_be_bytes());
                 out.push(1);
-                items.iter().for_each(|item| item.encode_nested_key(out));
+                items.iter().for_each(|item| item.encode_nested_key(collator, out));
             }
             Jsonb::Object(members) => {
                 out.extend_from_slice(&(members.len() as u32).to_be_bytes());
                 for (key, value) in members {
-                    out.extend_from_slice(key.as_bytes());
-                    out.push(0);
-                    value.encode_nested_key(out);
+                    string(key, out);
+                    value.encode_nested_key(collator, out);
                 }
             }
         }
@@ -513,7 +523,7 @@ mod tests {
     fn order_and_keys_agree() {
         let key = |text: &str| {
             let mut key = Vec::new();
-            value(text).encode_key(&mut key);
+            value(text).encode_key(None, &mut key);
             key
         };
         for (at, a) in SORTED.iter().enumerate() {

@@ -98,7 +98,7 @@ pub(crate) fn encode_value(type_oid: Oid, datum: &Datum, out: &mut Vec<u8>) -> P
             encode_bytes(&value.bytes, out);
             out.extend_from_slice(&value.len_bits.to_be_bytes());
         }
-        Datum::Jsonb(value) => value.encode_key(out),
+        Datum::Jsonb(value) => value.encode_key(None, out),
         Datum::TsVector(value) => value.encode_key(out),
         Datum::TsQuery(value) => value.encode_key(out),
         Datum::Array(value) => encode_array(type_oid, value, out)?,
@@ -235,13 +235,13 @@ fn encode_text(type_oid: Oid, value: &str, out: &mut Vec<u8>) -> PgResult<()> {
 }
 
 /// Zero bytes are followed by 0xFF; a zero followed by a zero ends the value.
-fn encode_bytes(value: &[u8], out: &mut Vec<u8>) {
-    for &byte in value {
-        out.push(byte);
-        if byte == 0 {
-            out.push(0xFF);
-        }
+pub(crate) fn encode_bytes(mut value: &[u8], out: &mut Vec<u8>) {
+    while let Some(at) = memchr::memchr(0, value) {
+        out.extend_from_slice(&value[..=at]);
+        out.push(0xFF);
+        value = &value[at + 1..];
     }
+    out.extend_from_slice(value);
     out.extend_from_slice(&[0, 0]);
 }
 

@@ -6,6 +6,7 @@
 pub(crate) mod io;
 pub(crate) mod ops;
 
+use crate::collation::{Collator, ValueOrder};
 use crate::{CallContext, Datum, Env, Oid, compare, types};
 use redoubt_error::{PgError, PgResult, code};
 use smallvec::SmallVec;
@@ -22,6 +23,8 @@ pub struct RangeType {
     pub subtype: Oid,
     /// `rngcanonical`: the function that gives equal ranges equal bounds, or 0.
     pub canonical: Oid,
+    /// The order of its bounds, unless it is that of code points.
+    pub collator: Option<&'static Collator>,
 }
 
 /// `int4range_canonical`, `daterange_canonical` and `int8range_canonical`.
@@ -29,12 +32,12 @@ pub const CANONICAL_FUNCTIONS: [Oid; 3] = [3914, 3915, 3928];
 
 #[rustfmt::skip]
 const BUILTIN_RANGES: [RangeType; 6] = [
-    RangeType { oid: types::INT4RANGE, multirange: types::INT4MULTIRANGE, subtype: types::INT4, canonical: 3914 },
-    RangeType { oid: types::NUMRANGE, multirange: types::NUMMULTIRANGE, subtype: types::NUMERIC, canonical: 0 },
-    RangeType { oid: types::TSRANGE, multirange: types::TSMULTIRANGE, subtype: types::TIMESTAMP, canonical: 0 },
-    RangeType { oid: types::TSTZRANGE, multirange: types::TSTZMULTIRANGE, subtype: types::TIMESTAMPTZ, canonical: 0 },
-    RangeType { oid: types::DATERANGE, multirange: types::DATEMULTIRANGE, subtype: types::DATE, canonical: 3915 },
-    RangeType { oid: types::INT8RANGE, multirange: types::INT8MULTIRANGE, subtype: types::INT8, canonical: 3928 },
+    RangeType { oid: types::INT4RANGE, multirange: types::INT4MULTIRANGE, subtype: types::INT4, canonical: 3914, collator: None },
+    RangeType { oid: types::NUMRANGE, multirange: types::NUMMULTIRANGE, subtype: types::NUMERIC, canonical: 0, collator: None },
+    RangeType { oid: types::TSRANGE, multirange: types::TSMULTIRANGE, subtype: types::TIMESTAMP, canonical: 0, collator: None },
+    RangeType { oid: types::TSTZRANGE, multirange: types::TSTZMULTIRANGE, subtype: types::TIMESTAMPTZ, canonical: 0, collator: None },
+    RangeType { oid: types::DATERANGE, multirange: types::DATEMULTIRANGE, subtype: types::DATE, canonical: 3915, collator: None },
+    RangeType { oid: types::INT8RANGE, multirange: types::INT8MULTIRANGE, subtype: types::INT8, canonical: 3928, collator: None },
 ];
 
 /// The built-in range type with this OID, or that the built-in multirange type with this OID is over.
@@ -88,11 +91,24 @@ pub struct RangeValue {
     pub type_oid: Oid,
     /// The type by which bounds compare: that of the bounds, or what is under it if that is a domain.
     pub subtype: Oid,
+    /// That of its type. The value keeps it, because keys and comparisons are made without the catalog.
+    pub collator: Option<&'static Collator>,
     /// In order, no two of which touch. A range has one at most.
     pub spans: SmallVec<[Span; 1]>,
 }
 
 impl RangeValue {
+    /// A value whose bounds compare in this order.
+    pub fn new(type_oid: Oid, order: ValueOrder, spans: SmallVec<[Span; 1]>) -> RangeValue {
+        RangeValue { type_oid, subtype: order.type_oid, collator: order.collator, spans }
+    }
+
+    /// How its bounds compare.
+    #[inline]
+    pub fn order(&self) -> ValueOrder {
+        ValueOrder { type_oid: self.subtype, collator: self.collator }
+    }
+
     /// The values of its finite bounds.
     pub fn bounds_mut(&mut self) -> impl Iterator<Item = &mut Datum> {
         let bounds = self.spans.iter_mut().flat_map(|span| [&mut span.lower, &mut span.upper]);
@@ -127,9 +143,9 @@ impl<'a> Place<'a> {
         }
     }
 
-    pub(crate) fn cmp(self, other: Place<'_>, subtype: Oid) -> Ordering {
+    pub(crate) fn cmp(self, other: Place<'_>, order: ValueOrder) -> Ordering {
         match (self.value, other.value) {
-            (Some(a), Some(b)) => compare::cmp(subtype, a, b).then(self.shift.cmp(&other.shift)),
+            (Some(a), Some(b)) => order.compare(a, b).then(self.shift.cmp(&other.shift)),
             _ => self.beyond.cmp(&other.beyond),
         }
     }
@@ -145,51 +161,51 @@ impl Span {
     }
 
     /// Whether another span, which does not begin before this one, begins where this one ends.
-    pub(crate) fn meets(&self, next: &Span, subtype: Oid) -> bool {
+    pub(crate) fn meets(&self, next: &Span, order: ValueOrder) -> bool {
         match (&self.upper, &next.lower) {
             (Bound::Inclusive(a), Bound::Exclusive(b)) | (Bound::Exclusive(a), Bound::Inclusive(b)) => {
-                compare::eq(subtype, a, b)
+                compare::eq(order.type_oid, a, b)
             }
             _ => false,
         }
     }
 
     /// Which begins first.
-    pub fn cmp_lower(&self, other: &Span, subtype: Oid) -> Ordering {
-        self.start().cmp(other.start(), subtype)
+    pub fn cmp_lower(&self, other: &Span, order: ValueOrder) -> Ordering {
+        self.start().cmp(other.start(), order)
     }
 
     /// Which ends first.
-    pub fn cmp_upper(&self, other: &Span, subtype: Oid) -> Ordering {
-        self.end().cmp(other.end(), subtype)
+    pub fn cmp_upper(&self, other: &Span, order: ValueOrder) -> Ordering {
+        self.end().cmp(other.end(), order)
     }
 
-    fn cmp(&self, other: &Span, subtype: Oid) -> Ordering {
-        self.cmp_lower(other, subtype).then_with(|| self.cmp_upper(other, subtype))
+    fn cmp(&self, other: &Span, order: ValueOrder) -> Ordering {
+        self.cmp_lower(other, order).then_with(|| self.cmp_upper(other, order))
     }
 }
 
 /// The order of ranges and multiranges: span by span, what ends first is less.
-pub(crate) fn cmp_spans(a: &[Span], b: &[Span], subtype: Oid) -> Ordering {
-    let unequal = a.iter().zip(b).map(|(a, b)| a.cmp(b, subtype)).find(|order| order.is_ne());
+pub(crate) fn cmp_spans(a: &[Span], b: &[Span], order: ValueOrder) -> Ordering {
+    let unequal = a.iter().zip(b).map(|(a, b)| a.cmp(b, order)).find(|order| order.is_ne());
     unequal.unwrap_or_else(|| a.len().cmp(&b.len()))
 }
 
 /// The smallest span with all of both. Of equal bounds, which may be written in several ways, the second's is taken.
-pub(crate) fn cover(a: &Span, b: &Span, subtype: Oid) -> Span {
-    let lower = if a.start().cmp(b.start(), subtype).is_lt() { a } else { b };
-    let upper = if a.end().cmp(b.end(), subtype).is_gt() { a } else { b };
+pub(crate) fn cover(a: &Span, b: &Span, order: ValueOrder) -> Span {
+    let lower = if a.start().cmp(b.start(), order).is_lt() { a } else { b };
+    let upper = if a.end().cmp(b.end(), order).is_gt() { a } else { b };
     Span { lower: lower.lower.clone(), upper: upper.upper.clone() }
 }
 
 /// Brings spans in order, and makes one of those that touch or overlap.
-pub(crate) fn join(mut spans: Vec<Span>, subtype: Oid) -> SmallVec<[Span; 1]> {
-    spans.sort_by(|a, b| a.cmp(b, subtype));
+pub(crate) fn join(mut spans: Vec<Span>, order: ValueOrder) -> SmallVec<[Span; 1]> {
+    spans.sort_by(|a, b| a.cmp(b, order));
     let mut joined: SmallVec<[Span; 1]> = SmallVec::new();
     for span in spans {
         match joined.last_mut() {
-            Some(last) if last.end().cmp(span.start(), subtype).is_ge() || last.meets(&span, subtype) => {
-                *last = cover(last, &span, subtype);
+            Some(last) if last.end().cmp(span.start(), order).is_ge() || last.meets(&span, order) => {
+                *last = cover(last, &span, order);
             }
             _ => joined.push(span),
         }
@@ -198,14 +214,14 @@ pub(crate) fn join(mut spans: Vec<Span>, subtype: Oid) -> SmallVec<[Span; 1]> {
 }
 
 /// What two lists of spans have in common.
-pub(crate) fn intersection(a: &[Span], b: &[Span], subtype: Oid) -> SmallVec<[Span; 1]> {
+pub(crate) fn intersection(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<[Span; 1]> {
     let mut common = SmallVec::new();
     let (mut i, mut j) = (0, 0);
     while let (Some(x), Some(y)) = (a.get(i), b.get(j)) {
-        let later_start = if x.start().cmp(y.start(), subtype).is_lt() { y } else { x };
-        let x_ends_first = x.end().cmp(y.end(), subtype).is_le();
+        let later_start = if x.start().cmp(y.start(), order).is_lt() { y } else { x };
+        let x_ends_first = x.end().cmp(y.end(), order).is_le();
         let earlier_end = if x_ends_first { x } else { y };
-        if later_start.start().cmp(earlier_end.end(), subtype).is_le() {
+        if later_start.start().cmp(earlier_end.end(), order).is_le() {
             common.push(Span { lower: later_start.lower.clone(), upper: earlier_end.upper.clone() });
         }
         if x_ends_first { i += 1 } else { j += 1 }
@@ -214,22 +230,22 @@ pub(crate) fn intersection(a: &[Span], b: &[Span], subtype: Oid) -> SmallVec<[Sp
 }
 
 /// What is in the first list of spans and not in the second.
-pub(crate) fn difference(a: &[Span], b: &[Span], subtype: Oid) -> SmallVec<[Span; 1]> {
+pub(crate) fn difference(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<[Span; 1]> {
     let mut left = SmallVec::new();
     for span in a {
         let mut rest = Some(span.clone());
-        let first = b.partition_point(|cut| cut.end().cmp(span.start(), subtype).is_lt());
+        let first = b.partition_point(|cut| cut.end().cmp(span.start(), order).is_lt());
         for cut in &b[first..] {
             let Some(span) = &rest else { break };
-            if cut.start().cmp(span.end(), subtype).is_gt() {
+            if cut.start().cmp(span.end(), order).is_gt() {
                 break;
             }
-            if span.start().cmp(cut.start(), subtype).is_lt() {
+            if span.start().cmp(cut.start(), order).is_lt() {
                 left.push(Span { lower: span.lower.clone(), upper: cut.lower.opposite() });
             }
             rest = cut
                 .end()
-                .cmp(span.end(), subtype)
+                .cmp(span.end(), order)
                 .is_lt()
                 .then(|| Span { lower: cut.upper.opposite(), upper: span.upper.clone() });
         }
@@ -242,14 +258,14 @@ pub(crate) fn difference(a: &[Span], b: &[Span], subtype: Oid) -> SmallVec<[Span
 ///
 /// # Errors
 /// `22000` for a lower bound above the upper one; `22003` or `22008` when the type has no next value.
-pub(crate) fn span(range: &RangeType, subtype: Oid, lower: Bound, upper: Bound) -> PgResult<Option<Span>> {
+pub(crate) fn span(range: &RangeType, order: ValueOrder, lower: Bound, upper: Bound) -> PgResult<Option<Span>> {
     if let (Some(a), Some(b)) = (lower.value(), upper.value()) {
-        let order = compare::cmp(subtype, a, b);
-        if order.is_gt() {
+        let ends = order.compare(a, b);
+        if ends.is_gt() {
             let message = "range lower bound must be less than or equal to range upper bound";
             return Err(PgError::new(code::DATA_EXCEPTION, message));
         }
-        if order.is_eq() && !matches!((&lower, &upper), (Bound::Inclusive(_), Bound::Inclusive(_))) {
+        if ends.is_eq() && !matches!((&lower, &upper), (Bound::Inclusive(_), Bound::Inclusive(_))) {
             return Ok(None);
         }
     }
@@ -271,7 +287,7 @@ pub(crate) fn span(range: &RangeType, subtype: Oid, lower: Bound, upper: Bound) 
         other => other,
     };
     let is_empty = match (&lower, &upper) {
-        (Bound::Inclusive(a), Bound::Exclusive(b)) => compare::cmp(subtype, a, b).is_ge(),
+        (Bound::Inclusive(a), Bound::Exclusive(b)) => order.compare(a, b).is_ge(),
         _ => false,
     };
     Ok((!is_empty).then_some(Span { lower, upper }))
@@ -308,19 +324,19 @@ fn compared_type(mut subtype: Oid, env: &dyn Env) -> PgResult<Oid> {
 }
 
 impl RangeValue {
-    /// The range type behind the type of a range or multirange, and the type by which its bounds compare.
+    /// The range type behind the type of a range or multirange, and how its bounds compare.
     ///
     /// # Errors
     /// `XX000` when it is no such type; those of reading the catalog.
-    pub(crate) fn types(type_oid: Oid, env: &dyn Env) -> PgResult<(RangeType, Oid)> {
+    pub(crate) fn types(type_oid: Oid, env: &dyn Env) -> PgResult<(RangeType, ValueOrder)> {
         let range = env.range_type(type_oid)?;
         let range = range.ok_or_else(|| PgError::internal(format!("type {type_oid} is not a range type")))?;
-        Ok((range, compared_type(range.subtype, env)?))
+        Ok((range, ValueOrder { type_oid: compared_type(range.subtype, env)?, collator: range.collator }))
     }
 
     /// A value of the same type with other spans.
     pub(crate) fn with(&self, spans: SmallVec<[Span; 1]>) -> RangeValue {
-        RangeValue { type_oid: self.type_oid, subtype: self.subtype, spans }
+        RangeValue::new(self.type_oid, self.order(), spans)
     }
 
     /// Bytes of memory behind the value.
@@ -337,8 +353,8 @@ impl RangeValue {
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) -> PgResult<()> {
         for span in &self.spans {
             out.push(1);
-            encode_place(span.start(), self.subtype, out)?;
-            encode_place(span.end(), self.subtype, out)?;
+            encode_place(span.start(), self.order(), out)?;
+            encode_place(span.end(), self.order(), out)?;
         }
         out.push(0);
         Ok(())
@@ -346,10 +362,10 @@ impl RangeValue {
 }
 
 /// Appends a place as bytes in its order.
-pub(crate) fn encode_place(place: Place<'_>, subtype: Oid, out: &mut Vec<u8>) -> PgResult<()> {
+pub(crate) fn encode_place(place: Place<'_>, order: ValueOrder, out: &mut Vec<u8>) -> PgResult<()> {
     out.push((place.beyond + 1) as u8);
     if let Some(value) = place.value {
-        crate::key::encode_value(subtype, value, out)?;
+        crate::key::encode_value(order.type_oid, &order.stand_in(value), out)?;
         out.push((place.shift + 1) as u8);
     }
     Ok(())
@@ -368,8 +384,8 @@ pub(crate) fn hash<H: std::hash::Hasher>(value: &RangeValue, state: &mut H) {
     }
 }
 
-/// The range type of a call's result, and the type by which its bounds compare.
-pub(crate) fn result_types(ctx: &CallContext<'_>) -> PgResult<(RangeType, Oid)> {
+/// The range type of a call's result, and how its bounds compare.
+pub(crate) fn result_types(ctx: &CallContext<'_>) -> PgResult<(RangeType, ValueOrder)> {
     RangeValue::types(ctx.result_type, ctx.env)
 }
 

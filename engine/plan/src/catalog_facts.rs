@@ -437,6 +437,10 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
         Ok(self.view.sort_operators(type_oid)?.btree_family)
     }
 
+    fn is_pattern_family(&self, family: Oid) -> PgResult<bool> {
+        self.view.is_pattern_family(family)
+    }
+
     fn range_order(&self, range: Oid) -> PgResult<Option<(Oid, Oid)>> {
         let Some(range) = self.view.range(range)? else { return Ok(None) };
         Ok(self.view.opclass_by_oid(range.rngsubopc)?.map(|class| (class.opcfamily, range.rngcollation)))

@@ -529,6 +529,10 @@ pub trait PlanCatalog {
     fn btree_operator(&self, family: Oid, strategy: u8, left: Oid, right: Oid) -> PgResult<Oid>;
     /// The default B-tree family of a type (through domains and binary-compatible types), 0 if none.
     fn default_btree_family(&self, type_oid: Oid) -> PgResult<Oid>;
+    /// Whether a B-tree family orders by code point under every collation.
+    fn is_pattern_family(&self, family: Oid) -> PgResult<bool> {
+        Ok(redoubt_functions::collation::is_pattern_family(family))
+    }
     /// The B-tree family and the collation that order the bounds of a range type.
     fn range_order(&self, range: Oid) -> PgResult<Option<(Oid, Oid)>>;
     /// The C symbol of a family's `in_range` support function for this column and offset type.

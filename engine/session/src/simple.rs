@@ -90,6 +90,7 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<()> {
         let Err(error) = result else { return Ok(()) };
+        let error = self.with_hint_for_restore(error);
         redoubt_buffer::Count::Deadlocks
             .note((error.code() == redoubt_error::code::T_R_DEADLOCK_DETECTED).into());
         self.count_error(&error);
@@ -106,6 +107,20 @@ impl Session {
         }
         client.report(&error, text);
         Ok(())
+    }
+
+    /// A dump does not say which order its text had. Its session is known by two settings that pg_dump turns off.
+    fn with_hint_for_restore(&self, error: PgError) -> PgError {
+        use redoubt_error::code::{CHECK_VIOLATION, INVALID_OBJECT_DEFINITION};
+        let is_restore = !self.settings.bool(Parameter::CheckFunctionBodies) && !self.settings.bool(Parameter::RowSecurity);
+        let may_be_order = [CHECK_VIOLATION, INVALID_OBJECT_DEFINITION].contains(&error.code());
+        if !is_restore || !may_be_order || error.fields().hint.is_some() {
+            return error;
+        }
+        error.hint(
+            "If the dumped database sorted text differently, create this one with redoubt.collation_version set to \
+             icu4x-2.4 (Redoubt 0.5.0 or earlier) or glibc-2.26 (Amazon RDS and Aurora).",
+        )
     }
 
     fn run_statements(&mut self, text: &str, client: &mut dyn Client) -> PgResult<()> {

@@ -2,15 +2,22 @@
 
 use super::{Values, damaged, encode_nested, put_varint};
 use redoubt_error::PgResult;
-use redoubt_functions::{Bound, RangeValue, Span};
+use redoubt_functions::collation::Collator;
+use redoubt_functions::{Bound, Datum, RangeValue, Span};
 
 const INFINITE: u8 = 0;
 const INCLUSIVE: u8 = 1;
 const EXCLUSIVE: u8 = 2;
+/// Since format 7, before the bounds: the name of their collator follows, as text.
+const COLLATOR: u8 = 3;
 
 pub(super) fn encode(value: &RangeValue, body: &mut Vec<u8>, depth: u32) -> PgResult<()> {
     put_varint(body, u64::from(value.type_oid));
     put_varint(body, u64::from(value.subtype));
+    if let Some(collator) = value.collator {
+        body.push(COLLATOR);
+        encode_nested(&Datum::text(collator.name()), body, depth + 1)?;
+    }
     for bound in value.spans.iter().flat_map(|span| [&span.lower, &span.upper]) {
         body.push(match bound {
             Bound::Infinite => INFINITE,
@@ -25,16 +32,24 @@ pub(super) fn encode(value: &RangeValue, body: &mut Vec<u8>, depth: u32) -> PgRe
 }
 
 pub(super) fn decode(mut body: Values<'_>) -> PgResult<RangeValue> {
-    let mut value = RangeValue { type_oid: body.oid()?, subtype: body.oid()?, spans: Default::default() };
+    let (type_oid, subtype) = (body.oid()?, body.oid()?);
+    let mut value = RangeValue { type_oid, subtype, collator: None, spans: Default::default() };
     while !body.is_empty() {
-        let span = Span { lower: bound(&mut body)?, upper: bound(&mut body)? };
-        value.spans.push(span);
+        let kind = body.byte()?;
+        if kind == COLLATOR {
+            let named = body.read()?.as_str().and_then(|name| Collator::named(name, true));
+            value.collator = Some(named.map_err(|_| damaged("the collation of a range"))?);
+            continue;
+        }
+        let lower = bound(kind, &mut body)?;
+        let upper = bound(body.byte()?, &mut body)?;
+        value.spans.push(Span { lower, upper });
     }
     Ok(value)
 }
 
-fn bound(body: &mut Values<'_>) -> PgResult<Bound> {
-    match body.byte()? {
+fn bound(kind: u8, body: &mut Values<'_>) -> PgResult<Bound> {
+    match kind {
         INFINITE => Ok(Bound::Infinite),
         INCLUSIVE => body.read().map(Bound::Inclusive),
         EXCLUSIVE => body.read().map(Bound::Exclusive),

@@ -4,7 +4,19 @@ use super::CatalogView;
 use crate::rows::{PgCollation, PgDatabase};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::collation::{self, Collation, Collator};
-use redoubt_functions::{Oid, builtin_type, quote_identifier};
+use redoubt_functions::{Oid, builtin_type, quote_identifier, types};
+use redoubt_version::is_built_in;
+
+/// A part of a value that is neither an array nor a row, by what orders it.
+#[derive(Clone, Copy)]
+enum Part {
+    /// With its collation.
+    Text(Oid),
+    Citext(Oid),
+    Jsonb,
+    /// Another type of an extension.
+    Opaque,
+}
 
 impl PgCollation {
     /// What the row describes.
@@ -14,10 +26,11 @@ impl PgCollation {
     pub fn collation(&self) -> PgResult<Collation> {
         match &self.colllocale {
             Some(locale) if self.collprovider == 'b' => Collation::builtin(locale),
-            Some(locale) => Collation::icu(locale, self.collisdeterministic),
+            Some(locale) => Collation::icu(locale, self.collisdeterministic, self.collversion.as_deref()),
             None => Collation::libc(
                 self.collcollate.as_deref().unwrap_or("C"),
                 self.collctype.as_deref().unwrap_or("C"),
+                self.collversion.as_deref(),
             ),
         }
     }
@@ -31,8 +44,8 @@ impl PgDatabase {
     pub fn collation(&self) -> PgResult<Collation> {
         match &self.datlocale {
             Some(locale) if self.datlocprovider == 'b' => Collation::builtin(locale),
-            Some(locale) => Collation::icu(locale, true),
-            None => Collation::libc(&self.datcollate, &self.datctype),
+            Some(locale) => Collation::icu(locale, true, self.datcollversion.as_deref()),
+            None => Collation::libc(&self.datcollate, &self.datctype, self.datcollversion.as_deref()),
         }
     }
 }
@@ -62,10 +75,34 @@ impl CatalogView<'_> {
         type_oid: Oid,
         collation: Oid,
     ) -> PgResult<Option<&'static Collator>> {
-        if family == 0 || collation::is_pattern_family(family) {
+        if family == 0 || self.is_pattern_family(family)? {
             Ok(None)
         } else {
             self.value_collator(type_oid, collation)
+        }
+    }
+
+    /// Whether a B-tree operator family orders by code point under every collation. That of `citext` has no fixed OID.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn is_pattern_family(&self, family: Oid) -> PgResult<bool> {
+        if is_built_in(family) {
+            return Ok(collation::is_pattern_family(family));
+        }
+        Ok(self.opfamily_by_oid(family)?.is_some_and(|row| &*row.opfname == "citext_pattern_ops"))
+    }
+
+    /// The collator of a range type's bounds.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn range_collator(&self, subtype: Oid, oid: Oid) -> PgResult<Option<&'static Collator>> {
+        match oid {
+            0 if self.base_type(subtype, -1)?.0 != types::JSONB => Ok(None),
+            // Up to format 6, a database could get such a type from its template, and compared it by code point.
+            0 | collation::DEFAULT => Ok(self.collation(collation::DEFAULT)?.for_all_types()),
+            _ => Ok(self.collation(oid)?.collator.filter(|collator| collator.deterministic)),
         }
     }
 
@@ -74,17 +111,26 @@ impl CatalogView<'_> {
     /// # Errors
     /// As [`CatalogView::key_collator`].
     pub fn value_collator(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<&'static Collator>> {
-        let mut found = None;
-        self.each_collation(type_oid, collation, &mut |oid| {
-            let collator = self.collation(oid)?.collator;
-            if *found.get_or_insert(collator) != collator {
-                return Err(PgError::unsupported(
-                    "a key of a composite type whose fields have different collations",
-                ));
+        let mixed = || PgError::unsupported("a key of a composite type whose fields have different collations");
+        let agree = |known: &mut Option<Option<&'static Collator>>, collator| {
+            if *known.get_or_insert(collator) == collator { Ok(()) } else { Err(mixed()) }
+        };
+        // A key knows no types, so its collator orders either all parts that are not text, or none of them.
+        let (mut of_text, mut of_others) = (None, None);
+        self.each_part(type_oid, collation, &mut |part| match part {
+            Part::Text(oid) => agree(&mut of_text, self.collation(oid)?.collator),
+            Part::Citext(oid) => {
+                agree(&mut of_text, self.collation(oid)?.collator)?;
+                agree(&mut of_others, self.collation(oid)?.for_all_types())
             }
-            Ok(())
+            Part::Jsonb => agree(&mut of_others, self.collation(collation::DEFAULT)?.for_all_types()),
+            Part::Opaque => agree(&mut of_others, None),
         })?;
-        Ok(found.flatten())
+        match of_others {
+            None => Ok(of_text.flatten()),
+            Some(None) => of_text.flatten().map(Collator::for_text_only).transpose(),
+            Some(collator) => agree(&mut of_text, collator).map(|()| collator),
+        }
     }
 
     /// The warning that stored keys of this type and collation are of another version than this program's.
@@ -93,7 +139,8 @@ impl CatalogView<'_> {
     /// Those of reading pages.
     pub fn version_mismatch(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<PgError>> {
         let mut warning = None;
-        self.each_collation(type_oid, collation, &mut |oid| {
+        self.each_part(type_oid, collation, &mut |part| {
+            let (Part::Text(oid) | Part::Citext(oid)) = part else { return Ok(()) };
             // Keys of the provider `builtin` are the strings themselves.
             let stored = match oid {
                 collation::DEFAULT => self
@@ -106,9 +153,10 @@ impl CatalogView<'_> {
                     .map(|row| (row.collname.clone(), row.collversion.clone())),
             };
             if let Some((name, Some(version))) = stored
-                && &*version != collation::VERSION
+                && let Some(actual) = self.collation(oid)?.version()
+                && version != actual
             {
-                warning = Some(mismatch(oid == collation::DEFAULT, &name, &version));
+                warning = Some(mismatch(oid == collation::DEFAULT, &name, &version, &actual));
             }
             Ok(())
         })?;
@@ -128,30 +176,30 @@ impl CatalogView<'_> {
         Ok(format!(" COLLATE {}.{}", quote_identifier(&schema.nspname), quote_identifier(&row.collname)))
     }
 
-    /// Visits a value's collation, or those of the fields in it.
-    fn each_collation(
-        &self,
-        type_oid: Oid,
-        collation: Oid,
-        visit: &mut dyn FnMut(Oid) -> PgResult<()>,
-    ) -> PgResult<()> {
-        if collation != 0 {
-            return visit(collation);
-        }
+    /// Visits a value, or the elements and fields in it.
+    fn each_part(&self, type_oid: Oid, collation: Oid, visit: &mut dyn FnMut(Part) -> PgResult<()>) -> PgResult<()> {
         if type_oid == 0 || builtin_type(type_oid).is_some() {
-            return Ok(());
+            return match type_oid {
+                _ if collation != 0 => visit(Part::Text(collation)),
+                types::JSONB | types::JSONB_ARRAY => visit(Part::Jsonb),
+                _ => Ok(()),
+            };
         }
         let info = self.type_info_must(self.base_type(type_oid, -1)?.0)?;
-        if info.typtype != 'c' {
-            return self.each_collation(info.elem, 0, visit);
+        match info.typtype {
+            _ if builtin_type(info.oid).is_some() => self.each_part(info.oid, collation, visit),
+            'c' => {
+                let desc = self.composite_desc(info.oid)?;
+                let mut live = desc.attrs.iter().filter(|attr| !attr.dropped);
+                live.try_for_each(|attr| self.each_part(attr.type_oid, attr.collation, visit))
+            }
+            'b' if info.elem == 0 => visit(if collation == 0 { Part::Opaque } else { Part::Citext(collation) }),
+            _ => self.each_part(info.elem, collation, visit),
         }
-        let desc = self.composite_desc(info.oid)?;
-        let mut live = desc.attrs.iter().filter(|attr| !attr.dropped);
-        live.try_for_each(|attr| self.each_collation(attr.type_oid, attr.collation, visit))
     }
 }
 
-fn mismatch(is_database: bool, name: &str, version: &str) -> PgError {
+fn mismatch(is_database: bool, name: &str, version: &str, actual: &str) -> PgError {
     let quoted = quote_identifier(name);
     let (message, command) = if is_database {
         (
@@ -163,8 +211,7 @@ fn mismatch(is_database: bool, name: &str, version: &str) -> PgError {
     };
     PgError::report(Severity::Warning, code::WARNING, message)
         .detail(format!(
-            "Its version is {version}, the server's is {}. Queries do not use its indexes.",
-            collation::VERSION
+            "Its version is {version}, the server's is {actual}. Queries do not use its indexes."
         ))
         .hint(format!("REINDEX them, then run ALTER {command} VERSION."))
 }

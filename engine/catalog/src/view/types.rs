@@ -307,7 +307,9 @@ impl CatalogView<'_> {
             Some(row) => Some(row),
             None => self.range_of_multirange(oid)?,
         };
-        Ok(row.map(|row| RangeType {
+        let Some(row) = row else { return Ok(None) };
+        Ok(Some(RangeType {
+            collator: self.range_collator(row.rngsubtype, row.rngcollation)?,
             oid: row.rngtypid,
             multirange: row.rngmultitypid,
             subtype: row.rngsubtype,

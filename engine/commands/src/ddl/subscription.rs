@@ -235,6 +235,7 @@ fn create(
     }
     let mut remote = connect_in(&scope, &row)?;
     publisher::take_tables(&scope, &mut remote, &row, copies)?;
+    publisher::check_order(&scope, &mut remote)?;
     if let Some(slot) = row.subslotname.filter(|_| creates_slot) {
         let how = if row.subfailover { "(SNAPSHOT 'nothing', FAILOVER)" } else { "NOEXPORT_SNAPSHOT" };
         let created =

@@ -2,6 +2,7 @@
 
 use super::sample::Slot;
 use redoubt_error::PgResult;
+use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{ArrayValue, Datum, Oid, RangeValue, Span, compare, types};
 use redoubt_statement::scope::StatementScope;
 
@@ -26,7 +27,7 @@ pub(super) fn slots(scope: &StatementScope<'_>, values: &[&Datum], target: usize
         Some(Datum::TsVector(_)) => Vec::from_iter(of_lexemes(values, target)),
         Some(Datum::Range(first) | Datum::Multirange(first)) => {
             let range = scope.catalog().range_type(first.type_oid)?;
-            range.map_or(Vec::new(), |range| of_ranges(values, range.oid, first.subtype, target))
+            range.map_or(Vec::new(), |range| of_ranges(values, range.oid, first.order(), target))
         }
         _ => Vec::new(),
     })
@@ -94,7 +95,7 @@ fn most_common<T: Copy>(runs: Vec<&[T]>, rows: f64, target: usize) -> Option<(Ve
 }
 
 /// A multirange counts as the range that covers it.
-fn of_ranges(values: &[&Datum], type_oid: Oid, subtype: Oid, target: usize) -> Vec<Slot> {
+fn of_ranges(values: &[&Datum], type_oid: Oid, order: ValueOrder, target: usize) -> Vec<Slot> {
     let joined = |from: &Span, to: &Span| Span { lower: from.lower.clone(), upper: to.upper.clone() };
     let mut by_lower = Vec::from_iter(values.iter().filter_map(|value| match value {
         Datum::Range(range) | Datum::Multirange(range) => {
@@ -103,12 +104,12 @@ fn of_ranges(values: &[&Datum], type_oid: Oid, subtype: Oid, target: usize) -> V
         _ => None,
     }));
     let (mut by_upper, mut lengths) = (by_lower.clone(), Vec::from_iter(by_lower.iter().map(length)));
-    by_lower.sort_by(|a, b| a.cmp_lower(b, subtype));
-    by_upper.sort_by(|a, b| a.cmp_upper(b, subtype));
+    by_lower.sort_by(|a, b| a.cmp_lower(b, order));
+    by_upper.sort_by(|a, b| a.cmp_upper(b, order));
     lengths.sort_by(f64::total_cmp);
     let count = if lengths.len() < 2 { 0 } else { lengths.len().min(target + 1) };
     let bounds = quantiles(&by_lower, count).zip(quantiles(&by_upper, count)).map(|(from, to)| {
-        Datum::Range(RangeValue { type_oid, subtype, spans: [joined(from, to)].into() }.into())
+        Datum::Range(RangeValue::new(type_oid, order, [joined(from, to)].into()).into())
     });
     let bounds = Slot::new(KIND_BOUNDS, 0, None, Some(ArrayValue::from_elems(type_oid, bounds.collect())));
     let empty = 1.0 - lengths.len() as f64 / values.len() as f64;

@@ -1,6 +1,7 @@
 //! Names of locales: libc's (`de_DE.UTF-8`), BCP 47 (`de-u-co-phonebk`) and ICU's older form (`de@collation=phonebook`).
 
-use super::{Collation, Collator};
+use super::collator::Rules;
+use super::{Collation, Collator, Version};
 use crate::text::unicode::Letters;
 use icu_collator::CollatorBorrowed;
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
@@ -12,18 +13,23 @@ use std::sync::LazyLock;
 
 const MAX_NAME_BYTES: usize = 156;
 
-/// Nondeterministic collators, then deterministic ones. Each is a few references into the program's tables.
-static COLLATORS: LazyLock<[RwLock<FxHashMap<String, &'static Collator>>; 2]> =
-    LazyLock::new(Default::default);
+/// Ends the name of a collator that leaves `citext` and `jsonb` alone, though its version does not.
+const TEXT_ONLY: &str = "@text";
+
+/// The collators of each locale. Each is a few references into the program's tables.
+static COLLATORS: LazyLock<RwLock<FxHashMap<String, Vec<&'static Collator>>>> = LazyLock::new(Default::default);
 
 impl Collation {
-    /// That of provider `libc`, with these `LC_COLLATE` and `LC_CTYPE`. A language's order is ICU's.
+    /// That of provider `libc`, with these `LC_COLLATE` and `LC_CTYPE`. A language's order is the one that the name asks
+    /// for, as in `en_US.UTF-8@glibc-2.26`, or else the stored version's. Any unknown version has ICU's.
     ///
     /// # Errors
     /// `22023` for what is not the name of a locale of UTF-8.
-    pub fn libc(collate: &str, ctype: &str) -> PgResult<Collation> {
+    pub fn libc(collate: &str, ctype: &str, stored: Option<&str>) -> PgResult<Collation> {
+        let ((collate, named), (ctype, _)) = (without_version(collate), without_version(ctype));
+        let version = named.or(stored.and_then(Version::of_libc)).unwrap_or(Version::Icu);
         Ok(Collation {
-            collator: libc_language(collate)?.map(|name| collator(name, true)).transpose()?,
+            collator: libc_language(collate)?.map(|name| collator(name, version, true)).transpose()?,
             letters: if matches!(ctype, "C" | "POSIX") { Letters::Ascii } else { Letters::Unicode },
             full_case: false,
             is_builtin: false,
@@ -35,8 +41,10 @@ impl Collation {
     ///
     /// # Errors
     /// `22023` for a wrong value of a keyword, `0A000` for a keyword that the library lacks.
-    pub fn icu(locale: &str, deterministic: bool) -> PgResult<Collation> {
-        let collator = Some(collator(locale, deterministic)?);
+    pub fn icu(locale: &str, deterministic: bool, stored: Option<&str>) -> PgResult<Collation> {
+        let is_for_all = deterministic && stored == Some(Version::IcuAllTypes.name());
+        let version = if is_for_all { Version::IcuAllTypes } else { Version::Icu };
+        let collator = Some(collator(locale, version, deterministic)?);
         Ok(Collation {
             collator,
             letters: Letters::Unicode,
@@ -63,6 +71,54 @@ impl Collation {
             ..Collation::C
         })
     }
+}
+
+impl Collator {
+    /// What [`Collator::named`] finds it by. Stored ranges and other processes use this.
+    pub fn name(&self) -> String {
+        match self.version {
+            Version::Icu => self.locale.to_string(),
+            version if self.orders_all_types => format!("{}@{}", self.locale, version.name()),
+            version => format!("{}@{}{TEXT_ONLY}", self.locale, version.name()),
+        }
+    }
+
+    /// The collator with a [`Collator::name`].
+    ///
+    /// # Errors
+    /// `22023` for any other name.
+    pub fn named(name: &str, deterministic: bool) -> PgResult<&'static Collator> {
+        if let Some(name) = name.strip_suffix(TEXT_ONLY) {
+            let (locale, version) = split_name(name);
+            return collator_for(locale, version, deterministic, false);
+        }
+        let (locale, version) = split_name(name);
+        collator(locale, version, deterministic)
+    }
+
+    /// The same order of text, which leaves `citext` and `jsonb` in the order of code points.
+    ///
+    /// # Errors
+    /// None that making this one did not have.
+    pub fn for_text_only(&self) -> PgResult<&'static Collator> {
+        collator_for(&self.locale, self.version, self.deterministic, false)
+    }
+}
+
+fn split_name(name: &str) -> (&str, Version) {
+    match name.rsplit_once('@') {
+        Some((locale, version)) if version == Version::IcuAllTypes.name() => (locale, Version::IcuAllTypes),
+        _ => {
+            let (locale, version) = without_version(name);
+            (locale, version.unwrap_or(Version::Icu))
+        }
+    }
+}
+
+/// Takes the version from a name such as `en_US.UTF-8@glibc-2.26`.
+fn without_version(name: &str) -> (&str, Option<Version>) {
+    let split = name.rsplit_once('@').and_then(|(locale, version)| Some((locale, Version::of_libc(version)?)));
+    split.map_or((name, None), |(locale, version)| (locale, Some(version)))
 }
 
 /// The standard spelling of a locale of provider `builtin`.
@@ -109,18 +165,40 @@ fn is_turkic(name: &str) -> bool {
     matches!(name.split(['-', '_', '@']).next(), Some("tr" | "az"))
 }
 
-pub(crate) fn collator(name: &str, deterministic: bool) -> PgResult<&'static Collator> {
-    let known = &COLLATORS[usize::from(deterministic)];
-    if let Some(collator) = known.read().get(name) {
+fn collator(name: &str, version: Version, deterministic: bool) -> PgResult<&'static Collator> {
+    collator_for(name, version, deterministic, version != Version::Icu)
+}
+
+fn collator_for(
+    name: &str,
+    version: Version,
+    deterministic: bool,
+    orders_all_types: bool,
+) -> PgResult<&'static Collator> {
+    let wanted = (version, deterministic, orders_all_types);
+    let find = |known: &[&'static Collator]| {
+        known.iter().copied().find(|known| (known.version, known.deterministic, known.orders_all_types) == wanted)
+    };
+    if let Some(collator) = COLLATORS.read().get(name).and_then(|known| find(known)) {
         return Ok(collator);
     }
     let locale = parse(name).ok_or_else(|| illegal(name))?;
-    let rules =
-        CollatorBorrowed::try_new((&locale).into(), options(&locale, name)?).map_err(|_| illegal(name))?;
-    Ok(*known
-        .write()
-        .entry(name.into())
-        .or_insert_with(|| Box::leak(Box::new(Collator { rules, locale: name.into(), deterministic }))))
+    let rules = match Rules::glibc(name, version) {
+        Some(rules) => rules,
+        None => {
+            let rules = CollatorBorrowed::try_new((&locale).into(), options(&locale, name)?);
+            Rules::Icu(Box::new(rules.map_err(|_| illegal(name))?))
+        }
+    };
+    let mut all = COLLATORS.write();
+    let known = all.entry(name.into()).or_default();
+    if let Some(collator) = find(known) {
+        return Ok(collator);
+    }
+    let collator: &'static Collator =
+        Box::leak(Box::new(Collator { rules, locale: name.into(), version, deterministic, orders_all_types }));
+    known.push(collator);
+    Ok(collator)
 }
 
 fn parse(name: &str) -> Option<Locale> {

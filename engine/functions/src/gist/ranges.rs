@@ -6,6 +6,7 @@
 
 use crate::Datum;
 use crate::gist::{GistClass, Penalty};
+use crate::collation::ValueOrder;
 use crate::range::{Place, encode_place};
 use redoubt_error::PgResult;
 
@@ -21,6 +22,8 @@ const HAS_EMPTY: u8 = 1;
 const HAS_SPAN: u8 = 2;
 /// A query that nothing is known of: everything may satisfy it.
 const UNKNOWN: u8 = 4;
+/// The ends are a collator's sort keys. An element alone does not tell its collator, so it cannot be placed among them.
+const COLLATED: u8 = 8;
 
 /// Strategy numbers of the operator families.
 mod strategy {
@@ -112,15 +115,16 @@ impl GistClass for Ranges {
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        let (mut lower, mut upper) = (Vec::new(), Vec::new());
+        let (mut lower, mut upper, mut flags) = (Vec::new(), Vec::new(), HAS_SPAN);
         match value {
             Datum::Range(value) | Datum::Multirange(value) => {
                 let (Some(first), Some(last)) = (value.spans.first(), value.spans.last()) else {
                     out.push(HAS_EMPTY);
                     return Ok(());
                 };
-                encode_place(first.start(), value.subtype, &mut lower)?;
-                encode_place(last.end(), value.subtype, &mut upper)?;
+                encode_place(first.start(), value.order(), &mut lower)?;
+                encode_place(last.end(), value.order(), &mut upper)?;
+                flags |= if value.collator.is_some() { COLLATED } else { 0 };
             }
             // Whether blanks at the end count depends on the type, which is not known here.
             Datum::Text(element) if element.ends_with(' ') => {
@@ -128,17 +132,18 @@ impl GistClass for Ranges {
                 return Ok(());
             }
             element => {
-                encode_place(Place::of_value(element), 0, &mut lower)?;
+                encode_place(Place::of_value(element), ValueOrder::plain(0), &mut lower)?;
                 upper.clone_from(&lower);
             }
         }
-        Hull { flags: HAS_SPAN, lower: &lower, upper: &upper }.write(out);
+        Hull { flags, lower: &lower, upper: &upper }.write(out);
         Ok(())
     }
 
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
         let (key, query) = (Hull::read(key), Hull::read(query));
-        if key.has(UNKNOWN) || query.has(UNKNOWN) {
+        let is_unplaced = key.has(COLLATED) && query.has(HAS_SPAN) && !query.has(COLLATED);
+        if key.has(UNKNOWN) || query.has(UNKNOWN) || is_unplaced {
             return true;
         }
         let query_is_empty = !query.has(HAS_SPAN);

@@ -7,8 +7,12 @@ use crate::{ArrayValue, CallContext, Datum, Jsonb, JsonbValue, json};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
-fn cmp(a: &Jsonb, b: &Jsonb) -> i32 {
-    a.compare(b) as i32
+fn order(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<Ordering> {
+    Ok(a.compare_under(b, crate::collation::for_jsonb(ctx.env)?))
+}
+
+fn cmp(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<i32> {
+    Ok(order(ctx, a, b)? as i32)
 }
 
 fn eq(a: &Jsonb, b: &Jsonb) -> bool {
@@ -19,20 +23,20 @@ fn ne(a: &Jsonb, b: &Jsonb) -> bool {
     a.compare(b).is_ne()
 }
 
-fn lt(a: &Jsonb, b: &Jsonb) -> bool {
-    a.compare(b) == Ordering::Less
+fn lt(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
+    Ok(order(ctx, a, b)?.is_lt())
 }
 
-fn le(a: &Jsonb, b: &Jsonb) -> bool {
-    a.compare(b).is_le()
+fn le(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
+    Ok(order(ctx, a, b)?.is_le())
 }
 
-fn gt(a: &Jsonb, b: &Jsonb) -> bool {
-    a.compare(b) == Ordering::Greater
+fn gt(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
+    Ok(order(ctx, a, b)?.is_gt())
 }
 
-fn ge(a: &Jsonb, b: &Jsonb) -> bool {
-    a.compare(b).is_ge()
+fn ge(ctx: &CallContext<'_>, a: &Jsonb, b: &Jsonb) -> PgResult<bool> {
+    Ok(order(ctx, a, b)?.is_ge())
 }
 
 fn hash(value: &Jsonb) -> i32 {
@@ -207,13 +211,13 @@ fn to_float8(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 builtins! {
-    "jsonb_cmp" = cmp: 2;
+    "jsonb_cmp" = cmp: (ctx, 2);
     "jsonb_eq" = eq: 2;
     "jsonb_ne" = ne: 2;
-    "jsonb_lt" = lt: 2;
-    "jsonb_le" = le: 2;
-    "jsonb_gt" = gt: 2;
-    "jsonb_ge" = ge: 2;
+    "jsonb_lt" = lt: (ctx, 2);
+    "jsonb_le" = le: (ctx, 2);
+    "jsonb_gt" = gt: (ctx, 2);
+    "jsonb_ge" = ge: (ctx, 2);
     "jsonb_hash" = hash: 1;
     "jsonb_hash_extended" = hash_extended: 2;
     "jsonb_contains" = contains: 2;

@@ -1,6 +1,7 @@
 //! Normalised keys for sorting: the first 127 bits of a row's key, which decide most comparisons. They are never stored.
 
 use super::{encode_value, flip64};
+use crate::collation::ValueOrder;
 use crate::text::bpchar_key;
 use crate::{Datum, Oid, types};
 use std::cmp::Ordering;
@@ -46,6 +47,16 @@ impl PrefixBuilder {
         }
         let Some((bits, count)) = bits_of(type_oid, value) else { return false };
         self.append(if descending { bits ^ !u128::MAX.unbounded_shr(count) } else { bits }, count)
+    }
+
+    /// As [`PrefixBuilder::push`], for a value under a collator. Nothing more may be appended after it.
+    pub fn push_collated(&mut self, order: ValueOrder, value: &Datum, descending: bool, nulls_first: bool) {
+        if self.append(u128::from(value.is_null() != nulls_first) << 127, 1)
+            && let Datum::Text(text) = value
+            && let Some(bits) = order.collator.and_then(|collator| collator.leading_bits(order.unpadded(text)))
+        {
+            self.append(if descending { !bits } else { bits }, u128::BITS);
+        }
     }
 
     /// `is_whole` if all values of the key were appended, each with the answer true.

@@ -1,5 +1,6 @@
 //! Text and binary formats of ranges and multiranges.
 
+use crate::collation::ValueOrder;
 use crate::io::binary::{BinaryReader, insufficient};
 use crate::range::{Bound, RangeValue, Span, join, span};
 use crate::text::is_c_space;
@@ -44,13 +45,13 @@ fn after_empty_word(text: &str) -> Option<&str> {
 /// # Errors
 /// `22P02` for malformed text, those of the bounds' type, and those of [`span`].
 pub(crate) fn input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum> {
-    let (range, subtype) = RangeValue::types(type_oid, env)?;
+    let (range, order) = RangeValue::types(type_oid, env)?;
     let spans = parse(text)?.map_or(Ok(None), |(lower, upper)| {
         let lower = lower.read(range.subtype, env)?;
         let upper = upper.read(range.subtype, env)?;
-        span(&range, subtype, lower, upper)
+        span(&range, order, lower, upper)
     })?;
-    Ok(Datum::Range(RangeValue { type_oid, subtype, spans: spans.into_iter().collect() }.into()))
+    Ok(Datum::Range(RangeValue::new(type_oid, order, spans.into_iter().collect()).into()))
 }
 
 /// A bound as it is written.
@@ -126,18 +127,18 @@ fn read_bound(text: &str) -> Option<(Option<String>, &str)> {
 /// # Errors
 /// `22P02` for malformed text, and those of its ranges.
 pub(crate) fn multirange_input(type_oid: Oid, text: &str, env: &dyn Env) -> PgResult<Datum> {
-    let (range, subtype) = RangeValue::types(type_oid, env)?;
+    let (range, order) = RangeValue::types(type_oid, env)?;
     let mut spans = Vec::new();
     each_range_literal(text, &mut |literal| {
         spans.extend(input(range.oid, literal, env)?.as_range()?.spans.iter().cloned());
         Ok(())
     })?;
-    Ok(multirange(type_oid, subtype, spans))
+    Ok(multirange(type_oid, order, spans))
 }
 
 /// Makes a multirange of spans in any order.
-pub(crate) fn multirange(type_oid: Oid, subtype: Oid, spans: Vec<Span>) -> Datum {
-    Datum::Multirange(RangeValue { type_oid, subtype, spans: join(spans, subtype) }.into())
+pub(crate) fn multirange(type_oid: Oid, order: ValueOrder, spans: Vec<Span>) -> Datum {
+    Datum::Multirange(RangeValue::new(type_oid, order, join(spans, order)).into())
 }
 
 /// Gives the literals of the ranges in a multirange's to `take`, without those that are empty. What is wrong with a range
@@ -264,7 +265,7 @@ fn write_bound(bound: &Bound, subtype: Oid, env: &dyn Env, out: &mut Vec<u8>) ->
 /// # Errors
 /// `08P01` and `22P03` for malformed bytes, those of the bounds' type, and those of [`span`].
 pub(crate) fn recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
-    let (range, subtype) = RangeValue::types(type_oid, env)?;
+    let (range, order) = RangeValue::types(type_oid, env)?;
     let mut reader = BinaryReader::new(bytes);
     let flags = reader.u8()?;
     let mut bound = |inclusive: u8, infinite: u8| -> PgResult<Bound> {
@@ -277,8 +278,8 @@ pub(crate) fn recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum
     let lower = bound(flag::LOWER_INCLUSIVE, flag::LOWER_INFINITE)?;
     let upper = bound(flag::UPPER_INCLUSIVE, flag::UPPER_INFINITE)?;
     reader.finish()?;
-    let found = if flags & flag::EMPTY != 0 { None } else { span(&range, subtype, lower, upper)? };
-    Ok(Datum::Range(RangeValue { type_oid, subtype, spans: found.into_iter().collect() }.into()))
+    let found = if flags & flag::EMPTY != 0 { None } else { span(&range, order, lower, upper)? };
+    Ok(Datum::Range(RangeValue::new(type_oid, order, found.into_iter().collect()).into()))
 }
 
 /// A length and so many bytes.
@@ -292,7 +293,7 @@ fn part<'a>(reader: &mut BinaryReader<'a>) -> PgResult<&'a [u8]> {
 /// # Errors
 /// As [`recv`].
 pub(crate) fn multirange_recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
-    let (range, subtype) = RangeValue::types(type_oid, env)?;
+    let (range, order) = RangeValue::types(type_oid, env)?;
     let mut reader = BinaryReader::new(bytes);
     let count = reader.u32()?;
     let mut spans = Vec::new();
@@ -303,7 +304,7 @@ pub(crate) fn multirange_recv(type_oid: Oid, bytes: &[u8], env: &dyn Env) -> PgR
         spans.extend(value.spans.iter().cloned());
     }
     reader.finish()?;
-    Ok(multirange(type_oid, subtype, spans))
+    Ok(multirange(type_oid, order, spans))
 }
 
 /// Appends a range's binary form.

@@ -28,7 +28,7 @@ fn construct(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         }
         Some(flags) => bound_flags(flags.as_str()?)?,
     };
-    let (range, subtype) = result_types(ctx)?;
+    let (range, order) = result_types(ctx)?;
     let bound = |at: usize, inclusive: bool| -> PgResult<Bound> {
         Ok(match arg::<&Datum>(args, at)? {
             Datum::Null => Bound::Infinite,
@@ -36,8 +36,8 @@ fn construct(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
             value => Bound::Exclusive(value.clone()),
         })
     };
-    let span = crate::range::span(&range, subtype, bound(0, lower_inclusive)?, bound(1, upper_inclusive)?)?;
-    let value = RangeValue { type_oid: range.oid, subtype, spans: span.into_iter().collect() };
+    let span = crate::range::span(&range, order, bound(0, lower_inclusive)?, bound(1, upper_inclusive)?)?;
+    let value = RangeValue::new(range.oid, order, span.into_iter().collect());
     Ok(Datum::Range(value.into()))
 }
 
@@ -75,8 +75,8 @@ fn construct_multirange(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum
         }
         spans.extend(range.as_range()?.spans.iter().cloned());
     }
-    let (range, subtype) = result_types(ctx)?;
-    Ok(multirange(range.multirange, subtype, spans))
+    let (range, order) = result_types(ctx)?;
+    Ok(multirange(range.multirange, order, spans))
 }
 
 fn lower(value: &RangeValue) -> Option<Datum> {
@@ -108,7 +108,7 @@ fn upper_is_infinite(value: &RangeValue) -> bool {
 }
 
 fn order(a: &RangeValue, b: &RangeValue) -> Ordering {
-    cmp_spans(&a.spans, &b.spans, a.subtype)
+    cmp_spans(&a.spans, &b.spans, a.order())
 }
 
 fn cmp(a: &RangeValue, b: &RangeValue) -> i32 {
@@ -141,15 +141,15 @@ fn ge(a: &RangeValue, b: &RangeValue) -> bool {
 
 /// The span of `spans` that is the first not to end before a place.
 fn span_at<'a>(value: &'a RangeValue, place: Place<'_>) -> Option<&'a Span> {
-    let before = value.spans.partition_point(|span| span.end().cmp(place, value.subtype).is_lt());
+    let before = value.spans.partition_point(|span| span.end().cmp(place, value.order()).is_lt());
     value.spans.get(before)
 }
 
 fn contains(a: &RangeValue, b: &RangeValue) -> bool {
     b.spans.iter().all(|inner| {
         span_at(a, inner.start()).is_some_and(|outer| {
-            outer.start().cmp(inner.start(), a.subtype).is_le()
-                && outer.end().cmp(inner.end(), a.subtype).is_ge()
+            outer.start().cmp(inner.start(), a.order()).is_le()
+                && outer.end().cmp(inner.end(), a.order()).is_ge()
         })
     })
 }
@@ -160,7 +160,7 @@ fn contained_by(a: &RangeValue, b: &RangeValue) -> bool {
 
 fn contains_element(value: &RangeValue, element: &Datum) -> bool {
     let place = Place::of_value(element);
-    span_at(value, place).is_some_and(|span| span.start().cmp(place, value.subtype).is_le())
+    span_at(value, place).is_some_and(|span| span.start().cmp(place, value.order()).is_le())
 }
 
 fn element_contained_by(element: &Datum, value: &RangeValue) -> bool {
@@ -170,7 +170,7 @@ fn element_contained_by(element: &Datum, value: &RangeValue) -> bool {
 fn overlaps(a: &RangeValue, b: &RangeValue) -> bool {
     let (few, many) = if a.spans.len() <= b.spans.len() { (a, b) } else { (b, a) };
     few.spans.iter().any(|span| {
-        span_at(many, span.start()).is_some_and(|other| other.start().cmp(span.end(), a.subtype).is_le())
+        span_at(many, span.start()).is_some_and(|other| other.start().cmp(span.end(), a.order()).is_le())
     })
 }
 
@@ -180,7 +180,7 @@ fn ends<'a>(a: &'a RangeValue, b: &'a RangeValue) -> Option<[(&'a Span, &'a Span
 }
 
 fn is_before(a: &RangeValue, b: &RangeValue) -> bool {
-    ends(a, b).is_some_and(|[(_, last), (first, _)]| last.end().cmp(first.start(), a.subtype).is_lt())
+    ends(a, b).is_some_and(|[(_, last), (first, _)]| last.end().cmp(first.start(), a.order()).is_lt())
 }
 
 fn is_after(a: &RangeValue, b: &RangeValue) -> bool {
@@ -188,17 +188,17 @@ fn is_after(a: &RangeValue, b: &RangeValue) -> bool {
 }
 
 fn does_not_extend_right(a: &RangeValue, b: &RangeValue) -> bool {
-    ends(a, b).is_some_and(|[(_, a_last), (_, b_last)]| a_last.end().cmp(b_last.end(), a.subtype).is_le())
+    ends(a, b).is_some_and(|[(_, a_last), (_, b_last)]| a_last.end().cmp(b_last.end(), a.order()).is_le())
 }
 
 fn does_not_extend_left(a: &RangeValue, b: &RangeValue) -> bool {
     ends(a, b)
-        .is_some_and(|[(a_first, _), (b_first, _)]| a_first.start().cmp(b_first.start(), a.subtype).is_ge())
+        .is_some_and(|[(a_first, _), (b_first, _)]| a_first.start().cmp(b_first.start(), a.order()).is_ge())
 }
 
 fn is_adjacent(a: &RangeValue, b: &RangeValue) -> bool {
     ends(a, b).is_some_and(|[(a_first, a_last), (b_first, b_last)]| {
-        a_last.meets(b_first, a.subtype) || b_last.meets(a_first, a.subtype)
+        a_last.meets(b_first, a.order()) || b_last.meets(a_first, a.order())
     })
 }
 
@@ -212,12 +212,12 @@ fn union(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
 /// The smallest range with all of both.
 fn merge(a: &RangeValue, b: &RangeValue) -> Datum {
     let spans = a.spans.iter().chain(&b.spans).cloned();
-    let both = spans.reduce(|a_span, b_span| cover(&a_span, &b_span, a.subtype));
+    let both = spans.reduce(|a_span, b_span| cover(&a_span, &b_span, a.order()));
     Datum::Range(a.with(both.into_iter().collect()).into())
 }
 
 fn multirange_union(a: &RangeValue, b: &RangeValue) -> Datum {
-    multirange(a.type_oid, a.subtype, a.spans.iter().chain(&b.spans).cloned().collect())
+    multirange(a.type_oid, a.order(), a.spans.iter().chain(&b.spans).cloned().collect())
 }
 
 /// From the start of the first span to the end of the last.
@@ -227,21 +227,21 @@ fn hull(value: &RangeValue) -> Option<Span> {
 }
 
 fn merge_multirange(ctx: &CallContext<'_>, value: &RangeValue) -> PgResult<Datum> {
-    let (range, subtype) = result_types(ctx)?;
+    let (range, order) = result_types(ctx)?;
     let spans = hull(value).into_iter().collect();
-    Ok(Datum::Range(RangeValue { type_oid: range.oid, subtype, spans }.into()))
+    Ok(Datum::Range(RangeValue::new(range.oid, order, spans).into()))
 }
 
 fn intersect(a: &RangeValue, b: &RangeValue) -> Datum {
-    Datum::Range(a.with(intersection(&a.spans, &b.spans, a.subtype)).into())
+    Datum::Range(a.with(intersection(&a.spans, &b.spans, a.order())).into())
 }
 
 fn multirange_intersect(a: &RangeValue, b: &RangeValue) -> Datum {
-    Datum::Multirange(a.with(intersection(&a.spans, &b.spans, a.subtype)).into())
+    Datum::Multirange(a.with(intersection(&a.spans, &b.spans, a.order())).into())
 }
 
 fn minus(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
-    let spans = difference(&a.spans, &b.spans, a.subtype);
+    let spans = difference(&a.spans, &b.spans, a.order());
     if spans.len() > 1 {
         return Err(data_exception("result of range difference would not be contiguous"));
     }
@@ -249,7 +249,7 @@ fn minus(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
 }
 
 fn multirange_minus(a: &RangeValue, b: &RangeValue) -> Datum {
-    Datum::Multirange(a.with(difference(&a.spans, &b.spans, a.subtype)).into())
+    Datum::Multirange(a.with(difference(&a.spans, &b.spans, a.order())).into())
 }
 
 /// The functions behind `rngcanonical`: values have the canonical form from the start.
@@ -291,7 +291,7 @@ fn unnest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let type_oid = RangeValue::types(value.type_oid, ctx.env)?.0.oid;
     Ok(Box::new((0..value.spans.len()).map(move |at| {
         let spans = std::iter::once(value.spans[at].clone()).collect();
-        Ok(Datum::Range(RangeValue { type_oid, subtype: value.subtype, spans }.into()))
+        Ok(Datum::Range(RangeValue::new(type_oid, value.order(), spans).into()))
     })))
 }
 
@@ -330,8 +330,8 @@ fn collected(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<D
     let Some(collected) = state.get::<Collected>().filter(|state| state.has_value) else {
         return Ok(Datum::Null);
     };
-    let (range, subtype) = result_types(ctx)?;
-    Ok(multirange(range.multirange, subtype, collected.spans.clone()))
+    let (range, order) = result_types(ctx)?;
+    Ok(multirange(range.multirange, order, collected.spans.clone()))
 }
 
 pub(crate) static TRANSITIONS: Transitions =

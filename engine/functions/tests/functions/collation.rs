@@ -1,6 +1,6 @@
 //! Sort keys are stored in indexes: they must order as comparisons do, and must not change.
 
-use redoubt_functions::collation::{Collation, Collator, VERSION};
+use redoubt_functions::collation::{Collation, Collator, Version};
 use redoubt_functions::random::Prng;
 
 const LOCALES: [&str; 9] = [
@@ -18,7 +18,7 @@ const LOCALES: [&str; 9] = [
 fn collators() -> impl Iterator<Item = (&'static str, &'static Collator)> {
     let both = |name| {
         [true, false]
-            .map(|deterministic| (name, Collation::icu(name, deterministic).unwrap().collator.unwrap()))
+            .map(|deterministic| (name, Collation::icu(name, deterministic, None).unwrap().collator.unwrap()))
     };
     LOCALES.into_iter().flat_map(both)
 }
@@ -51,5 +51,5 @@ fn keys_are_those_of_the_version() {
     let words = words();
     let keys = collators().flat_map(|(_, collator)| words.iter().map(|word| collator.sort_key(word)));
     let checksum = keys.fold(0, |sum, key| crc32c::crc32c_append(sum, &key));
-    assert_eq!((VERSION, checksum), ("icu4x-2.4", 1_388_508_643), "see docs/decisions/0030-collations.md");
+    assert_eq!((Version::Icu.name(), checksum), ("icu4x-2.4", 1_388_508_643), "see docs/decisions/0030-collations.md");
 }

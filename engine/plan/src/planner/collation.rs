@@ -12,14 +12,16 @@ use redoubt_functions::{Oid, ScalarFn, types};
 impl Builder<'_> {
     /// The collator of a sort by this operator, 0 for the type's own.
     pub(crate) fn sort_collator(&self, expr: &Expr, operator: Oid) -> PgResult<Option<&'static Collator>> {
-        let collator = collation::for_order(self.ctx.env, expr.ty().collation)?;
+        let collator = collation::for_values(self.ctx.env, expr.ty().type_oid, expr.ty().collation)?;
         if collator.is_none() || operator == 0 {
             return Ok(collator);
         }
-        let members = self.ctx.catalog.btree_members(operator)?;
-        let by_code_point =
-            members.iter().any(|member| member.strategy != 3 && collation::is_pattern_family(member.family));
-        Ok(collator.filter(|_| !by_code_point))
+        for member in self.ctx.catalog.btree_members(operator)?.iter() {
+            if member.strategy != 3 && self.ctx.catalog.is_pattern_family(member.family)? {
+                return Ok(None);
+            }
+        }
+        Ok(collator)
     }
 
     /// The type below a domain, by which its values compare; any other type itself.
@@ -71,7 +73,7 @@ impl Builder<'_> {
         Ok(match self.ctx.catalog.btree_members(operator)?.first() {
             None => column.collation == collation,
             Some(member) if member.strategy == 3 => self.same_equality(column.collation, collation),
-            Some(member) if collation::is_pattern_family(member.family) => true,
+            Some(member) if self.ctx.catalog.is_pattern_family(member.family)? => true,
             Some(_) => {
                 collation != INDETERMINATE
                     && collation::for_order(self.ctx.env, collation)? == column.collator.filter(|_| is_sorted)
@@ -86,6 +88,9 @@ impl Builder<'_> {
         }
         if ty.collation != 0 {
             return Ok(!self.is_by_code_point(ty.collation));
+        }
+        if collation::for_values(self.ctx.env, ty.type_oid, 0)?.is_some() {
+            return Ok(true);
         }
         let mut type_oid = ty.type_oid;
         while type_oid != 0

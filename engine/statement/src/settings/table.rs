@@ -361,6 +361,7 @@ parameters! {
     FailoverWait "redoubt.failover_wait_s" Kind::Int(1, 3600, Unit::S), "30", Postmaster, [], "Redoubt", "How long a client is held while no instance can serve it.";
     DiskFullNotice "redoubt.disk_full_notice_s" Kind::Int(1, MAX_INT, Unit::None), "10", Postmaster, [], "Redoubt", "Seconds that writes wait for space on the storage nodes before they fail.";
     FileCacheSize "redoubt.file_cache_size" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Redoubt", "Size of the local file that keeps pages which shared_buffers drops; -1 is a tenth of the free space, 0 is off.";
+    CollationVersion "redoubt.collation_version" Kind::Enum(&["auto", "glibc-2.28", "glibc-2.26", "icu4x-2.4"]), "auto", User, [], "Redoubt", "The order of text in new databases and collations; icu4x-2.4 is that of releases up to 0.5.0.";
     Format4Partitions "redoubt.format_4_partitions" Kind::Bool, "off", Superuser, [NotInSample], "Redoubt", "Whether new hash partitioned tables place jsonb as releases up to 0.3.0 did, whose dumps need that.";
     InstanceName "redoubt.instance" Kind::Text, "", Internal, [NotInSample], "Redoubt", "The name of this instance in a cluster with readers.";
     IoMethod "redoubt.io_method" Kind::Enum(&["auto", "io_uring", "glommio", "portable"]), "auto", Postmaster, [], "Redoubt", "How storage nodes reach their disk: io_uring, io_uring through glommio, blocking calls, or io_uring where the kernel allows it.";

@@ -8,9 +8,11 @@ use crate::ddl::roles::owner::check_object_owner;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::rows::{PgCollation, PgOpclass};
 use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::collation::Version;
 use redoubt_functions::{Datum, Env, Oid, collation};
 use redoubt_sql::tree::{DefElem, ObjectName, Persistence};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 use std::sync::Arc;
@@ -57,6 +59,18 @@ pub(crate) fn create(
         ..row
     };
     ddl.create_object(&row, oid, &ObjectTies { namespace, owner, ..ObjectTies::default() })
+}
+
+/// The order that `redoubt.collation_version` asks for.
+pub(crate) fn chosen_version(scope: &StatementScope<'_>) -> Option<Version> {
+    Version::of_libc(scope.tx.settings.borrow().text(Parameter::CollationVersion))
+}
+
+/// The order of a new collation of `libc`: unless one is chosen, that of this database's built-in ones.
+fn new_version(scope: &StatementScope<'_>) -> PgResult<Version> {
+    let built_in = scope.catalog().collation_by_oid(collation::ENGLISH[0])?;
+    let built_in = built_in.and_then(|row| Version::of_libc(row.collversion.as_deref()?));
+    Ok(chosen_version(scope).or(built_in).unwrap_or(Version::Glibc228))
 }
 
 pub(crate) fn refresh(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<()> {
@@ -223,7 +237,7 @@ fn described(scope: &StatementScope<'_>, definition: &Definition<'_>) -> PgResul
         collctype: locale("lc_ctype", 'c')?,
         colllocale: own_locale,
         collicurules: None,
-        collversion: None,
+        collversion: if provider == 'c' { Some(new_version(scope)?.name().into()) } else { None },
     };
     if !row.collisdeterministic && provider != 'i' {
         return Err(PgError::new(

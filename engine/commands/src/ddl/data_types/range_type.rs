@@ -138,7 +138,7 @@ pub(crate) fn create_range(
         rngtypid: 0,
         rngsubtype: subtype,
         rngmultitypid: 0,
-        rngcollation: by_code_point(
+        rngcollation: supported_collation(
             scope,
             info.oid,
             range_collation(scope, definition.collation.as_ref(), info.collation)?,
@@ -191,12 +191,14 @@ fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: O
     Ok(row.oid)
 }
 
-/// A range compares its bounds without a collator.
-fn by_code_point(scope: &StatementScope<'_>, subtype: Oid, collation: Oid) -> PgResult<Oid> {
-    if scope.catalog().value_collator(subtype, collation)?.is_none() {
+/// Refuses a collation that the range would not follow.
+fn supported_collation(scope: &StatementScope<'_>, subtype: Oid, collation: Oid) -> PgResult<Oid> {
+    let catalog = scope.catalog();
+    if catalog.value_collator(subtype, collation)? == catalog.range_collator(subtype, collation)? {
         return Ok(collation);
     }
-    Err(PgError::unsupported("a range type under a language's collation").hint("Specify COLLATION = \"C\"."))
+    Err(PgError::unsupported("a range type under this collation")
+        .hint("Specify a deterministic COLLATION by name, such as \"C\"."))
 }
 
 fn range_collation(scope: &StatementScope<'_>, name: Option<&ObjectName>, of_subtype: Oid) -> PgResult<Oid> {

@@ -4,12 +4,12 @@
 //! copies it (`Share`) or drops it (`AccessExclusive`) looks into the register with the lock in hand. So nobody comes
 //! in between.
 
-use super::database_options::{DatabaseOptions, NewDatabaseOptions};
+use super::database_options::{DatabaseOptions, NewDatabaseOptions, built_in_version};
 use super::tablespace;
 use crate::ddl::roles::role::{denied, role_named, role_oid};
 use redoubt_catalog::ddl::{Ddl, NewDatabase, class};
 use redoubt_catalog::rows::PgDatabase;
-use redoubt_catalog::{copy_database, drop_database_storage};
+use redoubt_catalog::{copy_database, drop_database_storage, set_collation_version};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DefElem, Ident, RoleSpec};
@@ -71,11 +71,9 @@ pub fn create_database(
     // Whoever was there has left, but his last commit may not be durable, and so not seen, yet.
     tx.facts.backend.depend_on(tx.facts.shared.engine.txns().last_commit());
     let scope = StatementScope::current(tx)?;
-    let locale = options.locale(
-        &scope,
-        &template,
-        redoubt_catalog::is_empty_database(scope.store(), template.oid)?,
-    )?;
+    let is_empty = redoubt_catalog::is_empty_database(scope.store(), template.oid)?;
+    let locale = options.locale(&scope, &template, is_empty)?;
+    let version = built_in_version(&scope, &locale, &template)?.filter(|_| is_empty);
     let ddl = Ddl::new(scope.store(), &scope.path);
     let oid = ddl.create_database(&NewDatabase {
         name: name.as_str().into(),
@@ -94,7 +92,8 @@ pub fn create_database(
     let place = named
         .map_or(Ok(template.dattablespace), |name| tablespace::for_database(&scope, &name, &template))?;
     ddl.set_database_tablespace(oid, place)?;
-    redoubt_buffer::blocking(|| copy_database(scope.store(), template.oid, oid))
+    redoubt_buffer::blocking(|| copy_database(scope.store(), template.oid, oid))?;
+    version.map_or(Ok(()), |version| set_collation_version(scope.store(), oid, version.name()))
 }
 
 /// The template's row, its lock held so that nobody connects to it or drops it.

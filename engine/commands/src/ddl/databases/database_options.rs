@@ -1,11 +1,11 @@
 //! The options of CREATE and ALTER DATABASE.
 
-use crate::ddl::data_types::collation::{check_rules, provider_named, standard_locale};
+use crate::ddl::data_types::collation::{check_rules, chosen_version, provider_named, standard_locale};
 use crate::options::option_boolean;
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Encoding;
-use redoubt_functions::collation::Collation;
+use redoubt_functions::collation::{Collation, Version};
 use redoubt_sql::tree::{DefElem, DefValue};
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
@@ -160,7 +160,7 @@ impl NewDatabaseOptions {
         let mut row = template.clone();
         row.datcollate = choose(&self.collate, &template.datcollate, "collation")?;
         row.datctype = choose(&self.ctype, &template.datctype, "LC_CTYPE")?;
-        Collation::libc(&row.datcollate, &row.datctype)
+        Collation::libc(&row.datcollate, &row.datctype, None)
             .map_err(|error| PgError::new(code::WRONG_OBJECT_TYPE, error.message().to_string()))?;
         let word = |provider| match provider {
             'i' => "icu",
@@ -180,9 +180,20 @@ impl NewDatabaseOptions {
             &template.datlocale.clone().unwrap_or_default(),
             what,
         )?;
-        // Copied indexes are of the template's version.
-        let version = if is_empty { row.collation()?.version() } else { row.datcollversion };
-        row.datcollversion = self.version.as_deref().map(Arc::from).or(version);
+        if is_empty && !has_order_of(&row, template)? {
+            let version = match chosen_version(scope) {
+                Some(Version::Icu) => Version::Icu,
+                _ if row.datlocprovider == 'i' => Version::IcuAllTypes,
+                chosen => chosen.unwrap_or(Version::Glibc228),
+            };
+            row.datcollversion = Some(version.name().into());
+            row.datcollversion = row.collation()?.version();
+        }
+        row.datcollversion = self.version.as_deref().map(Arc::from).or(row.datcollversion);
+        if !is_empty && row.collation()?.collator != template.collation()?.collator {
+            let message = "new collation version is incompatible with that of the template database";
+            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).hint("Use template0 as template."));
+        }
         Ok(row)
     }
 
@@ -215,6 +226,25 @@ impl NewDatabaseOptions {
             None => invalid("ICU locale must be specified"),
         }
     }
+}
+
+/// Whether a new database has its template's order of a language. A copy keeps that even if the template is empty.
+fn has_order_of(row: &PgDatabase, template: &PgDatabase) -> PgResult<bool> {
+    let collator = template.collation()?.collator;
+    Ok(collator.is_some() && row.collation()?.collator == collator)
+}
+
+/// The order that the built-in collations of `libc` get in a copy of an empty template, unless they keep theirs.
+pub(crate) fn built_in_version(
+    scope: &StatementScope<'_>,
+    row: &PgDatabase,
+    template: &PgDatabase,
+) -> PgResult<Option<Version>> {
+    if has_order_of(row, template)? {
+        return Ok(None);
+    }
+    let own = row.collation()?.version().filter(|_| row.datlocprovider == 'c');
+    Ok(own.and_then(|name| Version::of_libc(&name)).or(chosen_version(scope)).or(Some(Version::Glibc228)))
 }
 
 /// All is UTF-8; by name or by its number.

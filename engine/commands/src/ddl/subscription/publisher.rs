@@ -6,7 +6,8 @@ use crate::remote::Remote;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::collation::{self, Version};
 use redoubt_functions::quote_literal;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -104,6 +105,22 @@ pub(super) fn take_tables(
     new.into_iter().try_for_each(|srrelid| {
         ddl.insert(&PgSubscriptionRel { srsubid: row.oid, srrelid, srsubstate, srsublsn: None }).map(drop)
     })
+}
+
+/// Warns if the publisher has another version of a language's order. Its rows may violate constraints here.
+pub(super) fn check_order(scope: &StatementScope<'_>, remote: &mut Remote) -> PgResult<()> {
+    let Some(own) = scope.catalog().collation(collation::DEFAULT)?.version() else { return Ok(()) };
+    let query = "SELECT to_jsonb(d) ->> 'datcollversion' FROM pg_database d WHERE datname = current_database()";
+    let theirs = remote.query(query)?.texts::<1>()?.pop().and_then(|[name]| Version::of_server(&name));
+    if let Some(theirs) = theirs.map(Version::name).filter(|theirs| *theirs != &*own) {
+        let message = format!("the publisher sorts text as {theirs}, and this database as {own}");
+        scope.tx.notice(
+            PgError::report(Severity::Warning, code::WARNING, message)
+                .detail("Its rows may violate check constraints and partition bounds here.")
+                .hint(format!("Create the subscriber's database with redoubt.collation_version set to {theirs}.")),
+        );
+    }
+    Ok(())
 }
 
 /// For `origin = none`, which an initial copy cannot obey.

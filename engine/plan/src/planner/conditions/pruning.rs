@@ -20,7 +20,7 @@ use redoubt_analyze::query::{Call, CallForm, Expr, SubLinkKind};
 use redoubt_analyze::{TruthTable, visit};
 use redoubt_catalog::ddl::FIRST_UNPINNED_OID;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::collation::{for_order, is_pattern_family};
+use redoubt_functions::collation::for_values;
 use redoubt_functions::types::INT8;
 use redoubt_functions::{Datum, Oid};
 use redoubt_version::is_built_in;
@@ -306,8 +306,8 @@ impl<'f, 'c> Finder<'f, 'c> {
                 _ => return Ok(None),
             }
         } else {
-            let collation = if is_pattern_family(member.family) { 0 } else { call.input_collation };
-            if member.family != column.family || for_order(ctx.env, collation).ok() != Some(column.collator) {
+            let collation = if ctx.catalog.is_pattern_family(member.family)? { 0 } else { call.input_collation };
+            if member.family != column.family || for_values(ctx.env, column.type_oid, collation).ok() != Some(column.collator) {
                 return Ok(None);
             }
             (if side == 0 { member.strategy } else { 2 * EQUAL - member.strategy }, function, arg_types)

@@ -1,0 +1,143 @@
+//! The orders of languages, and the versions that tell them apart.
+
+use super::glibc::{Language, Release, Table};
+use icu_collator::CollatorBorrowed;
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
+use std::cmp::Ordering;
+use std::sync::{LazyLock, OnceLock};
+
+/// An order and its sort keys, as `collversion` and `datcollversion` name it. See `docs/locales.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Version {
+    /// ICU's. Up to format 6 every language's collation had it.
+    Icu,
+    /// ICU's for `citext` and `jsonb` too: that of new databases with this provider.
+    IcuAllTypes,
+    /// That of glibc before 2.28.
+    Glibc226,
+    /// That of glibc 2.28 and later.
+    Glibc228,
+}
+
+impl Version {
+    /// As the catalogs store it.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Version::Icu => "icu4x-2.4",
+            Version::IcuAllTypes => "icu4x-2.4-all",
+            Version::Glibc226 => "glibc-2.26",
+            Version::Glibc228 => "glibc-2.28",
+        }
+    }
+
+    /// One of those that the provider `libc` can have.
+    pub fn of_libc(name: &str) -> Option<Version> {
+        [Version::Icu, Version::Glibc226, Version::Glibc228].into_iter().find(|version| version.name() == name)
+    }
+
+    /// The order of a `libc` collation on another server: Redoubt, or PostgreSQL with a version such as `2.26-59.amzn2`.
+    pub fn of_server(name: &str) -> Option<Version> {
+        let Some(minor) = name.strip_prefix("2.") else { return Version::of_libc(name) };
+        let minor: u32 = minor.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
+        Some(if minor < 28 { Version::Glibc226 } else { Version::Glibc228 })
+    }
+}
+
+pub(super) enum Rules {
+    Icu(Box<CollatorBorrowed<'static>>),
+    Glibc(Language, OnceLock<&'static Table>),
+}
+
+impl Rules {
+    /// Those of a locale such as `de_DE`, if the version is one of glibc.
+    pub(super) fn glibc(locale: &str, version: Version) -> Option<Rules> {
+        let release = match version {
+            Version::Glibc226 => Release::V2_26,
+            Version::Glibc228 => Release::V2_28,
+            Version::Icu | Version::IcuAllTypes => return None,
+        };
+        Some(Rules::Glibc(Language::of(locale, release), OnceLock::new()))
+    }
+}
+
+/// The order of a language. The process has one for each locale and version that it has met.
+pub struct Collator {
+    pub(super) rules: Rules,
+    pub(super) locale: Box<str>,
+    pub(super) version: Version,
+    /// Strings that the rules take for equal are ordered by code point.
+    pub deterministic: bool,
+    /// It also orders `citext` and the strings in `jsonb`.
+    pub orders_all_types: bool,
+}
+
+impl std::fmt::Debug for Collator {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Collator").field("deterministic", &self.deterministic).finish_non_exhaustive()
+    }
+}
+
+impl PartialEq for Collator {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl Eq for Collator {}
+
+impl Collator {
+    /// The order of two strings.
+    pub fn compare(&self, a: &str, b: &str) -> Ordering {
+        match &self.rules {
+            Rules::Icu(rules) => {
+                rules.compare(a, b).then_with(|| if self.deterministic { a.cmp(b) } else { Ordering::Equal })
+            }
+            Rules::Glibc(language, cell) => table(*language, cell).compare(a, b),
+        }
+    }
+
+    /// Bytes that compare as the string does. ICU's key has no zero; a zero and the string follow it to break ties.
+    pub fn sort_key(&self, text: &str) -> Vec<u8> {
+        let rules = match &self.rules {
+            Rules::Icu(rules) => rules,
+            Rules::Glibc(language, cell) => return table(*language, cell).sort_key(text),
+        };
+        let mut key = Vec::with_capacity(2 * text.len() + 8);
+        let Ok(()) = rules.write_sort_key_to(text, &mut key);
+        if self.deterministic {
+            key.push(0);
+            key.extend_from_slice(text.as_bytes());
+        }
+        key
+    }
+
+    /// The string of a deterministic collator's sort key; nothing if that is damaged.
+    pub fn read_key(&self, key: &[u8]) -> Option<String> {
+        match (memchr::memrchr(0, key), &self.rules) {
+            (Some(at), _) => str::from_utf8(&key[at + 1..]).ok().map(String::from),
+            (None, Rules::Glibc(language, cell)) => table(*language, cell).read_key(key),
+            (None, Rules::Icu(_)) => None,
+        }
+    }
+
+    /// A number that orders strings wherever it differs. ICU would take longer to make it than it saves.
+    pub(crate) fn leading_bits(&self, text: &str) -> Option<u128> {
+        let Rules::Glibc(language, cell) = &self.rules else { return None };
+        let mut bytes = [0; 16];
+        bytes.iter_mut().zip(table(*language, cell).letters(text)).for_each(|(place, byte)| *place = byte);
+        Some(u128::from_be_bytes(bytes))
+    }
+}
+
+/// Locales with one order share its table, which takes a few megabytes.
+#[inline]
+fn table(language: Language, cell: &OnceLock<&'static Table>) -> &'static Table {
+    static TABLES: LazyLock<Mutex<FxHashMap<Language, &'static OnceLock<Table>>>> = LazyLock::new(Default::default);
+    cell.get_or_init(|| {
+        crate::memory::uncharged(|| {
+            let shared = *TABLES.lock().entry(language).or_insert_with(|| Box::leak(Box::new(OnceLock::new())));
+            shared.get_or_init(|| Table::new(language))
+        })
+    })
+}

@@ -1,0 +1,213 @@
+//! The orders of glibc's locales, before and since its version 2.28. Decision 97 says how they were found.
+//!
+//! A string is a row of *elements*, mostly single characters. Strings compare by four levels of their elements' weights:
+//! letters, accents, case, and the positions of punctuation. Code points break ties.
+//!
+//! A sort key has the four levels one after the other. From the second on, runs of the most common weight take one byte.
+//! Most strings can be read back from their levels. The others follow them, after a zero byte.
+//!
+//! Indexes store these keys and constraints rely on the order, so neither may ever change.
+
+mod language;
+mod table;
+mod weights;
+
+pub(super) use language::Language;
+pub(super) use table::Table;
+
+use smallvec::SmallVec;
+use std::cmp::Ordering;
+use table::{BLANK, Element, Fourth};
+
+/// Which of the two orders.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Release {
+    V2_26,
+    V2_28,
+}
+
+/// Ends the first level.
+const END_OF_LETTERS: u8 = 0x01;
+/// The weight of no accent, and of lower case.
+const COMMON: u8 = 0;
+/// The most common weights that one byte counts.
+const MAX_RUN: u8 = 32;
+/// Plus its length: a run before a lower weight or the level's end. Lower weights start with a byte below this.
+const RUN_BEFORE_LOWER: u8 = 0x60;
+/// [`MAX_RUN`] common weights, with more to come.
+const RUN_CONTINUED: u8 = RUN_BEFORE_LOWER + MAX_RUN + 1;
+/// Minus its length: a run before a higher weight. Higher weights start with a byte above this.
+const RUN_BEFORE_HIGHER: u8 = RUN_CONTINUED + MAX_RUN + 1;
+const FIRST_ACCENT: u8 = 0xB0;
+/// On the fourth level: a letter that the first three levels do not identify.
+const VARIANT: u8 = 0xFE;
+/// On the fourth level: an element without a weight there, which still takes a position.
+const UNWEIGHTED: u8 = 0xFF;
+
+/// Writes one level.
+struct Level<'a> {
+    key: &'a mut Vec<u8>,
+    /// Common weights that are not written yet.
+    run: usize,
+}
+
+impl Level<'_> {
+    fn take_run(&mut self) -> u8 {
+        while self.run > usize::from(MAX_RUN) {
+            self.key.push(RUN_CONTINUED);
+            self.run -= usize::from(MAX_RUN);
+        }
+        std::mem::take(&mut self.run) as u8
+    }
+
+    fn lower(&mut self, weight: &[u8]) {
+        if let run @ 1.. = self.take_run() {
+            self.key.push(RUN_BEFORE_LOWER + run);
+        }
+        self.key.extend_from_slice(weight);
+    }
+
+    fn higher(&mut self, weight: &[u8]) {
+        if let run @ 1.. = self.take_run() {
+            self.key.push(RUN_BEFORE_HIGHER - run);
+        }
+        self.key.extend_from_slice(weight);
+    }
+
+    #[inline]
+    fn accents(&mut self, element: &Element) {
+        for &rank in &element.accents {
+            match rank {
+                0 => self.run += 1,
+                _ => self.higher(&[FIRST_ACCENT + (rank / 255) as u8, 1 + (rank % 255) as u8]),
+            }
+        }
+    }
+
+    /// Ends a level that has no lower weights.
+    fn end(&mut self) {
+        let run = self.take_run();
+        self.key.push(RUN_BEFORE_LOWER + run);
+    }
+}
+
+impl Table {
+    /// The order of two strings; that of their sort keys.
+    pub(crate) fn compare(&self, a: &str, b: &str) -> Ordering {
+        let mut same = a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
+        if same == a.len() && same == b.len() {
+            return Ordering::Equal;
+        }
+        while same > 0 && !self.ends_element(a.as_bytes()[same - 1]) {
+            same -= 1;
+        }
+        self.letters(&a[same..]).cmp(self.letters(&b[same..])).then_with(|| self.sort_key(a).cmp(&self.sort_key(b)))
+    }
+
+    /// The first level of a string's key. It has no zeros.
+    #[inline]
+    pub(crate) fn letters(&self, text: &str) -> impl Iterator<Item = u8> {
+        self.elements(text).flat_map(|element| element.letters.iter().copied())
+    }
+
+    /// Bytes that compare as the string does.
+    pub(crate) fn sort_key(&self, text: &str) -> Vec<u8> {
+        let mut key = Vec::with_capacity(text.len() + 24);
+        let (mut elements, mut is_readable) = (SmallVec::<[&Element; 64]>::new(), true);
+        for element in self.elements(text) {
+            match element.letters[..] {
+                [byte] => key.push(byte),
+                ref bytes => key.extend_from_slice(bytes),
+            }
+            is_readable &= element.is_readable;
+            elements.push(element);
+        }
+        key.push(END_OF_LETTERS);
+        let mut level = Level { key: &mut key, run: 0 };
+        write_accents(&elements, &mut level);
+        for &case in elements.iter().flat_map(|element| &element.cases) {
+            if case == COMMON { level.run += 1 } else { level.higher(&[case]) }
+        }
+        level.end();
+        self.write_positions(&elements, &mut level);
+        if !is_readable {
+            key.push(0);
+            key.extend_from_slice(text.as_bytes());
+        }
+        key
+    }
+
+    fn write_positions(&self, elements: &[&Element], level: &mut Level<'_>) {
+        let weighted = elements.iter().rposition(|element| !matches!(element.fourth, Fourth::None));
+        for element in &elements[..weighted.map_or(0, |last| last + 1)] {
+            match &element.fourth {
+                Fourth::Common => level.run += 1,
+                // No letter has a weight in that order, so this is the common case.
+                Fourth::None if self.release == Release::V2_26 => level.run += 1,
+                Fourth::None => level.higher(&[UNWEIGHTED]),
+                Fourth::Variant => level.higher(&[VARIANT]),
+                Fourth::Lower(weight) => level.lower(weight),
+            }
+        }
+        level.lower(&[]);
+    }
+
+    /// The string of a sort key that has no zero; nothing if it is damaged.
+    pub(crate) fn read_key(&self, key: &[u8]) -> Option<String> {
+        let (mut letters, rest) = key.split_at(key.iter().position(|byte| *byte == END_OF_LETTERS)?);
+        let is_end = |byte: &u8| (RUN_BEFORE_LOWER..RUN_CONTINUED).contains(byte);
+        let rest = &rest[rest.iter().position(is_end)? + 1..];
+        let (cases, positions) = rest.split_at(rest.iter().position(is_end)? + 1);
+        let (mut cases, mut text) = (expanded(cases), String::with_capacity(key.len()));
+        for weight in expanded(positions) {
+            text.push(match weight {
+                COMMON | UNWEIGHTED | BLANK => self.read_letter(&mut letters, &mut cases)?,
+                _ => self.punctuation(weight)?,
+            });
+        }
+        while !letters.is_empty() {
+            text.push(self.read_letter(&mut letters, &mut cases)?);
+        }
+        Some(text)
+    }
+}
+
+/// Writes the second level. glibc reads each run of backward elements from its end, with two flaws that decide the order
+/// of ordinary strings such as `1-2a` and `12a`.
+fn write_accents(elements: &[&Element], level: &mut Level<'_>) {
+    // Where glibc believes that the run starts. Forward elements without accents leave this behind.
+    let (mut believed_start, mut start) = (0, 0);
+    while let Some(first) = elements.get(start) {
+        if !first.is_backward {
+            level.accents(first);
+            start += 1;
+            if !first.accents.is_empty() {
+                believed_start = start;
+            }
+            continue;
+        }
+        let length = elements[start..].iter().take_while(|element| element.is_backward).count();
+        let next = elements.get(start + length);
+        level.accents(elements[start + length - 1]);
+        // Before a forward element, it leaves out the last but one.
+        let others = length.saturating_sub(1 + usize::from(next.is_some()));
+        elements[believed_start..][..others].iter().rev().for_each(|element| level.accents(element));
+        next.into_iter().for_each(|element| level.accents(element));
+        start += length + 1;
+        believed_start = start;
+    }
+    level.end();
+}
+
+/// The weights of a level in which each takes one byte.
+fn expanded(level: &[u8]) -> impl Iterator<Item = u8> {
+    level.iter().flat_map(|&byte| {
+        let (weight, count) = match byte {
+            RUN_BEFORE_LOWER..RUN_CONTINUED => (COMMON, byte - RUN_BEFORE_LOWER),
+            RUN_CONTINUED => (COMMON, MAX_RUN),
+            _ if (RUN_CONTINUED..RUN_BEFORE_HIGHER).contains(&byte) => (COMMON, RUN_BEFORE_HIGHER - byte),
+            _ => (byte, 1),
+        };
+        std::iter::repeat_n(weight, count.into())
+    })
+}

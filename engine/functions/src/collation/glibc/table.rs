@@ -1,0 +1,329 @@
+//! A language's elements with their weights as bytes. The table is computed when it is first used.
+
+use super::weights::{Accent, HAN, Letter, Weigher, Weights};
+use super::{Language, Release};
+use icu_normalizer::DecomposingNormalizerBorrowed;
+use regex_syntax::hir::{Class, HirKind};
+use rustc_hash::FxHashMap;
+use smallvec::{SmallVec, smallvec};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Punctuation and symbols as the order before 2.28 has them.
+const OLD_PUNCTUATION: &str = "´`^¨~÷×<=>¬|¦°µ _¯\u{AD}-,;:!¡?¿/.·¸'‘’\"“”«»()[]{}§¶©®™@¤¢$£¥₠₡₢₣₤₥₦₧₨₩₪₫€₭₮₯*\\&#%+±←→↑↓";
+/// Since 2.28 they are in the order of code points. These take one byte each.
+const PUNCTUATION: &str = "\t\n\x0B\x0C\r !\"#%&'()*+,-./:;<=>?@[\\]^_`{|}~";
+/// The first bytes of weights on the fourth level. Those of the lists above lie between the two groups.
+pub(super) const BLANK: u8 = 0x01;
+const UNKNOWN: u8 = 0x02;
+const CONTROL: u8 = 0x03;
+const FIRST_PUNCTUATION: u8 = 0x04;
+const SYMBOL: u8 = 0x5C;
+const MARK: u8 = 0x5D;
+const OLD_UNKNOWN: u8 = 0x5E;
+const OLD_CONTROL: u8 = 0x5F;
+/// No byte of a letter's weight is lower.
+const FIRST_BYTE: u8 = 2;
+/// In place of a case, for letters that have only a first level.
+const NO_CASE: u8 = 1;
+
+/// A weight on the fourth level.
+#[derive(Clone, Default)]
+pub(super) enum Fourth {
+    #[default]
+    None,
+    /// That of a letter which the first three levels identify.
+    Common,
+    /// That of any other letter.
+    Variant,
+    /// That of punctuation.
+    Lower(SmallVec<[u8; 8]>),
+}
+
+/// One or more characters that sort as a unit.
+#[derive(Clone, Default)]
+pub(super) struct Element {
+    pub letters: SmallVec<[u8; 8]>,
+    /// Ranks; 0 is no accent.
+    pub accents: SmallVec<[u16; 4]>,
+    pub cases: SmallVec<[u8; 8]>,
+    pub fourth: Fourth,
+    /// Its accents are compared from the end.
+    pub is_backward: bool,
+    /// It can be read back from its weights.
+    pub is_readable: bool,
+    /// It is in a contraction, and not at its end.
+    may_continue: bool,
+}
+
+/// One language's order.
+pub(crate) struct Table {
+    pub(super) release: Release,
+    /// The first stands for each byte of a character that the locale does not know.
+    elements: Vec<Element>,
+    /// Positions in `elements`, by code point.
+    by_char: Vec<u32>,
+    /// Elements of two or three characters.
+    contractions: FxHashMap<Box<str>, u32>,
+    /// The length of a letter's weight, by its first byte.
+    letter_bytes: [u8; 256],
+    /// The readable letters, by their weight and case.
+    readable: FxHashMap<(u32, u8), char>,
+    punctuation: Vec<char>,
+}
+
+impl Table {
+    pub(crate) fn new(language: Language) -> Table {
+        let punctuation = if language.is_old() { OLD_PUNCTUATION } else { PUNCTUATION };
+        let unknown = Fourth::Lower(smallvec![if language.is_old() { OLD_UNKNOWN } else { UNKNOWN }]);
+        let mut table = Table {
+            release: language.release,
+            elements: vec![Element { fourth: unknown, is_backward: true, ..Element::default() }],
+            by_char: vec![0; 128],
+            contractions: FxHashMap::default(),
+            letter_bytes: [1; 256],
+            readable: FxHashMap::default(),
+            punctuation: punctuation.chars().collect(),
+        };
+        let weighed = match language.alphabet {
+            "ja" => in_listed_order(japanese_characters()),
+            "ko" => in_listed_order('\u{1}'..='\u{FFFF}'),
+            _ => weigh_all(language),
+        };
+        let letters = table.number_letters(&weighed);
+        let accents = weighed.iter().flat_map(|(_, weights)| weights.accents.iter().chain(&weights.second_accent));
+        let accents: Vec<&Accent> = BTreeSet::from_iter(accents).into_iter().collect();
+        for (text, weights) in &weighed {
+            let rank = |accent: &Accent| accents.partition_point(|other| *other < accent) as u16;
+            let element = Element {
+                letters: weights.letters.iter().flat_map(|letter| letters[letter].iter().copied()).collect(),
+                accents: weights.accents.iter().map(rank).collect(),
+                cases: weights.cases[..].into(),
+                is_backward: weights.is_backward,
+                ..Element::default()
+            };
+            table.add(text, element, weights, weights.second_accent.as_ref().map(rank));
+        }
+        if matches!(language.alphabet, "ja" | "ko") {
+            let letter = if language.alphabet == "ja" { smallvec![FIRST_BYTE] } else { smallvec![u8::MAX; 3] };
+            table.elements[0] = Element { letters: letter, ..Element::default() };
+        }
+        table
+    }
+
+    /// Gives ASCII's letters and digits one byte, and others two or, when those have run out, three.
+    fn number_letters<'w>(&mut self, weighed: &'w [(String, Weights)]) -> BTreeMap<&'w Letter, SmallVec<[u8; 8]>> {
+        const VALUES: usize = 256 - FIRST_BYTE as usize;
+        let letters_of = |(_, weights): &'w (String, Weights)| &weights.letters;
+        let short: BTreeSet<_> =
+            weighed.iter().filter(|(text, _)| text.len() == 1).flat_map(letters_of).collect();
+        let (mut lead, mut used) = (FIRST_BYTE, VALUES);
+        let digit = |value: usize| FIRST_BYTE + (value % VALUES) as u8;
+        let number = |letter: &'w Letter| {
+            let is_short = short.contains(letter);
+            if lead < u8::MAX && (is_short || used >= VALUES) {
+                (lead, used) = (lead + 1, 0);
+            }
+            let bytes: SmallVec<[u8; 8]> = match lead {
+                u8::MAX => smallvec![lead, digit(used / VALUES), digit(used)],
+                _ if is_short => smallvec![lead],
+                _ => smallvec![lead, digit(used)],
+            };
+            used = if bytes.len() == 1 { VALUES } else { used + 1 };
+            self.letter_bytes[usize::from(lead)] = bytes.len() as u8;
+            (letter, bytes)
+        };
+        BTreeSet::from_iter(weighed.iter().flat_map(letters_of)).into_iter().map(number).collect()
+    }
+
+    /// Single characters come before contractions, and in the order of code points.
+    fn add(&mut self, text: &str, mut element: Element, weights: &Weights, second_accent: Option<u16>) {
+        let letter_count = weights.letters.len();
+        let (first, position) = (text.chars().next().unwrap_or_default(), self.elements.len() as u32);
+        let is_single = text.len() == first.len_utf8();
+        if letter_count == 0 {
+            let listed = self.punctuation.iter().position(|listed| *listed == first);
+            element.is_readable = listed.is_some();
+            element.fourth = Fourth::Lower(match listed {
+                Some(at) => smallvec![FIRST_PUNCTUATION + at as u8],
+                None => self.unlisted_weight(first, element.accents.first().copied()),
+            });
+        } else {
+            let is_plain = letter_count == 1 && matches!(element.accents[..], [] | [0]);
+            if is_single && is_plain && second_accent.is_none() {
+                let case = element.cases.first().copied().unwrap_or(NO_CASE);
+                element.is_readable = *self.readable.entry((number(&element.letters), case)).or_insert(first) == first;
+            }
+            element.fourth = match second_accent {
+                Some(rank) => Fourth::Lower(ranked(CONTROL, rank)),
+                // A blank that counts as a letter does so only on the first and the fourth level.
+                None if first == ' ' && element.cases.is_empty() => Fourth::Lower(smallvec![BLANK]),
+                None if self.release == Release::V2_26 || element.cases.is_empty() || weights.is_tailored => Fourth::None,
+                None if element.is_readable || is_plain && !is_single => Fourth::Common,
+                None => Fourth::Variant,
+            };
+        }
+        self.elements.push(element);
+        if is_single {
+            self.by_char.resize(self.by_char.len().max(first as usize + 1), 0);
+            self.by_char[first as usize] = position;
+            return;
+        }
+        for c in text.chars().rev().skip(1) {
+            let at = self.position(c);
+            self.elements[at].may_continue = at != 0;
+        }
+        self.contractions.insert(text.into(), position);
+    }
+
+    fn unlisted_weight(&self, c: char, accent: Option<u16>) -> SmallVec<[u8; 8]> {
+        let class = match (self.release, accent) {
+            (Release::V2_26, _) if c.is_control() => OLD_CONTROL,
+            (Release::V2_28, Some(rank)) => return ranked(MARK, rank),
+            (Release::V2_28, None) if Weigher::is_control(c) => CONTROL,
+            _ => SYMBOL,
+        };
+        [class].into_iter().chain(c.to_string().bytes()).collect()
+    }
+
+    #[inline]
+    fn position(&self, c: char) -> usize {
+        self.by_char.get(c as usize).map_or(0, |at| *at as usize)
+    }
+
+    /// Whether an element ends with this byte, whatever follows.
+    #[inline]
+    pub(super) fn ends_element(&self, byte: u8) -> bool {
+        byte.is_ascii() && !self.elements[self.position(byte.into())].may_continue
+    }
+
+    #[inline]
+    pub(super) fn elements<'t>(&'t self, text: &str) -> impl Iterator<Item = &'t Element> {
+        let (mut chars, mut unknown_bytes) = (text.chars(), 0);
+        std::iter::from_fn(move || {
+            if unknown_bytes > 0 {
+                unknown_bytes -= 1;
+                return Some(&self.elements[0]);
+            }
+            let rest = chars.as_str();
+            let c = chars.next()?;
+            let mut at = self.position(c);
+            if at == 0 {
+                unknown_bytes = c.len_utf8() - 1;
+            } else if self.elements[at].may_continue
+                && let Some((position, bytes)) = self.contraction(rest)
+            {
+                (at, chars) = (position, rest[bytes..].chars());
+            }
+            Some(&self.elements[at])
+        })
+    }
+
+    /// The longest contraction that a string starts with, and its length.
+    fn contraction(&self, text: &str) -> Option<(usize, usize)> {
+        let ends = text.char_indices().skip(1).take(2).map(|(at, c)| at + c.len_utf8());
+        ends.filter_map(|end| Some((*self.contractions.get(&text[..end])? as usize, end))).last()
+    }
+
+    /// Takes a readable letter from the first and third levels of a key.
+    pub(super) fn read_letter(&self, letters: &mut &[u8], cases: &mut impl Iterator<Item = u8>) -> Option<char> {
+        let (bytes, rest) = letters.split_at_checked(self.letter_bytes[usize::from(*letters.first()?)].into())?;
+        *letters = rest;
+        let letter = number(bytes);
+        self.readable.get(&(letter, NO_CASE)).or_else(|| self.readable.get(&(letter, cases.next()?))).copied()
+    }
+
+    /// The readable punctuation with this weight on the fourth level.
+    pub(super) fn punctuation(&self, weight: u8) -> Option<char> {
+        self.punctuation.get(usize::from(weight.checked_sub(FIRST_PUNCTUATION)?)).copied()
+    }
+}
+
+fn number(bytes: &[u8]) -> u32 {
+    bytes.iter().fold(0, |number, byte| number << 8 | u32::from(*byte))
+}
+
+fn ranked(class: u8, rank: u16) -> SmallVec<[u8; 8]> {
+    smallvec![class, 1 + (rank / 255) as u8, 1 + (rank % 255) as u8]
+}
+
+/// All elements of a language.
+fn weigh_all(language: Language) -> Vec<(String, Weights)> {
+    let (weigher, mut known) = (Weigher::new(language), BTreeSet::from_iter(characters(language.repertoire())));
+    if language.is_old() {
+        known.extend(characters(r"[\p{Cc}\u05B0-\u05C3\u060C\u061B\u061F\u0640\u064B-\u0652--\x00\x01]"));
+        known.extend(OLD_PUNCTUATION.chars());
+    }
+    let weigh = |c: char| match c {
+        _ if language.is_old() && (c != ' ' || language.alphabet != "pl") && OLD_PUNCTUATION.contains(c) => {
+            Weights { is_backward: true, ..Weights::default() }
+        }
+        _ => weigher.weigh(&c.to_string()),
+    };
+    let mut all: Vec<_> = known.iter().map(|c| (c.to_string(), weigh(*c))).collect();
+    let mut contractions = Vec::new();
+    if !language.is_old() {
+        // A letter of its own may be written as a base and a mark.
+        for (text, weights) in all.iter().filter(|(text, _)| !text.starts_with(|c| HAN.contains(&c))) {
+            let parts = DecomposingNormalizerBorrowed::new_nfd().normalize(text);
+            if parts.chars().count() == 2 && weights.letters.len() == 1 && weights.accents.len() == 1 {
+                contractions.push((parts.into_owned(), weights.clone()));
+            }
+        }
+    }
+    // Thai and Lao write some vowels before the consonant that they sort after.
+    for (vowels, consonants) in [('เ'..='ไ', 'ก'..='ฮ'), ('ເ'..='ໄ', 'ກ'..='ຮ')] {
+        for vowel in vowels.filter(|c| known.contains(c)) {
+            for consonant in consonants.clone().filter(|c| known.contains(c)) {
+                let (mut both, second) = (weigh(consonant), weigh(vowel));
+                both.letters.extend(second.letters);
+                both.accents.extend(second.accents);
+                both.cases.extend(second.cases);
+                contractions.push((format!("{vowel}{consonant}"), both));
+            }
+        }
+    }
+    if language.alphabet != "und" {
+        contractions.extend(digraphs(&weigher).map(|text| (text.clone(), weigher.weigh(&text))));
+    }
+    all.extend(contractions);
+    all
+}
+
+/// The groups of Latin letters that a language takes for one, in lower, title and upper case.
+fn digraphs(weigher: &Weigher) -> impl Iterator<Item = String> {
+    let pairs = ('a'..='z').flat_map(|a| ('a'..='z').map(move |b| format!("{a}{b}")));
+    let hungarian = weigher.is_one_letter("dz") && weigher.is_one_letter("zs");
+    let all = pairs.chain(["dž".to_owned()]).chain(hungarian.then(|| "dzs".to_owned()));
+    all.filter(|text| weigher.is_one_letter(text))
+        .flat_map(|text| [text[..1].to_uppercase() + &text[1..], text.to_uppercase(), text])
+}
+
+fn characters(class: &str) -> Vec<char> {
+    match regex_syntax::parse(&format!("(?x){class}")).map(|hir| hir.into_kind()) {
+        Ok(HirKind::Class(Class::Unicode(class))) => class.iter().flat_map(|range| range.start()..=range.end()).collect(),
+        _ => unreachable!("{class} is a set of characters"),
+    }
+}
+
+/// An order with one level.
+fn in_listed_order(characters: impl IntoIterator<Item = char>) -> Vec<(String, Weights)> {
+    let mut positions = BTreeMap::new();
+    for (at, c) in (0_u32..).zip(characters) {
+        positions.entry(c).or_insert(at);
+    }
+    let weights = |at: u32| Weights { letters: vec![(0, at.to_be_bytes().into())], ..Weights::default() };
+    positions.into_iter().map(|(c, at)| (c.to_string(), weights(at))).collect()
+}
+
+/// ASCII, half-width kana, JIS X 0208 and JIS X 0212, each in the order of its codes.
+fn japanese_characters() -> Vec<char> {
+    let pairs = |rows: Vec<u8>| rows.into_iter().flat_map(|row| (0xA1..=0xFE).map(move |cell| vec![row, cell]));
+    let standard = pairs([0x8E].into_iter().chain(0xA1..=0xA8).chain(0xB0..=0xF4).collect());
+    let supplement = pairs((0xA1..=0xFE).collect()).map(|pair| [vec![0x8F], pair].concat());
+    let decoded = standard.chain(supplement).filter_map(|bytes| {
+        encoding_rs::EUC_JP.decode_without_bom_handling_and_without_replacement(&bytes)?.chars().next()
+    });
+    // The library reads these six codes as Windows does.
+    let as_in_jis = |c| "￠￡￢∥～－".chars().zip("¢£¬‖〜−".chars()).find(|pair| pair.0 == c).map_or(c, |pair| pair.1);
+    ('\u{1}'..='\u{9F}').chain(decoded.map(as_in_jis)).collect()
+}

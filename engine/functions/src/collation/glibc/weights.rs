@@ -1,0 +1,292 @@
+//! The weights of single characters, derived from ICU's sort keys for them.
+
+use super::{COMMON, Language};
+use icu_collator::CollatorBorrowed;
+use icu_collator::options::{AlternateHandling, CollatorOptions, MaxVariable, Strength};
+use icu_locale_core::Locale;
+use icu_normalizer::DecomposingNormalizerBorrowed;
+use std::ops::RangeInclusive;
+use std::sync::LazyLock;
+
+/// The Chinese characters that glibc knows.
+pub(super) const HAN: RangeInclusive<char> = '\u{4E00}'..='\u{9FA5}';
+/// On the second level of ICU's keys, bytes up to this one count common weights.
+const ICU_LAST_ACCENT_RUN: u8 = 0x45;
+/// The same on the third.
+const ICU_LAST_CASE_RUN: u8 = 0xC5;
+/// These follow all other accents: before 2.28 the horn and a letter's special form, and always the mark of a ligature.
+const HORN: [u8; 2] = [0xFF, 0];
+const SPECIAL_FORM: [u8; 2] = [0xFF, 1];
+const LIGATURE: [u8; 2] = [0xFF, 2];
+/// Signs that repeat or lengthen a syllable. ICU takes them for symbols, and glibc for letters before the digits.
+const EXTENDERS: &str = "ːˑๆໆ々〻〱〳〵ゝーヽ";
+const LAST_SCRIPT: u8 = u8::MAX;
+
+/// A weight of the first level: the position of a script, and bytes that order the letters in it.
+pub(super) type Letter = (u8, Vec<u8>);
+/// A weight of the second level; empty for no accent.
+pub(super) type Accent = Vec<u8>;
+
+/// An element's weights, before they are numbered.
+#[derive(Clone, Default)]
+pub(super) struct Weights {
+    pub letters: Vec<Letter>,
+    pub accents: Vec<Accent>,
+    pub cases: Vec<u8>,
+    /// Before 2.28, a letter's second accent counts on the fourth level.
+    pub second_accent: Option<Accent>,
+    pub is_backward: bool,
+    /// A Latin letter that the language places by its own rule. It has no fourth level.
+    pub is_tailored: bool,
+}
+
+/// Finds weights for one language.
+pub(super) struct Weigher {
+    language: Language,
+    tailored: CollatorBorrowed<'static>,
+    root: CollatorBorrowed<'static>,
+    /// The first levels of ASCII's digits and letters.
+    ascii: Vec<Vec<u8>>,
+    /// The first levels of `a` and of the first letters of Greek, Cyrillic and Georgian, in the root order.
+    script_starts: [Vec<u8>; 4],
+    upper_case: u8,
+}
+
+impl Weigher {
+    pub(super) fn new(language: Language) -> Weigher {
+        let root = collator("und");
+        let mut weigher = Weigher {
+            language,
+            // Its order of scripts is not glibc's, and it has no letters of its own.
+            tailored: collator(if language.alphabet == "ru" { "und" } else { language.alphabet }),
+            ascii: Vec::new(),
+            script_starts: ["a", "α", "а", "ა"].map(|first| first_level(&root, first)),
+            upper_case: levels(&root, "A")[2][0],
+            root,
+        };
+        weigher.ascii = ('0'..='9').chain('a'..='z').map(|c| weigher.first_level(&c.to_string())).collect();
+        weigher
+    }
+
+    /// Whether a character has no weight even where punctuation has.
+    pub(super) fn is_control(c: char) -> bool {
+        static PLAIN: LazyLock<CollatorBorrowed<'static>> = LazyLock::new(|| {
+            CollatorBorrowed::try_new(Default::default(), Default::default()).expect("the root order is compiled in")
+        });
+        PLAIN.compare(c.encode_utf8(&mut [0; 4]), "").is_eq()
+    }
+
+    /// Whether the language takes several letters for one, as Czech takes `ch`.
+    pub(super) fn is_one_letter(&self, text: &str) -> bool {
+        let apart: Vec<u8> = text.chars().flat_map(|c| self.first_level(&c.to_string())).collect();
+        self.first_level(text) != apart
+    }
+
+    /// The weights of one element.
+    pub(super) fn weigh(&self, text: &str) -> Weights {
+        let first = text.chars().next().unwrap_or_default();
+        if HAN.contains(&first) {
+            return Weights { letters: vec![self.han(first)], ..Weights::default() };
+        }
+        let mut weights = match first {
+            // In these languages a blank comes before all letters and digits.
+            ' ' if self.language.alphabet == "pl" || self.language.alphabet == "es" && !self.language.is_old() => {
+                return Weights { letters: vec![(0, Vec::new())], ..Weights::default() };
+            }
+            _ if self.language.is_old() => self.old(text, first),
+            _ => self.decomposed(text),
+        };
+        let script = weights.letters.first().map_or(0, |letter| letter.0);
+        weights.is_backward = match script {
+            _ if weights.letters.is_empty() => true,
+            0 | 1 if self.language.is_old() => script == 1 || self.language.has_backward_accents,
+            _ if self.language.is_old() => script == 4,
+            0 => true,
+            2 => self.language.has_backward_accents,
+            _ => false,
+        };
+        let is_moved = |text| self.first_level(text) != first_level(&self.root, text);
+        weights.is_tailored = script == 2 && self.language.alphabet != "und" && !is_moved("a") && is_moved(text);
+        if self.language.alphabet == "da" || self.language.is_old() && script == 4 {
+            // Upper case comes first.
+            match weights.cases.first_mut() {
+                Some(case) if first.is_uppercase() => *case = COMMON,
+                Some(case) if first.is_lowercase() && *case == COMMON => *case = self.upper_case,
+                _ => {}
+            }
+        }
+        weights
+    }
+
+    fn han(&self, c: char) -> Letter {
+        match self.language.alphabet {
+            "zh" => (if self.language.is_old() { LAST_SCRIPT } else { 1 }, self.first_level(&c.to_string())),
+            _ => (LAST_SCRIPT, c.to_string().into_bytes()),
+        }
+    }
+
+    fn first_level(&self, text: &str) -> Vec<u8> {
+        first_level(&self.tailored, text)
+    }
+
+    /// The position of a letter's script. ICU puts a language's own script first, which glibc does not.
+    fn script(&self, text: &str) -> u8 {
+        self.script_by_key(text, &first_level(&self.root, text))
+    }
+
+    fn script_by_key(&self, text: &str, root_key: &[u8]) -> u8 {
+        match self.script_starts.iter().filter(|start| start[..] <= *root_key).count() as u8 {
+            0 => 0,
+            _ if self.language.is_old() => text.chars().next().map_or(0, Language::old_script_position),
+            started => started + 1,
+        }
+    }
+
+    /// The weights of a character's parts, unless it is a letter of its own.
+    fn decomposed(&self, text: &str) -> Weights {
+        let parts = DecomposingNormalizerBorrowed::new_nfkd().normalize(text);
+        let mut whole = self.whole(text);
+        if matches!(text, "ſ" | "ŀ" | "Ŀ") || matches!(text, "ð" | "Ð" | "ґ" | "Ґ") && whole.accents.len() > 1 {
+            whole.accents = vec![Accent::new(), LIGATURE.into()];
+            whole.cases.resize(2, COMMON);
+            return whole;
+        }
+        let is_extender = parts.starts_with(|c| EXTENDERS.contains(c));
+        if parts == text || whole.accents.is_empty() && !is_extender {
+            return whole;
+        }
+        let mut joined = Weights::default();
+        for part in parts.chars().map(|part| self.whole(&part.to_string())) {
+            joined.letters.extend(part.letters);
+            joined.accents.extend(part.accents);
+            joined.cases.extend(part.cases);
+        }
+        if is_extender {
+            return joined;
+        }
+        if DecomposingNormalizerBorrowed::new_nfd().normalize(text) == parts {
+            return if joined.letters == whole.letters { joined } else { whole };
+        }
+        let is_expansion = joined.letters.len() > 1 && self.first_level(&parts) == self.first_level(text);
+        if !is_expansion && joined.letters != whole.letters {
+            return whole;
+        }
+        joined.cases.fill(whole.cases[0]);
+        joined
+    }
+
+    fn whole(&self, text: &str) -> Weights {
+        if let Some(at) = EXTENDERS.find(text) {
+            return letter((0, vec![1, at as u8]), COMMON);
+        }
+        let [first, second, third] = levels(&self.tailored, text);
+        let case = third.first().copied().filter(|case| *case > ICU_LAST_CASE_RUN).unwrap_or(COMMON);
+        let accent = second.iter().copied().skip_while(|byte| *byte <= ICU_LAST_ACCENT_RUN).collect::<Accent>();
+        let is_root = first.is_empty() || self.language.alphabet == "und";
+        let script = if is_root { self.script_by_key(text, &first) } else { self.script(text) };
+        let letters: Vec<Letter> = self.split(&first).into_iter().map(|bytes| (script, bytes.to_vec())).collect();
+        let (mut accents, mut cases) = (vec![Accent::new(); letters.len()], vec![case; letters.len()]);
+        if !accent.is_empty() {
+            let at = letters.len().min(1);
+            accents.insert(at, if letters.len() > 1 { LIGATURE.into() } else { accent });
+            cases.insert(at, if letters.len() == 1 { COMMON } else { case });
+        }
+        Weights { letters, accents, cases, ..Weights::default() }
+    }
+
+    /// Cuts a first level into ASCII's letters, as that of `æ`. Any other stays whole.
+    fn split<'k>(&self, key: &'k [u8]) -> Vec<&'k [u8]> {
+        let (mut letters, mut rest) = (Vec::new(), key);
+        while !rest.is_empty() {
+            let Some(known) = self.ascii.iter().find(|known| rest.starts_with(known)) else { return vec![key] };
+            letters.push(&rest[..known.len()]);
+            rest = &rest[known.len()..];
+        }
+        letters
+    }
+
+    fn accent(&self, mark: char) -> Accent {
+        let [_, second, _] = levels(&self.root, &mark.to_string());
+        second
+    }
+
+    /// Before 2.28 each letter has one weight on each level, and some letters have other places.
+    fn old(&self, text: &str, first: char) -> Weights {
+        let case = if first.is_uppercase() { self.upper_case } else { COMMON };
+        let after = |other: &str| letter((self.script(other), [self.first_level(other), vec![0xFF]].concat()), case);
+        let variant = |base: &str, accent: &[u8]| Weights {
+            accents: vec![accent.to_vec()],
+            ..letter((self.script(base), self.first_level(base)), case)
+        };
+        let stroke = |base| variant(base, &self.accent('\u{338}'));
+        match (&*text.to_lowercase(), self.language.alphabet) {
+            ("\u{A0}", _) => return letter((Language::old_script_position(first), Vec::new()), COMMON),
+            ("ё", _) => return after("є"),
+            ("ї", _) => return after("і"),
+            ("ѓ", "ru") => return after("д"),
+            ("ѓ", _) => return after("ԁ"),
+            ("ќ", _) => return after("ҭ"),
+            ("ў", _) => return after("ұ"),
+            ("ؤ", _) => return after("ه"),
+            ("ى", _) => return variant("ي", &SPECIAL_FORM),
+            ("ئ", _) => return after("ے"),
+            _ if ('א'..='ת').contains(&first) => return letter((self.script(text), text.into()), COMMON),
+            ("ŀ", _) => return variant("l", &self.accent('\u{307}')),
+            ("ș", "und") => return variant("s", &self.accent('\u{327}')),
+            ("ț", "und") => return variant("t", &self.accent('\u{327}')),
+            ("ґ", "ru") => return after("ԁ"),
+            ("w", "sv" | "fi") => return Weights { second_accent: Some(LIGATURE.into()), ..variant("v", &[]) },
+            (_, "tr" | "az") if matches!(first, 'ı' | 'İ') => {}
+            ("ı" | "i\u{307}", _) => return variant("i", &SPECIAL_FORM),
+            ("ª", _) => return variant("a", &SPECIAL_FORM),
+            ("º", _) => return variant("o", &SPECIAL_FORM),
+            ("ς", _) => return variant("σ", &SPECIAL_FORM),
+            ("ſ", _) => return variant("s", &SPECIAL_FORM),
+            ("ð", "und") => return variant("d", &SPECIAL_FORM),
+            ("đ", "und") => return stroke("d"),
+            ("ł", "und") => return stroke("l"),
+            ("ŧ", "und") => return stroke("t"),
+            _ => {}
+        }
+        let mut weights = self.decomposed(text);
+        let mut marks: Vec<Accent> = weights.accents.iter().filter(|mark| !mark.is_empty()).cloned().collect();
+        marks.sort_by_key(|mark| *mark == self.accent('\u{323}'));
+        marks.iter_mut().filter(|mark| **mark == self.accent('\u{31B}')).for_each(|mark| *mark = HORN.into());
+        let (count, mut marks) = (weights.letters.len(), marks.into_iter());
+        weights.accents = vec![Accent::new(); count];
+        weights.cases = vec![if count > 1 || first.is_uppercase() || first.is_lowercase() { case } else { weights.cases.first().copied().unwrap_or(COMMON) }; count];
+        match (marks.next(), weights.accents.last_mut()) {
+            (Some(_), _) if count > 1 && !matches!(first, 'Ǆ'..='ǆ') => weights.accents.fill(LIGATURE.into()),
+            (Some(mark), Some(last)) => *last = mark,
+            _ => {}
+        }
+        weights.second_accent = marks.next().filter(|_| count > 0);
+        weights
+    }
+}
+
+fn letter(letter: Letter, case: u8) -> Weights {
+    Weights { letters: vec![letter], accents: vec![Accent::new()], cases: vec![case], ..Weights::default() }
+}
+
+/// ICU's order for a language, with lower case first and without punctuation and symbols.
+fn collator(language: &str) -> CollatorBorrowed<'static> {
+    let locale = Locale::try_from_str(&format!("{language}-u-kf-false")).expect("our languages are well-formed");
+    let mut options = CollatorOptions::default();
+    options.strength = Some(Strength::Tertiary);
+    options.alternate_handling = Some(AlternateHandling::Shifted);
+    options.max_variable = Some(MaxVariable::Symbol);
+    CollatorBorrowed::try_new((&locale).into(), options).expect("the orders are compiled in")
+}
+
+fn levels(collator: &CollatorBorrowed<'static>, text: &str) -> [Vec<u8>; 3] {
+    let mut key = Vec::with_capacity(16);
+    let Ok(()) = collator.write_sort_key_to(text, &mut key);
+    let mut levels = key.split(|byte| *byte == 1);
+    std::array::from_fn(|_| levels.next().unwrap_or_default().to_vec())
+}
+
+fn first_level(collator: &CollatorBorrowed<'static>, text: &str) -> Vec<u8> {
+    let [first, ..] = levels(collator, text);
+    first
+}
