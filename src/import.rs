@@ -8,6 +8,7 @@ mod dump;
 mod jobs;
 mod journal;
 mod large_objects;
+mod order;
 mod padding;
 mod rds;
 mod reference_systems;

@@ -124,6 +124,9 @@ fn parse_without_password(argument: &str, variable: &str) -> Result<ConnectionIn
 fn print_findings(findings: &[Finding]) -> Result<()> {
     findings.iter().try_for_each(|finding| output::line(escaping::continued(&finding.to_string())))?;
     match findings.iter().filter(|finding| finding.is_problem()).count() {
+        0 if findings.iter().any(|finding| matches!(finding, Finding::Warning(_))) => {
+            output::line("The import would work, but see the warnings above.")
+        }
         0 => output::line(
             "No problems found. Of tables that are not copied yet, only the first rows were tried.",
         ),

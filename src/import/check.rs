@@ -5,7 +5,7 @@ use super::database::{self, Locale};
 use super::journal::{Journal, NAME_PREFIX, Phase};
 use super::schema::{self, Schema};
 use super::tables;
-use super::{Import, Options, dump, rehearsal, replication, roles};
+use super::{Import, Options, dump, order, rehearsal, replication, roles};
 use crate::error::Result;
 use redoubt_version::PostgresVersion;
 
@@ -48,6 +48,8 @@ const SOURCE_NOTES: &str = "
 pub(crate) enum Finding {
     /// The import would fail.
     Problem(String),
+    /// It would succeed, but queries might answer differently.
+    Warning(String),
     Note(String),
 }
 
@@ -61,6 +63,7 @@ impl std::fmt::Display for Finding {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Finding::Problem(text) => write!(f, "problem: {text}"),
+            Finding::Warning(text) => write!(f, "warning: {text}"),
             Finding::Note(text) => write!(f, "note: {text}"),
         }
     }
@@ -84,6 +87,9 @@ pub(crate) fn check(options: &Options) -> Result<Vec<Finding>> {
         }
     }
     let mut findings = prerequisites(options, &mut source, &mut target, &journal, exists)?;
+    if journal.phase() == Phase::New {
+        findings.extend(order::compare(&mut source, &mut target, exists)?);
+    }
     match Schema::read(options, &mut source, &mut target, &journal) {
         Err(error) => findings.push(Finding::Problem(error.to_string())),
         Ok(schema) => {
@@ -143,6 +149,17 @@ pub(super) fn prerequisites(
         let present = if exists { Locale::of(target)? } else { Locale::of(source)?.fitted_to(target) };
         if wanted != present {
             notes.push(format!("the source has {}, and the target {}", wanted.clause(), present.clause()));
+        }
+        if exists
+            && wanted.has_language()
+            && let (Some(theirs), Some(ours)) = (order::of(source)?, order::of(target)?)
+            && theirs != ours
+        {
+            notes.push(format!(
+                "the source sorts text as {}, and the target as {}",
+                theirs.name(),
+                ours.name()
+            ));
         }
         notes.extend(version_advice(version, target.major_version()));
     }

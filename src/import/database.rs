@@ -32,6 +32,7 @@ pub(super) fn name(options: &Options) -> &str {
 }
 
 pub(super) fn create(options: &Options, source: &mut Connection, target: &mut Connection) -> Result<()> {
+    super::order::adopt(source, target)?;
     let sql = format!(
         "CREATE DATABASE {} TEMPLATE template0 {}",
         quoted(name(options)),
@@ -69,6 +70,15 @@ impl Locale {
             }
             Locale::Icu { locale, .. } => Locale::Icu { locale, rules: String::new() },
             Locale::Libc { .. } => self,
+        }
+    }
+
+    /// Whether it sorts otherwise than by code point.
+    pub(super) fn has_language(&self) -> bool {
+        match self {
+            Locale::Libc { collate, .. } => collate.contains('_'),
+            Locale::Icu { .. } => true,
+            Locale::Builtin(_) => false,
         }
     }
 

@@ -51,7 +51,9 @@ pub fn set_collation_version(store: &PageStore<'_>, database: Oid, version: &str
     let target = PageStore::new(store.engine(), store.catalog(), &session, store.txn(), &store.snapshot());
     for oid in redoubt_functions::collation::ENGLISH {
         let key = [redoubt_functions::Datum::Oid(oid)];
-        for (id, old) in crate::store::probe_rows::<PgCollation>(&target, crate::index_oids::COLLATION_OID, &key)? {
+        for (id, old) in
+            crate::store::probe_rows::<PgCollation>(&target, crate::index_oids::COLLATION_OID, &key)?
+        {
             if old.collversion.as_deref() != Some(version) {
                 let new = PgCollation { collversion: Some(version.into()), ..old.clone() };
                 target.update(catalog_of::<PgCollation>(), id, &old.to_datums(), &new.to_datums())?;

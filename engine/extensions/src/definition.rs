@@ -260,10 +260,30 @@ impl Definition {
             let signature = format!("{prefix}_{suffix}({name}, {name}) bool");
             self.function(&signature, code).comparison(own, commutator, negator, estimator);
         };
-        add("lt", scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_lt()), [lt, gt, ge], "scalarlt");
-        add("le", scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_le()), [le, ge, gt], "scalarle");
-        add("ge", scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_ge()), [ge, le, lt], "scalarge");
-        add("gt", scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_gt()), [gt, lt, le], "scalargt");
+        add(
+            "lt",
+            scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_lt()),
+            [lt, gt, ge],
+            "scalarlt",
+        );
+        add(
+            "le",
+            scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_le()),
+            [le, ge, gt],
+            "scalarle",
+        );
+        add(
+            "ge",
+            scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_ge()),
+            [ge, le, lt],
+            "scalarge",
+        );
+        add(
+            "gt",
+            scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)?.is_gt()),
+            [gt, lt, le],
+            "scalargt",
+        );
         self.function(
             &format!("{prefix}_cmp({name}, {name}) int4"),
             scalar!(ctx, |a: &Datum, b: &Datum| order_in::<COLLATED>(ctx, a, b)? as i32),
@@ -434,7 +454,11 @@ pub fn order(a: &Datum, b: &Datum) -> std::cmp::Ordering {
 }
 
 /// As [`order`]; if `COLLATED`, under the call's collation, or the database's where the inputs disagree.
-pub(crate) fn order_in<const COLLATED: bool>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<std::cmp::Ordering> {
+pub(crate) fn order_in<const COLLATED: bool>(
+    ctx: &CallContext<'_>,
+    a: &Datum,
+    b: &Datum,
+) -> PgResult<std::cmp::Ordering> {
     use redoubt_functions::collation::{DEFAULT, INDETERMINATE, ValueOrder, for_order};
     if !COLLATED {
         return Ok(order(a, b));

@@ -7,8 +7,8 @@ mod stored;
 
 pub use stored::JsonbValue;
 
-use crate::collation::Collator;
 use crate::Datum;
+use crate::collation::Collator;
 use crate::hash::{Width, hash_bytes, hash_numeric, hash_u32};
 use crate::json::parse::{Escapes, MAX_DEPTH, Node, NodeKind, parse, too_deep};
 use crate::numeric::Numeric;

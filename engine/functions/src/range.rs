@@ -258,7 +258,12 @@ pub(crate) fn difference(a: &[Span], b: &[Span], order: ValueOrder) -> SmallVec<
 ///
 /// # Errors
 /// `22000` for a lower bound above the upper one; `22003` or `22008` when the type has no next value.
-pub(crate) fn span(range: &RangeType, order: ValueOrder, lower: Bound, upper: Bound) -> PgResult<Option<Span>> {
+pub(crate) fn span(
+    range: &RangeType,
+    order: ValueOrder,
+    lower: Bound,
+    upper: Bound,
+) -> PgResult<Option<Span>> {
     if let (Some(a), Some(b)) = (lower.value(), upper.value()) {
         let ends = order.compare(a, b);
         if ends.is_gt() {

@@ -112,7 +112,8 @@ impl Session {
     /// A dump does not say which order its text had. Its session is known by two settings that pg_dump turns off.
     fn with_hint_for_restore(&self, error: PgError) -> PgError {
         use redoubt_error::code::{CHECK_VIOLATION, INVALID_OBJECT_DEFINITION};
-        let is_restore = !self.settings.bool(Parameter::CheckFunctionBodies) && !self.settings.bool(Parameter::RowSecurity);
+        let is_restore = !self.settings.bool(Parameter::CheckFunctionBodies)
+            && !self.settings.bool(Parameter::RowSecurity);
         let may_be_order = [CHECK_VIOLATION, INVALID_OBJECT_DEFINITION].contains(&error.code());
         if !is_restore || !may_be_order || error.fields().hint.is_some() {
             return error;

@@ -111,7 +111,8 @@ impl CatalogView<'_> {
     /// # Errors
     /// As [`CatalogView::key_collator`].
     pub fn value_collator(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<&'static Collator>> {
-        let mixed = || PgError::unsupported("a key of a composite type whose fields have different collations");
+        let mixed =
+            || PgError::unsupported("a key of a composite type whose fields have different collations");
         let agree = |known: &mut Option<Option<&'static Collator>>, collator| {
             if *known.get_or_insert(collator) == collator { Ok(()) } else { Err(mixed()) }
         };
@@ -177,7 +178,12 @@ impl CatalogView<'_> {
     }
 
     /// Visits a value, or the elements and fields in it.
-    fn each_part(&self, type_oid: Oid, collation: Oid, visit: &mut dyn FnMut(Part) -> PgResult<()>) -> PgResult<()> {
+    fn each_part(
+        &self,
+        type_oid: Oid,
+        collation: Oid,
+        visit: &mut dyn FnMut(Part) -> PgResult<()>,
+    ) -> PgResult<()> {
         if type_oid == 0 || builtin_type(type_oid).is_some() {
             return match type_oid {
                 _ if collation != 0 => visit(Part::Text(collation)),
@@ -193,7 +199,9 @@ impl CatalogView<'_> {
                 let mut live = desc.attrs.iter().filter(|attr| !attr.dropped);
                 live.try_for_each(|attr| self.each_part(attr.type_oid, attr.collation, visit))
             }
-            'b' if info.elem == 0 => visit(if collation == 0 { Part::Opaque } else { Part::Citext(collation) }),
+            'b' if info.elem == 0 => {
+                visit(if collation == 0 { Part::Opaque } else { Part::Citext(collation) })
+            }
             _ => self.each_part(info.elem, collation, visit),
         }
     }

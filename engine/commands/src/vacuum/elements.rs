@@ -108,9 +108,9 @@ fn of_ranges(values: &[&Datum], type_oid: Oid, order: ValueOrder, target: usize)
     by_upper.sort_by(|a, b| a.cmp_upper(b, order));
     lengths.sort_by(f64::total_cmp);
     let count = if lengths.len() < 2 { 0 } else { lengths.len().min(target + 1) };
-    let bounds = quantiles(&by_lower, count).zip(quantiles(&by_upper, count)).map(|(from, to)| {
-        Datum::Range(RangeValue::new(type_oid, order, [joined(from, to)].into()).into())
-    });
+    let bounds = quantiles(&by_lower, count)
+        .zip(quantiles(&by_upper, count))
+        .map(|(from, to)| Datum::Range(RangeValue::new(type_oid, order, [joined(from, to)].into()).into()));
     let bounds = Slot::new(KIND_BOUNDS, 0, None, Some(ArrayValue::from_elems(type_oid, bounds.collect())));
     let empty = 1.0 - lengths.len() as f64 / values.len() as f64;
     let lengths = ArrayValue::from_elems(

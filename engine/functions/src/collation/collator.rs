@@ -33,7 +33,9 @@ impl Version {
 
     /// One of those that the provider `libc` can have.
     pub fn of_libc(name: &str) -> Option<Version> {
-        [Version::Icu, Version::Glibc226, Version::Glibc228].into_iter().find(|version| version.name() == name)
+        [Version::Icu, Version::Glibc226, Version::Glibc228]
+            .into_iter()
+            .find(|version| version.name() == name)
     }
 
     /// The order of a `libc` collation on another server: Redoubt, or PostgreSQL with a version such as `2.26-59.amzn2`.
@@ -133,10 +135,12 @@ impl Collator {
 /// Locales with one order share its table, which takes a few megabytes.
 #[inline]
 fn table(language: Language, cell: &OnceLock<&'static Table>) -> &'static Table {
-    static TABLES: LazyLock<Mutex<FxHashMap<Language, &'static OnceLock<Table>>>> = LazyLock::new(Default::default);
+    static TABLES: LazyLock<Mutex<FxHashMap<Language, &'static OnceLock<Table>>>> =
+        LazyLock::new(Default::default);
     cell.get_or_init(|| {
         crate::memory::uncharged(|| {
-            let shared = *TABLES.lock().entry(language).or_insert_with(|| Box::leak(Box::new(OnceLock::new())));
+            let shared =
+                *TABLES.lock().entry(language).or_insert_with(|| Box::leak(Box::new(OnceLock::new())));
             shared.get_or_init(|| Table::new(language))
         })
     })

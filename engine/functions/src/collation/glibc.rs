@@ -101,7 +101,9 @@ impl Table {
         while same > 0 && !self.ends_element(a.as_bytes()[same - 1]) {
             same -= 1;
         }
-        self.letters(&a[same..]).cmp(self.letters(&b[same..])).then_with(|| self.sort_key(a).cmp(&self.sort_key(b)))
+        self.letters(&a[same..])
+            .cmp(self.letters(&b[same..]))
+            .then_with(|| self.sort_key(a).cmp(&self.sort_key(b)))
     }
 
     /// The first level of a string's key. It has no zeros.

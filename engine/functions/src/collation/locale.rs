@@ -17,7 +17,8 @@ const MAX_NAME_BYTES: usize = 156;
 const TEXT_ONLY: &str = "@text";
 
 /// The collators of each locale. Each is a few references into the program's tables.
-static COLLATORS: LazyLock<RwLock<FxHashMap<String, Vec<&'static Collator>>>> = LazyLock::new(Default::default);
+static COLLATORS: LazyLock<RwLock<FxHashMap<String, Vec<&'static Collator>>>> =
+    LazyLock::new(Default::default);
 
 impl Collation {
     /// That of provider `libc`, with these `LC_COLLATE` and `LC_CTYPE`. A language's order is the one that the name asks
@@ -117,7 +118,8 @@ fn split_name(name: &str) -> (&str, Version) {
 
 /// Takes the version from a name such as `en_US.UTF-8@glibc-2.26`.
 fn without_version(name: &str) -> (&str, Option<Version>) {
-    let split = name.rsplit_once('@').and_then(|(locale, version)| Some((locale, Version::of_libc(version)?)));
+    let split =
+        name.rsplit_once('@').and_then(|(locale, version)| Some((locale, Version::of_libc(version)?)));
     split.map_or((name, None), |(locale, version)| (locale, Some(version)))
 }
 
@@ -177,7 +179,10 @@ fn collator_for(
 ) -> PgResult<&'static Collator> {
     let wanted = (version, deterministic, orders_all_types);
     let find = |known: &[&'static Collator]| {
-        known.iter().copied().find(|known| (known.version, known.deterministic, known.orders_all_types) == wanted)
+        known
+            .iter()
+            .copied()
+            .find(|known| (known.version, known.deterministic, known.orders_all_types) == wanted)
     };
     if let Some(collator) = COLLATORS.read().get(name).and_then(|known| find(known)) {
         return Ok(collator);
@@ -195,8 +200,13 @@ fn collator_for(
     if let Some(collator) = find(known) {
         return Ok(collator);
     }
-    let collator: &'static Collator =
-        Box::leak(Box::new(Collator { rules, locale: name.into(), version, deterministic, orders_all_types }));
+    let collator: &'static Collator = Box::leak(Box::new(Collator {
+        rules,
+        locale: name.into(),
+        version,
+        deterministic,
+        orders_all_types,
+    }));
     known.push(collator);
     Ok(collator)
 }

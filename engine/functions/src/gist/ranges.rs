@@ -5,8 +5,8 @@
 //! values. So nothing here needs the type of the bounds, and distances are those of the first bytes.
 
 use crate::Datum;
-use crate::gist::{GistClass, Penalty};
 use crate::collation::ValueOrder;
+use crate::gist::{GistClass, Penalty};
 use crate::range::{Place, encode_place};
 use redoubt_error::PgResult;
 

@@ -53,7 +53,8 @@ impl PrefixBuilder {
     pub fn push_collated(&mut self, order: ValueOrder, value: &Datum, descending: bool, nulls_first: bool) {
         if self.append(u128::from(value.is_null() != nulls_first) << 127, 1)
             && let Datum::Text(text) = value
-            && let Some(bits) = order.collator.and_then(|collator| collator.leading_bits(order.unpadded(text)))
+            && let Some(bits) =
+                order.collator.and_then(|collator| collator.leading_bits(order.unpadded(text)))
         {
             self.append(if descending { !bits } else { bits }, u128::BITS);
         }

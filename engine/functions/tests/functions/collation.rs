@@ -51,5 +51,9 @@ fn keys_are_those_of_the_version() {
     let words = words();
     let keys = collators().flat_map(|(_, collator)| words.iter().map(|word| collator.sort_key(word)));
     let checksum = keys.fold(0, |sum, key| crc32c::crc32c_append(sum, &key));
-    assert_eq!((Version::Icu.name(), checksum), ("icu4x-2.4", 1_388_508_643), "see docs/decisions/0030-collations.md");
+    assert_eq!(
+        (Version::Icu.name(), checksum),
+        ("icu4x-2.4", 1_388_508_643),
+        "see docs/decisions/0030-collations.md"
+    );
 }

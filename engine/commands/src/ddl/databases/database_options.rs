@@ -192,7 +192,9 @@ impl NewDatabaseOptions {
         row.datcollversion = self.version.as_deref().map(Arc::from).or(row.datcollversion);
         if !is_empty && row.collation()?.collator != template.collation()?.collator {
             let message = "new collation version is incompatible with that of the template database";
-            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).hint("Use template0 as template."));
+            return Err(
+                PgError::new(code::INVALID_PARAMETER_VALUE, message).hint("Use template0 as template.")
+            );
         }
         Ok(row)
     }

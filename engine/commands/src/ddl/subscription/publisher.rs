@@ -110,14 +110,17 @@ pub(super) fn take_tables(
 /// Warns if the publisher has another version of a language's order. Its rows may violate constraints here.
 pub(super) fn check_order(scope: &StatementScope<'_>, remote: &mut Remote) -> PgResult<()> {
     let Some(own) = scope.catalog().collation(collation::DEFAULT)?.version() else { return Ok(()) };
-    let query = "SELECT to_jsonb(d) ->> 'datcollversion' FROM pg_database d WHERE datname = current_database()";
+    let query =
+        "SELECT to_jsonb(d) ->> 'datcollversion' FROM pg_database d WHERE datname = current_database()";
     let theirs = remote.query(query)?.texts::<1>()?.pop().and_then(|[name]| Version::of_server(&name));
     if let Some(theirs) = theirs.map(Version::name).filter(|theirs| *theirs != &*own) {
         let message = format!("the publisher sorts text as {theirs}, and this database as {own}");
         scope.tx.notice(
             PgError::report(Severity::Warning, code::WARNING, message)
                 .detail("Its rows may violate check constraints and partition bounds here.")
-                .hint(format!("Create the subscriber's database with redoubt.collation_version set to {theirs}.")),
+                .hint(format!(
+                    "Create the subscriber's database with redoubt.collation_version set to {theirs}."
+                )),
         );
     }
     Ok(())

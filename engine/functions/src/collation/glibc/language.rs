@@ -4,8 +4,8 @@ use super::Release;
 
 /// Languages with letters of their own. ICU's rules for them say where those belong.
 const WITH_OWN_ALPHABET: [&str; 33] = [
-    "az", "be", "br", "bs", "cs", "cy", "da", "dsb", "es", "et", "fa", "fi", "fil", "fo", "ha", "hr", "hsb", "hu", "ig",
-    "is", "kk", "lt", "lv", "no", "pl", "ro", "se", "sk", "sl", "sq", "sv", "tr", "uk",
+    "az", "be", "br", "bs", "cs", "cy", "da", "dsb", "es", "et", "fa", "fi", "fil", "fo", "ha", "hr", "hsb",
+    "hu", "ig", "is", "kk", "lt", "lv", "no", "pl", "ro", "se", "sk", "sl", "sq", "sv", "tr", "uk",
 ];
 
 /// What a locale's order depends on. Most locales have the same.
@@ -59,23 +59,23 @@ impl Language {
     /// Where the script of a letter comes in the order before 2.28. Digits and Latin letters have 0.
     pub(super) fn old_script_position(letter: char) -> u8 {
         match letter {
-            '\u{2D30}'..='\u{2D7F}' => 1,                          // Tifinagh
-            '\u{600}'..='\u{6FF}' | '\u{FE70}'..='\u{FEFF}' => 2,  // Arabic
-            '\u{590}'..='\u{5FF}' => 3,                            // Hebrew
-            '\u{370}'..='\u{3FF}' => 4,                            // Greek
-            '\u{400}'..='\u{52F}' => 5,                            // Cyrillic
-            '\u{F00}'..='\u{FFF}' => 6,                            // Tibetan
-            '\u{530}'..='\u{58F}' => 7,                            // Armenian
+            '\u{2D30}'..='\u{2D7F}' => 1,                           // Tifinagh
+            '\u{600}'..='\u{6FF}' | '\u{FE70}'..='\u{FEFF}' => 2,   // Arabic
+            '\u{590}'..='\u{5FF}' => 3,                             // Hebrew
+            '\u{370}'..='\u{3FF}' => 4,                             // Greek
+            '\u{400}'..='\u{52F}' => 5,                             // Cyrillic
+            '\u{F00}'..='\u{FFF}' => 6,                             // Tibetan
+            '\u{530}'..='\u{58F}' => 7,                             // Armenian
             '\u{10A0}'..='\u{10FF}' | '\u{2D00}'..='\u{2D2F}' => 8, // Georgian
-            '\u{900}'..='\u{97F}' => 9,                            // Devanagari
-            '\u{A80}'..='\u{AFF}' => 10,                           // Gujarati
-            '\u{C00}'..='\u{C7F}' => 11,                           // Telugu
-            '\u{A00}'..='\u{A7F}' => 12,                           // Gurmukhi
-            '\u{C80}'..='\u{CFF}' => 13,                           // Kannada
-            '\u{B80}'..='\u{BFF}' => 14,                           // Tamil
-            '\u{D00}'..='\u{D7F}' => 15,                           // Malayalam
-            '\u{980}'..='\u{9FF}' => 16,                           // Bengali
-            '\u{1000}'..='\u{109F}' => 17,                         // Myanmar
+            '\u{900}'..='\u{97F}' => 9,                             // Devanagari
+            '\u{A80}'..='\u{AFF}' => 10,                            // Gujarati
+            '\u{C00}'..='\u{C7F}' => 11,                            // Telugu
+            '\u{A00}'..='\u{A7F}' => 12,                            // Gurmukhi
+            '\u{C80}'..='\u{CFF}' => 13,                            // Kannada
+            '\u{B80}'..='\u{BFF}' => 14,                            // Tamil
+            '\u{D00}'..='\u{D7F}' => 15,                            // Malayalam
+            '\u{980}'..='\u{9FF}' => 16,                            // Bengali
+            '\u{1000}'..='\u{109F}' => 17,                          // Myanmar
             '\u{A0}' => 18,
             '\u{D80}'..='\u{EFF}' | '\u{1780}'..='\u{17FF}' => 19, // Sinhala, Thai, Lao, Khmer
             _ => 0,

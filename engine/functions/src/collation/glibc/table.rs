@@ -9,7 +9,8 @@ use smallvec::{SmallVec, smallvec};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Punctuation and symbols as the order before 2.28 has them.
-const OLD_PUNCTUATION: &str = "´`^¨~÷×<=>¬|¦°µ _¯\u{AD}-,;:!¡?¿/.·¸'‘’\"“”«»()[]{}§¶©®™@¤¢$£¥₠₡₢₣₤₥₦₧₨₩₪₫€₭₮₯*\\&#%+±←→↑↓";
+const OLD_PUNCTUATION: &str =
+    "´`^¨~÷×<=>¬|¦°µ _¯\u{AD}-,;:!¡?¿/.·¸'‘’\"“”«»()[]{}§¶©®™@¤¢$£¥₠₡₢₣₤₥₦₧₨₩₪₫€₭₮₯*\\&#%+±←→↑↓";
 /// Since 2.28 they are in the order of code points. These take one byte each.
 const PUNCTUATION: &str = "\t\n\x0B\x0C\r !\"#%&'()*+,-./:;<=>?@[\\]^_`{|}~";
 /// The first bytes of weights on the fourth level. Those of the lists above lie between the two groups.
@@ -90,7 +91,8 @@ impl Table {
             _ => weigh_all(language),
         };
         let letters = table.number_letters(&weighed);
-        let accents = weighed.iter().flat_map(|(_, weights)| weights.accents.iter().chain(&weights.second_accent));
+        let accents =
+            weighed.iter().flat_map(|(_, weights)| weights.accents.iter().chain(&weights.second_accent));
         let accents: Vec<&Accent> = BTreeSet::from_iter(accents).into_iter().collect();
         for (text, weights) in &weighed {
             let rank = |accent: &Accent| accents.partition_point(|other| *other < accent) as u16;
@@ -104,14 +106,18 @@ impl Table {
             table.add(text, element, weights, weights.second_accent.as_ref().map(rank));
         }
         if matches!(language.alphabet, "ja" | "ko") {
-            let letter = if language.alphabet == "ja" { smallvec![FIRST_BYTE] } else { smallvec![u8::MAX; 3] };
+            let letter =
+                if language.alphabet == "ja" { smallvec![FIRST_BYTE] } else { smallvec![u8::MAX; 3] };
             table.elements[0] = Element { letters: letter, ..Element::default() };
         }
         table
     }
 
     /// Gives ASCII's letters and digits one byte, and others two or, when those have run out, three.
-    fn number_letters<'w>(&mut self, weighed: &'w [(String, Weights)]) -> BTreeMap<&'w Letter, SmallVec<[u8; 8]>> {
+    fn number_letters<'w>(
+        &mut self,
+        weighed: &'w [(String, Weights)],
+    ) -> BTreeMap<&'w Letter, SmallVec<[u8; 8]>> {
         const VALUES: usize = 256 - FIRST_BYTE as usize;
         let letters_of = |(_, weights): &'w (String, Weights)| &weights.letters;
         let short: BTreeSet<_> =
@@ -151,13 +157,16 @@ impl Table {
             let is_plain = letter_count == 1 && matches!(element.accents[..], [] | [0]);
             if is_single && is_plain && second_accent.is_none() {
                 let case = element.cases.first().copied().unwrap_or(NO_CASE);
-                element.is_readable = *self.readable.entry((number(&element.letters), case)).or_insert(first) == first;
+                element.is_readable =
+                    *self.readable.entry((number(&element.letters), case)).or_insert(first) == first;
             }
             element.fourth = match second_accent {
                 Some(rank) => Fourth::Lower(ranked(CONTROL, rank)),
                 // A blank that counts as a letter does so only on the first and the fourth level.
                 None if first == ' ' && element.cases.is_empty() => Fourth::Lower(smallvec![BLANK]),
-                None if self.release == Release::V2_26 || element.cases.is_empty() || weights.is_tailored => Fourth::None,
+                None if self.release == Release::V2_26 || element.cases.is_empty() || weights.is_tailored => {
+                    Fourth::None
+                }
                 None if element.is_readable || is_plain && !is_single => Fourth::Common,
                 None => Fourth::Variant,
             };
@@ -225,8 +234,13 @@ impl Table {
     }
 
     /// Takes a readable letter from the first and third levels of a key.
-    pub(super) fn read_letter(&self, letters: &mut &[u8], cases: &mut impl Iterator<Item = u8>) -> Option<char> {
-        let (bytes, rest) = letters.split_at_checked(self.letter_bytes[usize::from(*letters.first()?)].into())?;
+    pub(super) fn read_letter(
+        &self,
+        letters: &mut &[u8],
+        cases: &mut impl Iterator<Item = u8>,
+    ) -> Option<char> {
+        let (bytes, rest) =
+            letters.split_at_checked(self.letter_bytes[usize::from(*letters.first()?)].into())?;
         *letters = rest;
         let letter = number(bytes);
         self.readable.get(&(letter, NO_CASE)).or_else(|| self.readable.get(&(letter, cases.next()?))).copied()
@@ -248,7 +262,8 @@ fn ranked(class: u8, rank: u16) -> SmallVec<[u8; 8]> {
 
 /// All elements of a language.
 fn weigh_all(language: Language) -> Vec<(String, Weights)> {
-    let (weigher, mut known) = (Weigher::new(language), BTreeSet::from_iter(characters(language.repertoire())));
+    let (weigher, mut known) =
+        (Weigher::new(language), BTreeSet::from_iter(characters(language.repertoire())));
     if language.is_old() {
         known.extend(characters(r"[\p{Cc}\u05B0-\u05C3\u060C\u061B\u061F\u0640\u064B-\u0652--\x00\x01]"));
         known.extend(OLD_PUNCTUATION.chars());
@@ -300,7 +315,9 @@ fn digraphs(weigher: &Weigher) -> impl Iterator<Item = String> {
 
 fn characters(class: &str) -> Vec<char> {
     match regex_syntax::parse(&format!("(?x){class}")).map(|hir| hir.into_kind()) {
-        Ok(HirKind::Class(Class::Unicode(class))) => class.iter().flat_map(|range| range.start()..=range.end()).collect(),
+        Ok(HirKind::Class(Class::Unicode(class))) => {
+            class.iter().flat_map(|range| range.start()..=range.end()).collect()
+        }
         _ => unreachable!("{class} is a set of characters"),
     }
 }
@@ -317,13 +334,15 @@ fn in_listed_order(characters: impl IntoIterator<Item = char>) -> Vec<(String, W
 
 /// ASCII, half-width kana, JIS X 0208 and JIS X 0212, each in the order of its codes.
 fn japanese_characters() -> Vec<char> {
-    let pairs = |rows: Vec<u8>| rows.into_iter().flat_map(|row| (0xA1..=0xFE).map(move |cell| vec![row, cell]));
+    let pairs =
+        |rows: Vec<u8>| rows.into_iter().flat_map(|row| (0xA1..=0xFE).map(move |cell| vec![row, cell]));
     let standard = pairs([0x8E].into_iter().chain(0xA1..=0xA8).chain(0xB0..=0xF4).collect());
     let supplement = pairs((0xA1..=0xFE).collect()).map(|pair| [vec![0x8F], pair].concat());
     let decoded = standard.chain(supplement).filter_map(|bytes| {
         encoding_rs::EUC_JP.decode_without_bom_handling_and_without_replacement(&bytes)?.chars().next()
     });
     // The library reads these six codes as Windows does.
-    let as_in_jis = |c| "￠￡￢∥～－".chars().zip("¢£¬‖〜−".chars()).find(|pair| pair.0 == c).map_or(c, |pair| pair.1);
+    let as_in_jis =
+        |c| "￠￡￢∥～－".chars().zip("¢£¬‖〜−".chars()).find(|pair| pair.0 == c).map_or(c, |pair| pair.1);
     ('\u{1}'..='\u{9F}').chain(decoded.map(as_in_jis)).collect()
 }

@@ -71,7 +71,8 @@ impl Weigher {
     /// Whether a character has no weight even where punctuation has.
     pub(super) fn is_control(c: char) -> bool {
         static PLAIN: LazyLock<CollatorBorrowed<'static>> = LazyLock::new(|| {
-            CollatorBorrowed::try_new(Default::default(), Default::default()).expect("the root order is compiled in")
+            CollatorBorrowed::try_new(Default::default(), Default::default())
+                .expect("the root order is compiled in")
         });
         PLAIN.compare(c.encode_utf8(&mut [0; 4]), "").is_eq()
     }
@@ -90,7 +91,9 @@ impl Weigher {
         }
         let mut weights = match first {
             // In these languages a blank comes before all letters and digits.
-            ' ' if self.language.alphabet == "pl" || self.language.alphabet == "es" && !self.language.is_old() => {
+            ' ' if self.language.alphabet == "pl"
+                || self.language.alphabet == "es" && !self.language.is_old() =>
+            {
                 return Weights { letters: vec![(0, Vec::new())], ..Weights::default() };
             }
             _ if self.language.is_old() => self.old(text, first),
@@ -106,7 +109,8 @@ impl Weigher {
             _ => false,
         };
         let is_moved = |text| self.first_level(text) != first_level(&self.root, text);
-        weights.is_tailored = script == 2 && self.language.alphabet != "und" && !is_moved("a") && is_moved(text);
+        weights.is_tailored =
+            script == 2 && self.language.alphabet != "und" && !is_moved("a") && is_moved(text);
         if self.language.alphabet == "da" || self.language.is_old() && script == 4 {
             // Upper case comes first.
             match weights.cases.first_mut() {
@@ -146,7 +150,8 @@ impl Weigher {
     fn decomposed(&self, text: &str) -> Weights {
         let parts = DecomposingNormalizerBorrowed::new_nfkd().normalize(text);
         let mut whole = self.whole(text);
-        if matches!(text, "ſ" | "ŀ" | "Ŀ") || matches!(text, "ð" | "Ð" | "ґ" | "Ґ") && whole.accents.len() > 1 {
+        if matches!(text, "ſ" | "ŀ" | "Ŀ") || matches!(text, "ð" | "Ð" | "ґ" | "Ґ") && whole.accents.len() > 1
+        {
             whole.accents = vec![Accent::new(), LIGATURE.into()];
             whole.cases.resize(2, COMMON);
             return whole;
@@ -181,10 +186,12 @@ impl Weigher {
         }
         let [first, second, third] = levels(&self.tailored, text);
         let case = third.first().copied().filter(|case| *case > ICU_LAST_CASE_RUN).unwrap_or(COMMON);
-        let accent = second.iter().copied().skip_while(|byte| *byte <= ICU_LAST_ACCENT_RUN).collect::<Accent>();
+        let accent =
+            second.iter().copied().skip_while(|byte| *byte <= ICU_LAST_ACCENT_RUN).collect::<Accent>();
         let is_root = first.is_empty() || self.language.alphabet == "und";
         let script = if is_root { self.script_by_key(text, &first) } else { self.script(text) };
-        let letters: Vec<Letter> = self.split(&first).into_iter().map(|bytes| (script, bytes.to_vec())).collect();
+        let letters: Vec<Letter> =
+            self.split(&first).into_iter().map(|bytes| (script, bytes.to_vec())).collect();
         let (mut accents, mut cases) = (vec![Accent::new(); letters.len()], vec![case; letters.len()]);
         if !accent.is_empty() {
             let at = letters.len().min(1);
@@ -198,7 +205,9 @@ impl Weigher {
     fn split<'k>(&self, key: &'k [u8]) -> Vec<&'k [u8]> {
         let (mut letters, mut rest) = (Vec::new(), key);
         while !rest.is_empty() {
-            let Some(known) = self.ascii.iter().find(|known| rest.starts_with(known)) else { return vec![key] };
+            let Some(known) = self.ascii.iter().find(|known| rest.starts_with(known)) else {
+                return vec![key];
+            };
             letters.push(&rest[..known.len()]);
             rest = &rest[known.len()..];
         }
@@ -213,7 +222,8 @@ impl Weigher {
     /// Before 2.28 each letter has one weight on each level, and some letters have other places.
     fn old(&self, text: &str, first: char) -> Weights {
         let case = if first.is_uppercase() { self.upper_case } else { COMMON };
-        let after = |other: &str| letter((self.script(other), [self.first_level(other), vec![0xFF]].concat()), case);
+        let after =
+            |other: &str| letter((self.script(other), [self.first_level(other), vec![0xFF]].concat()), case);
         let variant = |base: &str, accent: &[u8]| Weights {
             accents: vec![accent.to_vec()],
             ..letter((self.script(base), self.first_level(base)), case)
@@ -235,7 +245,9 @@ impl Weigher {
             ("ș", "und") => return variant("s", &self.accent('\u{327}')),
             ("ț", "und") => return variant("t", &self.accent('\u{327}')),
             ("ґ", "ru") => return after("ԁ"),
-            ("w", "sv" | "fi") => return Weights { second_accent: Some(LIGATURE.into()), ..variant("v", &[]) },
+            ("w", "sv" | "fi") => {
+                return Weights { second_accent: Some(LIGATURE.into()), ..variant("v", &[]) };
+            }
             (_, "tr" | "az") if matches!(first, 'ı' | 'İ') => {}
             ("ı" | "i\u{307}", _) => return variant("i", &SPECIAL_FORM),
             ("ª", _) => return variant("a", &SPECIAL_FORM),
@@ -249,14 +261,24 @@ impl Weigher {
             _ => {}
         }
         let mut weights = self.decomposed(text);
-        let mut marks: Vec<Accent> = weights.accents.iter().filter(|mark| !mark.is_empty()).cloned().collect();
+        let mut marks: Vec<Accent> =
+            weights.accents.iter().filter(|mark| !mark.is_empty()).cloned().collect();
         marks.sort_by_key(|mark| *mark == self.accent('\u{323}'));
         marks.iter_mut().filter(|mark| **mark == self.accent('\u{31B}')).for_each(|mark| *mark = HORN.into());
         let (count, mut marks) = (weights.letters.len(), marks.into_iter());
         weights.accents = vec![Accent::new(); count];
-        weights.cases = vec![if count > 1 || first.is_uppercase() || first.is_lowercase() { case } else { weights.cases.first().copied().unwrap_or(COMMON) }; count];
+        weights.cases = vec![
+            if count > 1 || first.is_uppercase() || first.is_lowercase() {
+                case
+            } else {
+                weights.cases.first().copied().unwrap_or(COMMON)
+            };
+            count
+        ];
         match (marks.next(), weights.accents.last_mut()) {
-            (Some(_), _) if count > 1 && !matches!(first, 'Ǆ'..='ǆ') => weights.accents.fill(LIGATURE.into()),
+            (Some(_), _) if count > 1 && !matches!(first, 'Ǆ'..='ǆ') => {
+                weights.accents.fill(LIGATURE.into())
+            }
             (Some(mark), Some(last)) => *last = mark,
             _ => {}
         }
@@ -271,7 +293,8 @@ fn letter(letter: Letter, case: u8) -> Weights {
 
 /// ICU's order for a language, with lower case first and without punctuation and symbols.
 fn collator(language: &str) -> CollatorBorrowed<'static> {
-    let locale = Locale::try_from_str(&format!("{language}-u-kf-false")).expect("our languages are well-formed");
+    let locale =
+        Locale::try_from_str(&format!("{language}-u-kf-false")).expect("our languages are well-formed");
     let mut options = CollatorOptions::default();
     options.strength = Some(Strength::Tertiary);
     options.alternate_handling = Some(AlternateHandling::Shifted);

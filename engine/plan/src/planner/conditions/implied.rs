@@ -116,7 +116,9 @@ impl LevelPlanner<'_, '_> {
         }
         let ctx = &self.builder.ctx;
         let collation = if ctx.catalog.is_pattern_family(member.family)? { 0 } else { call.input_collation };
-        let Ok(collator) = collation::for_values(ctx.env, column.ty().type_oid, collation) else { return Ok(None) };
+        let Ok(collator) = collation::for_values(ctx.env, column.ty().type_oid, collation) else {
+            return Ok(None);
+        };
         Ok(Some(Comparison {
             family: member.family,
             strategy: member.strategy,

@@ -306,8 +306,11 @@ impl<'f, 'c> Finder<'f, 'c> {
                 _ => return Ok(None),
             }
         } else {
-            let collation = if ctx.catalog.is_pattern_family(member.family)? { 0 } else { call.input_collation };
-            if member.family != column.family || for_values(ctx.env, column.type_oid, collation).ok() != Some(column.collator) {
+            let collation =
+                if ctx.catalog.is_pattern_family(member.family)? { 0 } else { call.input_collation };
+            if member.family != column.family
+                || for_values(ctx.env, column.type_oid, collation).ok() != Some(column.collator)
+            {
                 return Ok(None);
             }
             (if side == 0 { member.strategy } else { 2 * EQUAL - member.strategy }, function, arg_types)

@@ -113,8 +113,11 @@ impl Builder<'_> {
         let mut outer_keys = Vec::with_capacity(keys.len());
         for (clause, key) in keys.iter().zip(order) {
             let (outer_expr, inner_expr) = key_sides(clause, join)?;
-            let collation =
-                if self.ctx.catalog.is_pattern_family(key.family)? { collation::C } else { clause.collation() };
+            let collation = if self.ctx.catalog.is_pattern_family(key.family)? {
+                collation::C
+            } else {
+                clause.collation()
+            };
             outer_keys.push(outer_expr.clone().under(collation));
             inner_keys.push(inner_expr.clone().under(collation));
         }
