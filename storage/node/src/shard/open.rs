@@ -6,7 +6,8 @@ use std::rc::Rc;
 use redoubt_io::Storage;
 use redoubt_page::Lsn;
 use redoubt_protocol::{
-    Address, ControlState, NodeId, RecordBatch, RequestId, RestorePoint, SegmentCore, SegmentId, SharedBytes,
+    Address, CatchUpEvent, ControlState, NodeId, RecordBatch, RequestId, RestorePoint, SegmentCore,
+    SegmentId, SharedBytes,
 };
 
 use super::coalesce::Urge;
@@ -83,7 +84,9 @@ impl<S: Storage> Shard<S> {
             restore_segments(&scanned, node, slot, memory);
         }
         let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
-        shard.nodes.iter().for_each(|node| node.by_group.borrow().keys().for_each(|pg| shard.wake(*pg)));
+        for node in &shard.nodes {
+            node.by_group.borrow().keys().for_each(|pg| shard.report(CatchUpEvent::GroupChanged(*pg)));
+        }
         shard.checkpoint.replace(checkpoint);
         scanned.iter().for_each(|chunk| shard.replace_lost_copies(chunk));
         Ok((shard, oldest_needed))

@@ -94,7 +94,7 @@ impl<S: Storage> Shard<S> {
             || self.reclaim.is_disk_low.get()
             || self.log.is_device_full()
             || !self.is_all_trusted.get()
-            || !self.arrivals.borrow().is_empty()
+            || !self.transfers.staging_jobs.borrow().is_empty()
             || self.chains.borrow().is_overdue
             || !self.mending.borrow().is_empty()
             || !self.damage.borrow().is_empty()
