@@ -55,7 +55,7 @@ impl Printer<'_> {
                     self.ident(&alias);
                     let own: Vec<Arc<str>> =
                         join_columns(item, query).into_iter().map(|(name, _)| name).collect();
-                    self.entry_columns(entry, &entry.column_names, &own)?;
+                    self.column_aliases(&entry.column_names, &own)?;
                 }
                 Ok(())
             }
@@ -212,10 +212,10 @@ impl Printer<'_> {
             self.text(" ");
             self.ident(alias);
         }
-        self.entry_columns(entry, names, &own_names)
+        self.column_aliases(names, &own_names)
     }
 
-    /// An entry's column names, if they were written or are not the columns' own.
+    /// The column names of a subquery, VALUES or a WITH query, if they were written or are not the columns' own.
     fn entry_columns(&mut self, entry: &RangeTblEntry, names: &[Arc<str>], own: &[Arc<str>]) -> PgResult<()> {
         self.column_aliases(names, if entry.repeats_columns { &[] } else { own })
     }

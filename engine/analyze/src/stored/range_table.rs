@@ -228,7 +228,9 @@ impl Entry {
             sample: entry.sample.clone(),
             only: entry.only,
             repeats_name: entry.repeats_name && matches!(entry.kind, RteKind::Cte { .. }),
-            repeats_columns: entry.repeats_columns,
+            repeats_columns: entry.repeats_columns
+                && entry.perms_relid == 0
+                && matches!(entry.kind, RteKind::Subquery(_) | RteKind::Values(_) | RteKind::Cte { .. }),
         })
     }
 }
