@@ -42,3 +42,4 @@ insert into limits (s) values (array_fill(1, '{1001}'));
 insert into limits (s) values (array_fill(1, '{1000}') || 0);
 set enable_seqscan = off;
 select s <-> array_fill(1, '{1001}')::sparsevec from limits order by 1 limit 1;
+select typname, typstorage from pg_type where typname in ('vector', 'halfvec', 'sparsevec') order by 1;

@@ -146,3 +146,6 @@ SELECT DISTINCT n FROM t LEFT JOIN wide USING (n) ORDER BY t.n;
 SELECT m FROM (SELECT n FROM t) s (m) JOIN wide USING (m) GROUP BY wide.m;
 SET work_mem = '64kB'; SET temp_file_limit = 0;
 SELECT count(*) FROM all_of('SELECT generate_series(1, 20000)');
+RESET ALL; CREATE EXTENSION cube;
+CREATE TABLE crate (extent cube);
+ALTER TABLE crate ALTER extent SET STORAGE MAIN;

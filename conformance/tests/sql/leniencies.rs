@@ -1,5 +1,6 @@
 //! What earlier releases took and PostgreSQL does not, so that no script recorded there can show it.
 
+use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, project_path, scratch_dir};
 
 fn answer(sql: &str) -> String {
@@ -220,4 +221,28 @@ fn a_set_function_is_called_if_its_inlined_body_cannot_be_planned() {
     }
     let reached = server.try_psql("UPDATE entry SET kind = 'id'; SELECT * FROM granted('abc')");
     assert!(reached.expect_err("a row reaches the cast").contains("invalid input syntax"));
+}
+
+#[test]
+fn a_void_parameter_of_call_is_an_argument_unless_only_its_absence_fits() {
+    const VOID: u32 = 2278;
+    const INT4: u32 = 23;
+    let server = Server::start(&scratch_dir("leniency").join("data"));
+    server.psql(
+        "CREATE FUNCTION area(int) RETURNS int LANGUAGE sql AS 'SELECT $1';
+         CREATE PROCEDURE takes_one(int) LANGUAGE sql AS 'SELECT';
+         CREATE PROCEDURE takes_two(INOUT int, int) LANGUAGE sql AS 'SELECT $2'",
+    );
+    let mut client = RawClient::session(server.port);
+    let mut parse_error = |strict: &str, name: &str| {
+        client.query(&format!("SET redoubt.strict = {strict}"));
+        let text = format!("\0CALL {name}($1, $2)\0");
+        let body = [text.as_bytes(), &2_u16.to_be_bytes(), &VOID.to_be_bytes(), &INT4.to_be_bytes()].concat();
+        assert!(client.send(b'P', &body) && client.send(b'S', b""));
+        client.until_ready().iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'))
+    };
+    assert_eq!(parse_error("off", "area").as_deref(), Some("42883"));
+    assert_eq!(parse_error("on", "takes_two"), None);
+    assert_eq!(parse_error("off", "takes_one"), None);
+    assert_eq!(parse_error("on", "takes_one").as_deref(), Some("42883"));
 }
