@@ -18,6 +18,7 @@ mod maintenance;
 mod migrations;
 mod moved_sessions;
 mod network;
+mod outdated_copies;
 mod patching;
 mod pgbench;
 mod pgbouncer;

@@ -36,7 +36,7 @@ pub fn last_release() -> Option<PathBuf> {
 }
 
 /// The format of the directories that a binary writes.
-fn format_of(binary: &Path) -> String {
+pub fn format_of(binary: &Path) -> String {
     let ask = |words: &[&str]| output(Command::new(binary).args(words));
     let formats = ask(&["formats", "--all"]).or_else(|_| ask(&["formats"])).expect("its formats");
     formats.split([' ', ',']).nth(1).expect("a number").into()

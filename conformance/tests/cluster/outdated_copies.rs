@@ -1,0 +1,396 @@
+//! Copies of a page that are intact but differ: `ctl check` and the scrub find them, and only `ctl repair` changes them.
+//!
+//! Release 0.4.0 makes such copies by itself. The other tests write them into the page stores of a stopped cluster.
+
+use crate::releases::{format_of, last_release};
+use crate::wait;
+use redoubt_client::MetadataStore;
+use redoubt_conformance::members::{self, Member};
+use redoubt_conformance::{Server, metrics, redoubt_binary, scratch_dir, unused_port};
+use redoubt_crypto::{Cipher, MasterKeys};
+use redoubt_embedded::SharedFileMetadata;
+use redoubt_io::portable::{PortableOptions, PortableStorage};
+use redoubt_io::{Storage, block_on};
+use redoubt_node::pages::staging::{PageUpdate, Staged};
+use redoubt_node::pages::store::{PageStore, StoreOptions};
+use redoubt_page::{Lsn, Op, Page, apply_op, finish};
+use serde_json::Value;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const MASTER_KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f\n";
+const TABLES: [&str; 3] = ["outdated", "lacking", "diverged"];
+const DAMAGED: i32 = 16;
+
+/// A small log, and no cache that outlasts a start.
+const SETTINGS: [&str; 8] = [
+    "-crestart_after_crash=off",
+    "-cautovacuum=off",
+    "-cshared_buffers=8MB",
+    "-credoubt.shards=1",
+    "-credoubt.log_lazy_size=16MB",
+    "-credoubt.prewarm=off",
+    "-credoubt.file_cache_size=0",
+    "-credoubt.column_cache=0",
+];
+
+/// A data directory. An embedded one is encrypted.
+struct Home {
+    dir: PathBuf,
+    is_embedded: bool,
+    metrics_port: u16,
+}
+
+/// What becomes of a node's copy of a table's only page.
+#[derive(Clone, Copy)]
+enum Fault {
+    /// It is as before the last row was inserted.
+    Older,
+    /// It lacks that row under the same LSN.
+    Altered,
+    Missing,
+}
+
+impl Home {
+    fn new(is_embedded: bool) -> Self {
+        let dir = scratch_dir("copies").join("data");
+        fs::write(dir.with_extension("key"), MASTER_KEY).expect("written");
+        Self { dir, is_embedded, metrics_port: unused_port() }
+    }
+
+    /// The tables have two rows each, and only the page stores have them.
+    fn with_tables(is_embedded: bool) -> Self {
+        let home = Self::new(is_embedded);
+        let server = home.start();
+        for table in TABLES {
+            server.psql(&format!("CREATE TABLE {table} (v text); INSERT INTO {table} VALUES ('first')"));
+            server.psql(&format!("INSERT INTO {table} VALUES ('second of {table}')"));
+        }
+        let server = home.restart_and_coalesce(server);
+        let findings = &home.json("check --copies", 0)["copies"];
+        assert!(findings["compared_pages"].as_u64() > Some(100), "{findings}");
+        assert_eq!(server.stop(), Some(0));
+        home
+    }
+
+    fn command(&self, binary: &Path) -> Command {
+        let mut command = Command::new(binary);
+        command.envs(self.is_embedded.then(|| ("REDOUBT_KEY_FILE", self.dir.with_extension("key"))));
+        command
+    }
+
+    fn start_binary(&self, binary: &Path) -> Server {
+        let (mut command, port) = (self.command(binary), unused_port());
+        command.args(Server::command(&self.dir, port, &SETTINGS).get_args());
+        command.args((!self.is_embedded).then_some("--processes"));
+        command.arg(format!("-credoubt.metrics_address=127.0.0.1:{}", self.metrics_port));
+        Server::start_by(command, &self.dir, port)
+    }
+
+    fn start(&self) -> Server {
+        self.start_binary(&redoubt_binary())
+    }
+
+    /// Each start begins a chunk of the log, and a node keeps only the last two. Returns when the older ones are gone.
+    fn start_and_coalesce(&self) -> Server {
+        let server = self.start();
+        wait("old chunks are recycled", || match self.is_embedded {
+            true => (1.0..=2.0).contains(&self.metric("redoubt_log_chunks")),
+            false => [1, 3, 5].into_iter().all(|node| (1..=2).contains(&self.counter(node, "chunks_in_use"))),
+        });
+        server
+    }
+
+    fn restart_and_coalesce(&self, server: Server) -> Server {
+        assert_eq!(server.stop(), Some(0));
+        assert_eq!(self.start().stop(), Some(0));
+        self.start_and_coalesce()
+    }
+
+    fn metric(&self, name: &str) -> f64 {
+        metrics(self.metrics_port, [name]).map_or(-1.0, |[value]| value)
+    }
+
+    fn counter(&self, node: usize, name: &str) -> u64 {
+        members::status(&self.dir)["nodes"][node - 1][name].as_u64().unwrap_or(0)
+    }
+
+    fn kill(&self, node: u64) {
+        members::kill_9(&self.dir, &format!("node-{node}"));
+    }
+
+    /// Starts a node, and waits until it has caught up.
+    fn revive(&self, binary: &Path, node: u64) -> Member {
+        let words = ["start", "--processes", "--node", &node.to_string(), "-credoubt.log_lazy_size=16MB"];
+        let member = Member::run_binary(binary, &self.dir, &words);
+        wait("the node has caught up", || members::is_complete(&members::status(&self.dir), node));
+        member
+    }
+
+    #[track_caller]
+    fn ctl(&self, words: &str, exit_code: i32) -> String {
+        let mut command = self.command(&redoubt_binary());
+        command.args(["--detailed-exit-codes", "ctl"]).args(words.split(' ')).arg("-D").arg(&self.dir);
+        let output = command.output().expect("the binary starts");
+        assert_eq!(output.status.code(), Some(exit_code), "{words}: {output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    }
+
+    #[track_caller]
+    fn expect(&self, words: &str, exit_code: i32, part: &str) {
+        let text = self.ctl(words, exit_code);
+        assert!(text.contains(part), "{words}: {text}");
+    }
+
+    #[track_caller]
+    fn json(&self, words: &str, exit_code: i32) -> Value {
+        serde_json::from_str(&self.ctl(&format!("{words} --json"), exit_code)).expect("JSON")
+    }
+
+    /// The pages that the status lists.
+    fn recorded_pages(&self) -> usize {
+        members::status(&self.dir)["damage"][0]["copies"]["pages"].as_array().map_or(0, Vec::len)
+    }
+
+    fn cipher(&self) -> Cipher {
+        let store = SharedFileMetadata::open(&self.dir.join("keys")).expect("the keys");
+        let stored = store.read("data-key").expect("readable").expect("a key").value;
+        let key = MasterKeys::parse(MASTER_KEY).expect("a key").decrypt(b"data-key", &stored).expect("ours");
+        Cipher::new(key.try_into().expect("its length"))
+    }
+
+    /// Changes the page store of a stopped node through the store's own interface, so every checksum is right.
+    fn damage(&self, node: u16, faults: &[(&str, Fault)]) {
+        let files = self.dir.join(if self.is_embedded { "volume".into() } else { format!("node-{node}/data") });
+        let storage = PortableStorage::open(&files, PortableOptions::default()).expect("the node's files");
+        let options = StoreOptions { cipher: self.is_embedded.then(|| self.cipher()), ..StoreOptions::default() };
+        block_on(async {
+            let (names, prefix) = (storage.names().await.expect("listed"), format!("pages/node-{node}-"));
+            let id = names.iter().find_map(|name| name.strip_prefix(&prefix)).expect("a page store");
+            let device = storage.open_pages(&format!("{prefix}{id}")).await.expect("opened");
+            let id = u64::from_str_radix(id, 16).expect("its identity");
+            let store = PageStore::open(device, id, options).await.expect("a store");
+            store.find_free_space().await.expect("its index");
+            let mut updates = Vec::new();
+            for id in store.page_ids().await.expect("its index") {
+                let page = store.read(id).await.expect("readable").expect("stored");
+                let is_of = |table: &str| page.item(1).is_some_and(|row| has(row, &format!("second of {table}")));
+                updates.extend(faults.iter().find(|(table, _)| is_of(table)).map(|(_, fault)| fault.apply(&page)));
+            }
+            assert_eq!(updates.len(), faults.len());
+            let mut staged = Staged::default();
+            store.stage_updates(&mut staged, &updates).await.expect("written");
+            store.switch(staged, &[]).await.expect("durable");
+        });
+    }
+}
+
+impl Fault {
+    fn apply(self, page: &Page) -> PageUpdate {
+        let id = page.page_id();
+        let lsn = match self {
+            Self::Older => Lsn::new(page.lsn().get() - 1),
+            Self::Altered => page.lsn(),
+            Self::Missing => return PageUpdate::remove(id),
+        };
+        let mut image = Page::absent(id);
+        for op in [Op::FullImage { bytes: page.bytes() }, Op::DeleteItem { slot: 1, shift: false }] {
+            apply_op(&mut image, &op).expect("the page has two rows");
+        }
+        finish(&mut image, lsn);
+        image.seal(id);
+        PageUpdate::image(&image)
+    }
+}
+
+fn has(bytes: &[u8], text: &str) -> bool {
+    bytes.windows(text.len()).any(|window| window == text.as_bytes())
+}
+
+/// The entry for a table's first page in the document of `ctl repair`.
+#[track_caller]
+fn evidence_of<'a>(document: &'a Value, table: &str) -> &'a Value {
+    let owner = format!("block 0 of {table} in database postgres");
+    let found = document["pages"].as_array().expect("pages").iter().find(|page| page["owner"] == owner.as_str());
+    found.unwrap_or_else(|| panic!("{table} is not in {document:#}"))
+}
+
+/// One field of each copy.
+fn column(evidence: &Value, name: &str) -> Vec<u64> {
+    let copies = evidence["copies"].as_array().expect("copies");
+    copies.iter().map(|copy| copy[name].as_u64().unwrap_or(0)).collect()
+}
+
+fn rows(server: &Server, table: &str) -> String {
+    server.psql(&format!("SELECT string_agg(split_part(v, ' ', 1), ' ' ORDER BY v) FROM {table}"))
+}
+
+#[test]
+fn an_encrypted_embedded_server_repairs_only_what_it_is_told() {
+    let home = Home::with_tables(true);
+    home.damage(1, &[("outdated", Fault::Older), ("lacking", Fault::Missing), ("diverged", Fault::Altered)]);
+    let server = home.start_and_coalesce();
+    home.expect("check --copies", DAMAGED, ", 3 differ");
+    assert_eq!((home.recorded_pages(), home.metric("redoubt_differing_pages")), (3, 3.0));
+    // A check of the tables alone resolves nothing.
+    home.ctl("check -d template1", 0);
+    assert_eq!(home.recorded_pages(), 3);
+
+    // Nodes 1 and 4 share a page store.
+    let document = home.json("repair", DAMAGED);
+    let [outdated, lacking, diverged] = TABLES.map(|table| evidence_of(&document, table));
+    assert_eq!([&outdated["verdict"], &lacking["verdict"], &diverged["verdict"]], ["outdated", "outdated", "diverged"]);
+    assert_eq!(column(outdated, "items"), [2, 1, 2, 2, 1, 2]);
+    assert_eq!(column(lacking, "items"), [2, 0, 2, 2, 0, 2]);
+    let page = format!("repair --page {}", diverged["page"]);
+    home.expect(&page, DAMAGED, "second of diverged");
+    home.expect(&format!("repair --page {} --keep 1", lacking["page"]), 1, "node 1 lacks it");
+    home.expect(&format!("{page} --keep 9"), 1, "node 9 has no full segment");
+    home.ctl("repair --page 999999999999999999", 1);
+    home.ctl("repair --keep 0", 2);
+
+    home.expect("repair --keep 0 --all", 1, "2 repaired, 1 not repaired");
+    assert_eq!(home.recorded_pages(), 1);
+    let saved = home.json(&format!("{page} --keep 1"), 0)["pages"][0]["saved"][0].clone();
+    let saved = saved.as_str().expect("the image of node 0");
+    assert!(!has(&fs::read(home.dir.join("saved_pages").join(saved)).expect("it is kept"), "second of"));
+    assert_eq!(rows(&server, "diverged"), "first");
+    home.expect(&format!("{page} --keep 0"), 1, "its copies are equal");
+    home.expect(&format!("repair --page {} --restore {saved}", outdated["page"]), 1, "NOT REPAIRED");
+    home.expect(&format!("{page} --restore {saved}"), 0, "1 repaired");
+    assert_eq!((home.recorded_pages(), home.metric("redoubt_differing_pages")), (0, 0.0));
+
+    assert_eq!(server.stop(), Some(0));
+    let server = home.start();
+    assert_eq!(TABLES.map(|table| rows(&server, table)), ["first second"; 3]);
+    home.expect("check --copies", 0, ", 0 differ");
+}
+
+/// The damaged copies are the majority, and have the higher LSN.
+#[test]
+fn diverged_nodes_are_repaired_from_the_minority() {
+    let home = Home::with_tables(false);
+    home.damage(3, &[("diverged", Fault::Older), ("lacking", Fault::Missing)]);
+    home.damage(5, &[("diverged", Fault::Older), ("outdated", Fault::Older)]);
+    let server = home.start_and_coalesce();
+    home.kill(1);
+    server.psql("INSERT INTO diverged VALUES ('third')");
+    assert_eq!(rows(&server, "diverged"), "first third");
+    home.expect("check --copies", DAMAGED, "NOT COMPARED: node 1");
+    home.expect("repair --keep 3 --all", 1, "the copy of node 1 cannot be saved");
+
+    let node = home.revive(&redoubt_binary(), 1);
+    let document = home.json("repair", DAMAGED);
+    let diverged = evidence_of(&document, "diverged");
+    let (lsns, unapplied) = (column(diverged, "lsn"), column(diverged, "unapplied_lsn"));
+    assert!(diverged["verdict"] == "diverged" && lsns[0] < lsns[1] && lsns[1] == lsns[2], "{diverged:#}");
+    assert!(unapplied[0] > lsns[0] && unapplied[1..] == [0, 0], "{diverged:#}");
+    home.expect("check", DAMAGED, "DAMAGED: the storage nodes' copies: pages that differ: 3");
+    assert_eq!(home.recorded_pages(), 3);
+    home.expect("repair --keep 1 --all", 1, "2 repaired, 1 not repaired");
+    home.expect(&format!("repair --keep 1 --page {}", diverged["page"]), 0, "1 repaired");
+
+    // Node 1 has to get past the record that it cannot apply, or its log would fill.
+    assert_eq!(server.stop(), Some(0));
+    drop(node);
+    assert_eq!(home.start().stop(), Some(0));
+    let server = home.start_and_coalesce();
+    home.expect("check --copies", 0, ", 0 differ");
+    assert_eq!(home.recorded_pages(), 0);
+    home.kill(3);
+    home.kill(5);
+    assert_eq!(TABLES.map(|table| rows(&server, table)), ["first second"; 3]);
+}
+
+#[test]
+fn the_scrub_reports_a_difference_and_leaves_it() {
+    let home = Home::with_tables(true);
+    home.damage(2, &[("lacking", Fault::Missing)]);
+    let server = home.start_and_coalesce();
+    // It begins after a minute, and compares 64 pages a second.
+    let begun = std::time::Instant::now();
+    while home.metric("redoubt_differing_pages") < 1.0 {
+        assert!(begun.elapsed().as_secs() < 600, "the scrub has found nothing:\n{}", server.log_tail());
+        std::thread::park_timeout(std::time::Duration::from_millis(200));
+    }
+    assert_eq!(server.stop(), Some(0));
+    let _server = home.start_and_coalesce();
+    assert_eq!(home.recorded_pages(), 1);
+    home.expect("check --copies", DAMAGED, ", 1 differ");
+}
+
+#[test]
+fn nodes_of_the_last_release_are_named_and_keep_serving() {
+    let Some(old) = last_release() else { return };
+    let home = Home::new(false);
+    assert_eq!(home.start_binary(&old).stop(), Some(0));
+    let server = home.start();
+    home.kill(3);
+    fs::remove_dir_all(home.dir.join("node-3")).expect("removed");
+    // As on a machine of its own, which the upgrade has not reached.
+    fs::write(home.dir.join("REDOUBT_VERSION"), format!("{} processes\n", format_of(&old))).expect("written");
+    let _node = home.revive(&old, 3);
+    for (words, exit_code) in [("check --copies", 1), ("check", 0)] {
+        home.expect(words, exit_code, "NOT COMPARED: node 3: it runs release 0.5.0 or earlier");
+    }
+    home.kill(1);
+    home.kill(5);
+    assert_eq!(server.psql("CREATE TABLE t AS SELECT 1; TABLE t").lines().last(), Some("1"));
+}
+
+/// A node of 0.4.0 that catches up by pages drops the records that only its log has.
+#[test]
+fn what_the_last_release_has_damaged_is_repaired() {
+    const LOAD: &str = "INSERT INTO filler SELECT string_agg(gen_random_uuid()::text, '')
+        FROM generate_series(1, 40) g, generate_series(1, 8000) h GROUP BY h";
+    // 0.4.0 has format 5.
+    let Some(old) = last_release().filter(|old| format_of(old) == "5") else { return };
+    let home = Home::new(false);
+    let server = home.start_binary(&old);
+    let mut loads = 0;
+    let mut go_round = |nodes: [usize; 2]| {
+        let goals = nodes.map(|node| (node, home.counter(node, "chunks_recycled") + 4));
+        while goals.iter().any(|(node, goal)| home.counter(*node, "chunks_recycled") < *goal) {
+            server.psql(LOAD);
+            loads += 1;
+        }
+    };
+    let insert = |row: &str| server.psql(&format!("INSERT INTO outdated VALUES ('{row}'); INSERT INTO diverged VALUES ('{row}')"));
+    server.psql("CREATE TABLE outdated (v text); CREATE TABLE diverged (v text); CREATE TABLE filler (v text)");
+    insert("first");
+    go_round([1, 3]);
+    insert("second");
+    wait("node 1 has the records", || members::is_complete(&members::status(&home.dir), 1));
+    home.kill(1);
+    go_round([3, 5]);
+    let mut revived = vec![home.revive(&old, 1)];
+    assert!(home.counter(1, "peer_images") > 0);
+    go_round([1, 3]);
+
+    home.kill(3);
+    home.kill(5);
+    server.psql("INSERT INTO diverged VALUES ('third')");
+    assert_eq!(rows(&server, "diverged"), "first third", "the release has lost a row");
+    revived.extend([3, 5].map(|node| home.revive(&old, node)));
+    assert_eq!(server.stop(), Some(0));
+    drop(revived);
+
+    let server = home.start();
+    let document = home.json("repair", DAMAGED);
+    assert_eq!(column(evidence_of(&document, "outdated"), "items"), [1, 2, 2]);
+    let diverged = evidence_of(&document, "diverged");
+    let lsns = column(diverged, "lsn");
+    assert!(diverged["verdict"] == "diverged" && lsns[0] > lsns[1], "{diverged:#}");
+    home.expect("repair --keep 3 --all", 1, "its copies have diverged");
+    for page in home.json("repair", DAMAGED)["pages"].as_array().expect("pages") {
+        home.expect(&format!("repair --keep 3 --page {}", page["page"]), 0, "1 repaired");
+    }
+    assert_eq!(server.stop(), Some(0));
+    let server = home.start();
+    home.expect("check --copies", 0, ", 0 differ");
+    home.kill(3);
+    home.kill(5);
+    assert_eq!(["outdated", "diverged"].map(|table| rows(&server, table)), ["first second"; 2]);
+    assert_eq!(server.psql("SELECT count(*) FROM filler"), (loads * 8000).to_string());
+}
