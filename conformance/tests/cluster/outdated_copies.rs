@@ -162,9 +162,11 @@ impl Home {
 
     /// Changes the page store of a stopped node through the store's own interface, so every checksum is right.
     fn damage(&self, node: u16, faults: &[(&str, Fault)]) {
-        let files = self.dir.join(if self.is_embedded { "volume".into() } else { format!("node-{node}/data") });
+        let files =
+            self.dir.join(if self.is_embedded { "volume".into() } else { format!("node-{node}/data") });
         let storage = PortableStorage::open(&files, PortableOptions::default()).expect("the node's files");
-        let options = StoreOptions { cipher: self.is_embedded.then(|| self.cipher()), ..StoreOptions::default() };
+        let options =
+            StoreOptions { cipher: self.is_embedded.then(|| self.cipher()), ..StoreOptions::default() };
         block_on(async {
             let (names, prefix) = (storage.names().await.expect("listed"), format!("pages/node-{node}-"));
             let id = names.iter().find_map(|name| name.strip_prefix(&prefix)).expect("a page store");
@@ -175,8 +177,11 @@ impl Home {
             let mut updates = Vec::new();
             for id in store.page_ids().await.expect("its index") {
                 let page = store.read(id).await.expect("readable").expect("stored");
-                let is_of = |table: &str| page.item(1).is_some_and(|row| has(row, &format!("second of {table}")));
-                updates.extend(faults.iter().find(|(table, _)| is_of(table)).map(|(_, fault)| fault.apply(&page)));
+                let is_of =
+                    |table: &str| page.item(1).is_some_and(|row| has(row, &format!("second of {table}")));
+                updates.extend(
+                    faults.iter().find(|(table, _)| is_of(table)).map(|(_, fault)| fault.apply(&page)),
+                );
             }
             assert_eq!(updates.len(), faults.len());
             let mut staged = Staged::default();
@@ -212,7 +217,8 @@ fn has(bytes: &[u8], text: &str) -> bool {
 #[track_caller]
 fn evidence_of<'a>(document: &'a Value, table: &str) -> &'a Value {
     let owner = format!("block 0 of {table} in database postgres");
-    let found = document["pages"].as_array().expect("pages").iter().find(|page| page["owner"] == owner.as_str());
+    let found =
+        document["pages"].as_array().expect("pages").iter().find(|page| page["owner"] == owner.as_str());
     found.unwrap_or_else(|| panic!("{table} is not in {document:#}"))
 }
 
@@ -240,7 +246,10 @@ fn an_encrypted_embedded_server_repairs_only_what_it_is_told() {
     // Nodes 1 and 4 share a page store.
     let document = home.json("repair", DAMAGED);
     let [outdated, lacking, diverged] = TABLES.map(|table| evidence_of(&document, table));
-    assert_eq!([&outdated["verdict"], &lacking["verdict"], &diverged["verdict"]], ["outdated", "outdated", "diverged"]);
+    assert_eq!(
+        [&outdated["verdict"], &lacking["verdict"], &diverged["verdict"]],
+        ["outdated", "outdated", "diverged"]
+    );
     assert_eq!(column(outdated, "items"), [2, 1, 2, 2, 1, 2]);
     assert_eq!(column(lacking, "items"), [2, 0, 2, 2, 0, 2]);
     let page = format!("repair --page {}", diverged["page"]);
@@ -356,8 +365,11 @@ fn what_the_last_release_has_damaged_is_repaired() {
             loads += 1;
         }
     };
-    let insert = |row: &str| server.psql(&format!("INSERT INTO outdated VALUES ('{row}'); INSERT INTO diverged VALUES ('{row}')"));
-    server.psql("CREATE TABLE outdated (v text); CREATE TABLE diverged (v text); CREATE TABLE filler (v text)");
+    let insert = |row: &str| {
+        server.psql(&format!("INSERT INTO outdated VALUES ('{row}'); INSERT INTO diverged VALUES ('{row}')"))
+    };
+    server
+        .psql("CREATE TABLE outdated (v text); CREATE TABLE diverged (v text); CREATE TABLE filler (v text)");
     insert("first");
     go_round([1, 3]);
     insert("second");
