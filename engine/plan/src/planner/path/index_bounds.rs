@@ -111,6 +111,8 @@ fn like_prefix(pattern: &str) -> (String, bool) {
     while let Some(next) = rest.next() {
         let plain = match next {
             '%' | '_' => None,
+            // As in PostgreSQL, the index is searched for the text before an escape character that ends the pattern.
+            '\\' if rest.as_str().is_empty() => break,
             '\\' => rest.next(),
             plain => Some(plain),
         };
