@@ -3,6 +3,7 @@
 mod ageing;
 mod changes;
 mod definitions;
+mod hints;
 mod interleavings;
 mod migrations;
 mod old_tables;
@@ -22,6 +23,7 @@ use crate::side_by_side::{Answers, Rows, SideBySide, compare, rows, sorted_rows}
 use crate::{RandomQueries, Suite, TABLES, Tally};
 use ageing::Ageing;
 use definitions::Definitions;
+use hints::Hints;
 use replicas::Replicas;
 use std::process::Command;
 use switches::Switches;
@@ -202,6 +204,7 @@ impl Questions<'_> {
         let (mut ageing, mut settings) = (Ageing::new(servers, seed, &[])?, String::new());
         let mut replicas = Replicas::new(servers, seed)?;
         let mut definitions = Definitions::new(servers);
+        let mut hints = Hints::new(&mut both.ours, seed);
         ageing.age_each(self.tables, tally)?;
         for (number, query) in queries.enumerate() {
             if number % QUERIES_PER_DRAW == 0 {
@@ -214,12 +217,13 @@ impl Questions<'_> {
                 ageing.age_one_of(self.tables, tally)?;
             }
             let case = format!("{settings}{query}");
-            let [theirs, ours] = both.answers(&query)?;
+            let hinted = hints.sometimes(&query, self.tables);
+            let [theirs, ours] = both.answers(&hinted)?;
             let answers = match compare(&theirs, &ours, self.rows) {
                 Answers::Same => definitions.check(&case, &theirs, self.rows)?,
                 answers => answers,
             };
-            tally.record(&case, answers);
+            tally.record(&format!("{settings}{hinted}"), answers);
             replicas.note(&case, self.rows);
         }
         replicas.round(self.tables, tally)?;

@@ -1,6 +1,7 @@
 //! Joins, groupings and changes over tables with random bounds. Redoubt mostly works partition by partition; PostgreSQL never does.
 
 use super::ageing::steps::WIDER_INTEGERS;
+use super::hints::Hints;
 use super::switches::Switches;
 use super::{Ageing, Definitions, Generator, Replicas, Servers};
 use crate::Tally;
@@ -33,6 +34,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     let (mut schema, mut key) = (String::new(), "");
     let mut replicas = Replicas::new(servers, seed)?;
     let mut switches = Switches::new(servers, seed);
+    let mut hints = Hints::new(&mut ours, seed);
     let mut definitions = Definitions::new(servers);
     for number in 0..cases {
         if number % QUERIES_PER_AGEING == 0 {
@@ -56,11 +58,12 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
             + &switches.draw().replace("SET ", "SET LOCAL ");
         let query = format!("SET LOCAL ROLE {}; {}", ageing.role(), statement(dice, key));
         let expected = theirs.query(&query);
-        let mut answers = compare(&expected, &ours.query(&format!("{settings}{query}")), rows);
+        let hinted = hints.sometimes(&format!("{settings}{query}"), &TABLES);
+        let mut answers = compare(&expected, &ours.query(&hinted), rows);
         if answers == Answers::Same {
             answers = definitions.check(&query, &expected, rows)?;
         }
-        tally.record(&format!("{schema}\n{settings}{query}"), answers);
+        tally.record(&format!("{schema}\n{hinted}"), answers);
         replicas.note(&(settings + &query), rows);
     }
     replicas.round(&TABLES, tally)?;

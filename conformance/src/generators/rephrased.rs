@@ -1,7 +1,7 @@
 //! The same query another way. PostgreSQL answers it plainly, for three sets of values; Redoubt has to give those rows
 //! however it is asked.
 
-use super::{Ageing, Definitions, Generator, Replicas, Servers, Switches};
+use super::{Ageing, Definitions, Generator, Hints, Replicas, Servers, Switches};
 use crate::dice::Dice;
 use crate::random_queries::{NESTED_TABLES, NULL_TEST, RandomQueries, TABLES};
 use crate::raw_client::{Message, RawClient};
@@ -10,6 +10,7 @@ use crate::side_by_side::{Answers, SideBySide, Tally, compare, sorted_rows};
 pub const GENERATOR: Generator = Generator { name: "rephrased", cases: 200, run };
 
 const CASES_PER_AGEING: usize = 5;
+const HINTED_PHRASINGS: usize = 4;
 
 /// What `enable_` switches off.
 const METHODS: &[&str] = &[
@@ -57,6 +58,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     let mut both = SideBySide::new(servers, TABLES)?;
     let (mut queries, mut dice) = (RandomQueries::new(seed), Dice::new(seed));
     let mut switches = Switches::new(servers, seed);
+    let mut hints = Hints::new(&mut both.ours, seed);
     let mut ageing = Ageing::new(servers, seed, &[])?;
     let mut replicas = Replicas::new(servers, seed)?;
     let mut definitions = Definitions::new(servers);
@@ -71,7 +73,11 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
         let (query, values) = (queries.parameterized(), [(); 3].map(|()| values(&mut dice)));
         let prepared = format!("PREPARE p(int, int, int[]) AS {query}; EXECUTE p({})", values[0].join(", "));
         replicas.note(&format!("{role}; {prepared}"), sorted_rows);
-        let phrasings = phrasings(&query, &values, &mut switches, &mut dice);
+        let mut phrasings = phrasings(&query, &values, &mut switches, &mut dice);
+        phrasings.extend((0..HINTED_PHRASINGS).map(|_| Phrasing {
+            set_up: String::new(),
+            statements: vec![hints.always(&with_values(&query, &values[0]), NESTED_TABLES)],
+        }));
         // PostgreSQL 15 takes `(x = ANY ('{}')) IS FALSE` to reject NULLs. It does not look into a COALESCE.
         let opaque = query.replace(NULL_TEST, "coalesce");
         let expected = values.iter().map(|values| ask(&mut both.theirs, &with_values(&opaque, values)));

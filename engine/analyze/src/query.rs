@@ -106,6 +106,8 @@ pub struct Query {
     pub overriding_system: Option<bool>,
     /// The other queries that rules have made of the statement.
     pub rewritten: Option<Box<Rewritten<Query>>>,
+    /// The statement's hint comment. Subqueries and stored trees have none.
+    pub hints: Option<Arc<redoubt_sql::HintComment>>,
 }
 
 /// A condition that a new row has to satisfy (WITH CHECK OPTION).

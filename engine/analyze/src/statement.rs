@@ -47,7 +47,8 @@ impl<'a> AnalyzeContext<'a> {
 pub fn analyze_statement(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<(Query, Params)> {
     let mut analyzer = context.analyzer();
     let written = analyzer.as_written(stmt)?;
-    let query = analyzer.rewrite(written)?;
+    let mut query = analyzer.rewrite(written)?;
+    query.hints = stmt.hints().cloned();
     analyzer.params.check_settled()?;
     Ok((query, analyzer.params))
 }

@@ -34,7 +34,7 @@ mod versions;
 
 pub use cron_schedule::CronSchedule;
 pub use install::Placement;
-pub use pg_stat_statements::{StatementRun, StatementStatistics, query_id};
+pub use pg_stat_statements::{StatementRun, StatementStatistics, normalized_statement, query_id};
 pub use scripted::{SCRIPTED, Scripted};
 pub use versions::later_versions;
 

@@ -85,6 +85,11 @@ pub fn query_id(text: &str) -> Option<i64> {
     Fingerprint::of(text).map(|print| print.id)
 }
 
+/// A statement's query id, and its text without constants.
+pub fn normalized_statement(text: &str) -> Option<(i64, String)> {
+    Fingerprint::of(text).map(|print| (print.id, print.query()))
+}
+
 /// One execution of a statement, or one fetch of several.
 #[derive(Clone, Copy, Debug)]
 pub struct StatementRun {

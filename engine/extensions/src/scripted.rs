@@ -15,6 +15,7 @@ const UPDATES: &[(&str, &str)] = &[
     ("amcheck--1.3--1.5.sql", include_str!("../scripts/amcheck--1.3--1.5.sql")),
     ("lo--1.1--1.2.sql", ""),
     ("pg_buffercache--1.3--1.6.sql", include_str!("../scripts/pg_buffercache--1.3--1.6.sql")),
+    ("pg_hint_plan--1.5.2--1.8.0.sql", include_str!("../scripts/pg_hint_plan--1.5.2--1.8.0.sql")),
     ("pgaudit--1.7--18.0.sql", ""),
 ];
 
@@ -66,6 +67,11 @@ pub static SCRIPTED: &[Scripted] = &[
         name: "pg_cron",
         control: "default_version = 1.6 \n schema = pg_catalog \n comment = 'scheduled jobs'",
         script: include_str!("../scripts/pg_cron.sql"),
+    },
+    Scripted {
+        name: "pg_hint_plan",
+        control: "default_version = '1.5.2' \n schema = hint_plan \n comment = 'hints for the planner'",
+        script: include_str!("../scripts/pg_hint_plan.sql"),
     },
     Scripted {
         name: "pg_prewarm",

@@ -13,6 +13,7 @@ const LATER: &[(&str, PostgresVersion, &str)] = &[
     ("lo", V18, "1.2"),
     ("ltree", V18, "1.3"),
     ("pg_buffercache", V18, "1.6"),
+    ("pg_hint_plan", V18, "1.8.0"),
     ("pg_stat_statements", V18, "1.12"),
     ("pgaudit", V18, "18.0"),
     ("pgcrypto", V18, "1.4"),

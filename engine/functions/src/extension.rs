@@ -10,6 +10,7 @@ pub use crate::args::{FromDatum, IntoDatum, arg};
 pub use crate::io::TypeIo;
 pub use crate::io::binary::BinaryReader;
 pub use crate::regex::outline::{Outline, regex_outlines};
+pub use crate::regex::regex_is_match;
 pub use crate::text::unicode::Letters;
 pub use planning::{AnalyzeFn, Implied, Operand, SUMMARY_KIND, SelectivityFn, SupportFn};
 pub use statement_cache::{StatementCache, cached};

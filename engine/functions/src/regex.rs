@@ -89,6 +89,14 @@ pub(crate) fn too_complex() -> redoubt_error::PgError {
     invalid("regular expression is too complex")
 }
 
+/// As the operator `~`, under the collation `C`.
+///
+/// # Errors
+/// Those of a malformed or too complex expression.
+pub fn regex_is_match(pattern: &str, text: &str) -> PgResult<bool> {
+    compile(pattern, Flags::DEFAULT, None)?.is_match(text)
+}
+
 /// Compiles an expression, or takes it from this thread's cache or from that of `env`'s statement.
 ///
 /// # Errors

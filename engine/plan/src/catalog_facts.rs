@@ -322,6 +322,10 @@ impl PlanCatalog for CatalogFacts<'_> {
         self.view.array_type(element)
     }
 
+    fn relation_name(&self, relid: Oid) -> PgResult<Arc<str>> {
+        Ok(self.relation(relid)?.name.clone())
+    }
+
     fn index_parents(&self, index: Oid) -> PgResult<Vec<Oid>> {
         self.parents_of_index(index)
     }

@@ -471,6 +471,8 @@ pub trait PlanCatalog {
     fn partition_facts(&self, relid: Oid) -> PgResult<Arc<PartitionFacts>> {
         Err(PgError::internal(format!("table {relid} is not partitioned")))
     }
+    /// The name of a table or an index.
+    fn relation_name(&self, relid: Oid) -> PgResult<Arc<str>>;
     /// The indexes of partitioned tables that an index is a part of, innermost first.
     fn index_parents(&self, index: Oid) -> PgResult<Vec<Oid>> {
         let _ = index;

@@ -196,5 +196,5 @@ pub use conditions::constraint_proof::is_implied;
 pub(crate) use inspect::replace_case_test;
 pub use inspect::yields_null;
 pub(crate) use path::inheritance::over_columns;
-pub(crate) use path::order::DISABLE_COST;
+pub use path::order::DISABLE_COST;
 pub use path::skip_scan::skips_among;

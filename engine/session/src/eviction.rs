@@ -76,6 +76,7 @@ impl Prepared {
         let analysis = self.analysis.as_ref().filter(|analysis| analysis.is_good(scope));
         let (Some(evicted), Some(analysis)) = (evicted, analysis) else { return Ok(()) };
         let params = Params::fixed(self.param_types.to_vec());
+        scope.tx.note_statement_text(&self.text, self.range.as_ref().map_or(0, |range| range.start));
         let cached = evicted.rebuild(scope, || analysis.plan(scope, self.syntax_tree()?, &params, &[]))?;
         *self.planned.lock() =
             cached.filter(|cached| self.has_columns(&cached.planned.columns)).map(Box::new);

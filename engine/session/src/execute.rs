@@ -112,6 +112,7 @@ impl Session {
         };
         let began = self.begin_counting();
         let text = &*portal.prepared.text;
+        self.tx().note_statement_text(text, statement.text_range.start);
         let is_limited = limit != ALL_ROWS && self.columns_of(&portal.prepared)?.is_some();
         let mut captured =
             if is_limited { Captured::keeping_rows(self.tx().work()) } else { Captured::default() };

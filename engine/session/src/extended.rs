@@ -140,7 +140,7 @@ impl Session {
             .for_each(|notice| self.notice_in(notice, text));
         let has_notices = statement.as_ref().is_some_and(|statement| !statement.notices.is_empty());
         self.keep_prepared(name, text, statement, types, false)?;
-        if name.is_empty() && !has_notices {
+        if name.is_empty() && !has_notices && !self.tx().uses_hint_table() {
             let prepared = self.find_prepared(name)?;
             // Without a plan, nothing would tell when the parameters' types are out of date.
             if prepared.dml.is_some() || prepared.param_types.is_empty() {

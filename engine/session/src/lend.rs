@@ -62,6 +62,10 @@ impl Connection for Session {
         Session::sent_text(self)
     }
 
+    fn normalized_statement(&self, text: &str) -> Option<(i64, String)> {
+        redoubt_extensions::normalized_statement(text)
+    }
+
     fn counts_nested(&self) -> bool {
         self.tracks(|level| level == "all")
     }

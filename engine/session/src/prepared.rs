@@ -201,6 +201,7 @@ impl Session {
         values: &[Datum],
     ) -> PgResult<Planned> {
         let dml = prepared.syntax_tree()?;
+        self.tx().note_statement_text(&prepared.text, prepared.range.as_ref().map_or(0, |range| range.start));
         self.tx().plan_locked(
             || StatementScope::current(self.tx()),
             |scope| match &prepared.analysis {

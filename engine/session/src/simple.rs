@@ -161,7 +161,8 @@ impl Session {
             let began = self.begin_counting();
             let own = &text[statement.text_range.clone()];
             // What a backslash means was settled when the whole text was read; a SET may have changed it since.
-            let may_be_cached = several && statement.notices.is_empty() && !own.contains('\\');
+            // A hint comment may stand outside of the statement's own text.
+            let may_be_cached = several && statement.notices.is_empty() && !own.contains('\\') && !statement.kind.has_hints();
             let cached = if may_be_cached { self.run_from_cache(own, client)? } else { None };
             let audited = if several { own } else { text };
             let tag = cached.map_or_else(|| self.run_statement(statement, text, audited, client), Ok)?;
@@ -264,6 +265,7 @@ impl Session {
         own: &str,
         client: &mut dyn Client,
     ) -> PgResult<String> {
+        self.tx().note_statement_text(text, statement.text_range.start);
         if let StatementKind::Utility(utility) = &statement.kind {
             if let UtilityStatement::Show { name } = &**utility {
                 // The columns are told before the rows, but not before it is known that there are any.

@@ -26,6 +26,8 @@ pub struct Lexed {
     pub tokens: Vec<TokenWithSpan>,
     /// Notices about truncated identifiers.
     pub notices: Vec<PgError>,
+    /// The bytes of the comments that begin with `/*+`.
+    pub hints: Vec<std::ops::Range<usize>>,
     /// What stopped the scanner. It counts only if the grammar gets as far as here: an earlier
     /// syntax error comes first.
     pub error: Option<PgError>,
@@ -67,9 +69,9 @@ pub(crate) fn is_interruptible(text: &str) -> bool {
 }
 
 fn lex_with(text: &str, checks_interrupts: bool) -> Lexed {
-    let mut lexer = Lexer { text, bytes: text.as_bytes(), at: 0, tokens: Vec::new(), notices: Vec::new() };
+    let mut lexer = Lexer { text, bytes: text.as_bytes(), at: 0, tokens: Vec::new(), notices: Vec::new(), hints: Vec::new() };
     let error = lexer.run(checks_interrupts).err();
-    Lexed { tokens: lexer.tokens, notices: lexer.notices, error }
+    Lexed { tokens: lexer.tokens, notices: lexer.notices, hints: lexer.hints, error }
 }
 
 pub(crate) struct Lexer<'t> {
@@ -78,6 +80,7 @@ pub(crate) struct Lexer<'t> {
     at: usize,
     tokens: Vec<TokenWithSpan>,
     notices: Vec<PgError>,
+    hints: Vec<std::ops::Range<usize>>,
 }
 
 pub(crate) fn is_ident_start(b: u8) -> bool {
@@ -163,6 +166,9 @@ impl Lexer<'_> {
                     depth -= 1;
                     self.at += 2;
                     if depth == 0 {
+                        if self.bytes[start + 2] == b'+' {
+                            self.hints.push(start..self.at);
+                        }
                         return Ok(());
                     }
                 }

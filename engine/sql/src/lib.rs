@@ -11,12 +11,14 @@ pub mod tree;
 
 mod cursor;
 mod grammar;
+mod hint_comment;
 mod lift;
 mod normalise;
 mod tag;
 mod utility;
 
 pub use cursor::{MAX_EXPRESSION_HEIGHT, MAX_NESTING, MAX_QUERY_CHAIN, too_deep};
+pub use hint_comment::HintComment;
 pub use lift::{Lifted, lift_literals};
 pub use normalise::{LiteralKind, LiteralToken, Normalised, normalise};
 pub use redoubt_version::keywords;
@@ -36,6 +38,7 @@ pub const MAX_TEXT_BYTES: usize = 1 << 30;
 pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
     let mut lexed = lexer::lex_to_parse(text);
     let mut notices = std::mem::take(&mut lexed.notices);
+    let hints = std::mem::take(&mut lexed.hints);
     let mut cursor = Cursor::from_lexed(text, lexed);
     let mut statements = Vec::new();
     loop {
@@ -49,6 +52,9 @@ pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
         if !cursor.at_end() && *cursor.peek() != Token::SemiColon {
             return cursor.unexpected();
         }
+    }
+    if !hints.is_empty() {
+        hint_comment::attach(&mut statements, text, 0, &hints);
     }
     if let Some(first) = statements.first_mut() {
         first.notices = std::mem::take(&mut notices);

@@ -2,13 +2,14 @@
 //!
 //! Nothing here knows what a literal means. Which of them are only values is for the parse tree to say (`lift.rs`).
 
+use crate::hint_comment::HintComment;
 use crate::lexer::{bare_word, byte_range, lex};
 use sqlparser::tokenizer::Token;
 
 /// A statement without its literals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Normalised {
-    /// Its tokens, with only the kind of each literal. Statements of one shape have one parse tree, but for its values.
+    /// Its tokens, with only the kind of each literal, and its hints. Statements of one shape have one parse tree, but for its values.
     pub shape: String,
     /// The literals, in the order of the text.
     pub literals: Vec<LiteralToken>,
@@ -81,6 +82,11 @@ pub fn normalise(text: &str) -> Option<Normalised> {
             (_, other) => shape.push_str(bare_word(&other).unwrap_or(&text[range])),
         }
         shape.push(' ');
+    }
+    if let Some(comment) = lexed.hints.first() {
+        // No statement contains a zero byte, and no token a comment.
+        let HintComment { text, is_leading } = HintComment::new(text, 0, comment);
+        shape.extend([if is_leading { "\0/*+" } else { "\0 /*+" }, text.as_str(), "*/"]);
     }
     Some(Normalised { shape, literals })
 }

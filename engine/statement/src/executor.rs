@@ -7,11 +7,12 @@ use redoubt_columnar::{
     DataFusion, INDEX_FACTOR, Peers, Rescans, Sharing, offload_all, offload_parts, runs_subqueries_once,
     saved_in_memory, total_cost, uses_indexes, with_base_types,
 };
-use redoubt_error::PgResult;
+use redoubt_error::{PgResult, unless_transient};
 use redoubt_functions::Env;
-use redoubt_plan::Plan;
 use redoubt_plan::facts::PlannerSettings;
 use redoubt_plan::facts::Rewrite;
+use redoubt_plan::hints::Hints;
+use redoubt_plan::{DISABLE_COST, Plan};
 use std::sync::Arc;
 
 pub use redoubt_columnar::{Readers, cached_tables, prewarm, renew, tables_in_use};
@@ -54,7 +55,13 @@ impl Shared {
 impl Transaction<'_> {
     /// DataFusion for a plan that gives parts of itself away; most do not, and are spared the work.
     pub fn datafusion_for(self, plan: &Plan) -> Option<DataFusion> {
-        plan.offloaded().next().is_some().then(|| self.datafusion())
+        plan.offloaded().next()?;
+        let mut executor = self.datafusion();
+        let asked = plan.settings.hints.as_ref().and_then(|hints| hints.parallelism(plan));
+        if let (Some(sharing), Some(asked)) = (&mut executor.sharing, asked) {
+            sharing.max_readers = asked.workers;
+        }
+        Some(executor)
     }
 
     /// DataFusion under the session's settings.
@@ -91,14 +98,18 @@ impl Transaction<'_> {
         replan: impl FnOnce(&PlannerSettings) -> PgResult<Plan>,
     ) -> PgResult<Plan> {
         let replan = |settings: &PlannerSettings| with_base_types(replan(settings)?, env);
-        if self.datafusion_only() {
-            return offload_all(replan(&PlannerSettings {
-                inlines_shared_ctes: true,
-                ..self.columnar_settings()
-            })?);
+        let hints = plan.settings.hints.clone();
+        let asked = hints.as_ref().and_then(|hints| hints.parallelism(&plan));
+        let by_rows = &*self.settings.text(Parameter::RedoubtExecutor) == "row"
+            || asked.is_some_and(|asked| asked.workers == 0);
+        if !by_rows && (self.datafusion_only() || asked.is_some_and(|asked| asked.is_hard)) {
+            let has_hints = hints.is_some();
+            let settings = PlannerSettings { inlines_shared_ctes: true, ..self.columnar_settings(hints) };
+            let whole = replan(&settings).and_then(offload_all);
+            // A hint makes no statement fail.
+            return if has_hints { Ok(unless_transient(whole)?.unwrap_or(plan)) } else { whole };
         }
         let min_cost = self.settings.real(Parameter::RedoubtDatafusionAboveCost);
-        let by_rows = &*self.settings.text(Parameter::RedoubtExecutor) == "row";
         // Who fetches a part of the rows may never ask for the rest, and batches are computed whole.
         let in_part = fraction > 0.0;
         if by_rows || in_part || !plan.read_only || !plan.has_pages || min_cost < 0.0 {
@@ -110,14 +121,18 @@ impl Transaction<'_> {
         if total_cost(&plan) + rescans < min_cost || !self.planner_settings().enable_seqscan {
             return Ok(plan);
         }
+        // The penalty for a hint that cannot be followed is no work.
+        if hints.is_some() && total_cost(&plan) >= DISABLE_COST {
+            return Ok(plan);
+        }
         let (executor, has_indexes) = (self.datafusion(), uses_indexes(&plan));
         let (plan, saved) = offload_parts(with_base_types(plan, env)?, min_cost, &executor, false);
-        if !runs_subqueries_once(&plan) && rescans == 0.0 {
+        if !runs_subqueries_once(&plan) && rescans == 0.0 || hints.as_deref().is_some_and(Hints::have_shaped_plan) {
             return Ok(plan);
         }
         // Only a costly statement is planned twice.
         let (other, other_saved) =
-            offload_parts(replan(&self.columnar_settings())?, min_cost, &executor, has_indexes);
+            offload_parts(replan(&self.columnar_settings(hints))?, min_cost, &executor, has_indexes);
         let is_another = if rescans > 0.0 { runs_subqueries_once(&other) } else { other_saved > 0.0 };
         // Look-ups are given up only if they would lose with all their pages in memory.
         let by_rows = match look_ups > scans && has_indexes {
@@ -135,7 +150,7 @@ impl Transaction<'_> {
 
     /// Settings under which the planner makes the plans that DataFusion can run: tables read from end to end,
     /// joined and grouped by hashing.
-    fn columnar_settings(self) -> PlannerSettings {
+    fn columnar_settings(self, hints: Option<Arc<Hints>>) -> PlannerSettings {
         let session = self.planner_settings();
         PlannerSettings {
             enable_indexscan: false,
@@ -155,6 +170,7 @@ impl Transaction<'_> {
             // A key that has become a constant loses its sort, which DataFusion's windows and limits need.
             rewrites: session.rewrites.without(Rewrite::RowListJoins).without(Rewrite::ValuesPullup),
             work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
+            hints,
             ..session
         }
     }

@@ -20,6 +20,8 @@ pub trait Connection {
     fn log(&self, report: &PgError);
     /// The text that the client has sent.
     fn sent_text(&self) -> String;
+    /// A statement's query identifier, and its text with parameters in the places of its constants.
+    fn normalized_statement(&self, text: &str) -> Option<(i64, String)>;
     /// Settings have changed: puts the timeouts among them into effect.
     fn apply_timeouts(&self);
     /// A transaction has begun: `transaction_timeout` runs.

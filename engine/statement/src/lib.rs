@@ -17,6 +17,7 @@ pub mod env;
 pub mod executor;
 pub mod facts;
 mod guarded_calls;
+mod hints;
 pub mod host;
 pub mod in_use;
 mod inline;

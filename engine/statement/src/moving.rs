@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub struct MovedState {
     random: Prng,
     has_loaded_plpgsql: bool,
+    #[serde(default)]
+    has_loaded_hint_plan: bool,
     /// The last statement ID in the audit log.
     audited_statements: u64,
 }
@@ -22,6 +24,7 @@ impl StatementState {
         let StatementState {
             random,
             has_loaded_plpgsql,
+            has_loaded_hint_plan,
             audit,
             temporary,
             triggers,
@@ -42,6 +45,7 @@ impl StatementState {
             listed_buffers: _,
             work_space: _,
             // These end with a statement or a transaction.
+            client_text: _,
             definers: _,
             acts_for_another: _,
             is_recreating: _,
@@ -60,15 +64,17 @@ impl StatementState {
         Ok(MovedState {
             random: random.borrow().clone(),
             has_loaded_plpgsql: has_loaded_plpgsql.get(),
+            has_loaded_hint_plan: has_loaded_hint_plan.get(),
             audited_statements: audit.as_ref().map_or(0, |audit| audit.borrow().describe_for_move()),
         })
     }
 
     /// Continues from a description.
     pub fn restore_moved(&mut self, moved: MovedState) {
-        let MovedState { random, has_loaded_plpgsql, audited_statements } = moved;
+        let MovedState { random, has_loaded_plpgsql, has_loaded_hint_plan, audited_statements } = moved;
         self.random.replace(random);
         self.has_loaded_plpgsql.set(has_loaded_plpgsql);
+        self.has_loaded_hint_plan.set(has_loaded_hint_plan);
         if let Some(audit) = &mut self.audit {
             audit.get_mut().restore_moved(audited_statements);
         }

@@ -80,6 +80,7 @@ impl<'s> Transaction<'s> {
             verifies_plans: settings.bool(P::VerifyPlans),
             batch_rows: settings.int(P::BatchRows) as usize,
             always_looks_ahead: settings.bool(P::AlwaysLookAhead),
+            hints: None,
             rechecks_all_rows: settings.bool(P::RecheckAllRows),
         }
     }

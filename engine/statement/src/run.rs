@@ -3,6 +3,7 @@
 use crate::client::{Client, Format, OutputColumn};
 use crate::executor::Origin;
 use crate::guarded_calls::guarded_calls;
+use crate::hints::StatementText;
 use crate::in_use::Owner;
 use crate::inline::{Inlined, plan_inlined};
 use crate::running::ALL_ROWS;
@@ -16,6 +17,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Selected;
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::facts::{PlannerContext, PlannerSettings};
+use redoubt_plan::hints::Hints;
 use redoubt_plan::node::{NodeKind, Plan};
 use redoubt_plan::range::RangeKind;
 use redoubt_sql::tree::DmlStatement;
@@ -195,7 +197,7 @@ impl<'s> Transaction<'s> {
         let (query, params) = analyzed()?;
         match origin {
             Origin::Client => self.plan_query(scope, query, &params, fraction, || Ok(analyzed()?.0)),
-            Origin::Server => self.plan_as_it_is(scope, query, &params, Inlined::default()),
+            Origin::Server => self.plan_as_it_is(scope, query, &params, Inlined::default(), None),
         }
     }
 
@@ -204,21 +206,23 @@ impl<'s> Transaction<'s> {
     pub fn plan_query(
         self,
         scope: &StatementScope<'_>,
-        query: Query,
+        mut query: Query,
         params: &Params,
         fraction: f64,
         again: impl Fn() -> PgResult<Query>,
     ) -> PgResult<Planned> {
         let began = Instant::now();
-        plan_inlined(&scope.env(), query, &|query, inlined| {
-            self.plan_for_best_executor(scope, (query, inlined), params, fraction, began, &again)
+        self.with_hints(scope, query.hints.take(), StatementText::Client, |hints| {
+            plan_inlined(&scope.env(), query, &|query, inlined| {
+                self.plan_for_best_executor(scope, (query, inlined, hints), params, fraction, began, &again)
+            })
         })
     }
 
     fn plan_for_best_executor(
         self,
         scope: &StatementScope<'_>,
-        (mut query, inlined): (Query, Inlined),
+        (mut query, inlined, hints): (Query, Inlined, Option<&Arc<Hints>>),
         params: &Params,
         fraction: f64,
         began: Instant,
@@ -242,7 +246,7 @@ impl<'s> Transaction<'s> {
                 })
             })
         };
-        let by_rows = plan(query, &self.planner_settings())?;
+        let by_rows = plan(query, &PlannerSettings { hints: hints.cloned(), ..self.planner_settings() })?;
         let chosen = self.choose_executor(by_rows, fraction, &scope.env(), |settings| {
             let mut query = again()?;
             inlined.repeat(&scope.env(), &mut query)?;
@@ -260,11 +264,25 @@ impl<'s> Transaction<'s> {
         query: Query,
         params: &Params,
     ) -> PgResult<Planned> {
-        plan_inlined(&scope.env(), query, &|mut query, inlined| {
-            let RowSecurity { depends_on_user, .. } = scope.env().apply_policies(&mut query)?;
-            let only_for =
-                (depends_on_user || !inlined.guarded_functions.is_empty()).then(|| self.facts.user_oid());
-            Ok(Planned { only_for, ..self.plan_as_it_is(scope, query, params, inlined)? })
+        self.plan_routine_query(scope, query, params, None)
+    }
+
+    /// The same for one whose text the hint table may have.
+    pub fn plan_routine_query(
+        self,
+        scope: &StatementScope<'_>,
+        mut query: Query,
+        params: &Params,
+        text: Option<&str>,
+    ) -> PgResult<Planned> {
+        let text = text.map_or(StatementText::Unknown, StatementText::Routine);
+        self.with_hints(scope, query.hints.take(), text, |hints| {
+            plan_inlined(&scope.env(), query, &|mut query, inlined| {
+                let RowSecurity { depends_on_user, .. } = scope.env().apply_policies(&mut query)?;
+                let only_for =
+                    (depends_on_user || !inlined.guarded_functions.is_empty()).then(|| self.facts.user_oid());
+                Ok(Planned { only_for, ..self.plan_as_it_is(scope, query, params, inlined, hints)? })
+            })
         })
     }
 
@@ -275,11 +293,13 @@ impl<'s> Transaction<'s> {
         mut query: Query,
         params: &Params,
         inlined: Inlined,
+        hints: Option<&Arc<Hints>>,
     ) -> PgResult<Planned> {
         let mut guarded_functions = guarded_calls(scope, &mut query)?;
         guarded_functions.extend(&inlined.guarded_functions);
         let row_types = scope.row_types_of(&mut query)?;
         let (mut settings, began) = (self.planner_settings(), Instant::now());
+        settings.hints = hints.cloned();
         if scope.validates {
             settings.constraint_exclusion = redoubt_plan::facts::ConstraintExclusion::Off;
         }

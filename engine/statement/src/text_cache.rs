@@ -160,6 +160,9 @@ fn plan_lifted(
     lifted: Vec<Lifted>,
     literals: &[LiteralToken],
 ) -> PgResult<Option<Box<LiftedPlan>>> {
+    if scope.tx.uses_hint_table() {
+        return Ok(None);
+    }
     let (tx, env, recording) = (scope.tx, scope.env(), scope.catalog().record());
     let params =
         Params::variable(lifted.iter().map(|lifted| declared_type(literals[lifted.literal].kind)).collect());

@@ -84,6 +84,10 @@ pub struct StatementState {
     pub(crate) maintained: RefCell<Vec<(Oid, u32)>>,
     /// `LOAD 'auto_explain'` has run.
     pub has_loaded_auto_explain: Cell<bool>,
+    /// `LOAD 'pg_hint_plan'` has run.
+    pub has_loaded_hint_plan: Cell<bool>,
+    /// Noted only while the hint table is in use.
+    pub(crate) client_text: RefCell<Option<crate::hints::ClientText>>,
     /// Whether the session has loaded or compiled PL/pgSQL.
     pub(crate) has_loaded_plpgsql: Cell<bool>,
     /// The generator behind `random()`.
@@ -125,6 +129,8 @@ impl StatementState {
             is_in_executor: Cell::new(false),
             maintained: RefCell::default(),
             has_loaded_auto_explain: Cell::new(false),
+            has_loaded_hint_plan: Cell::new(false),
+            client_text: RefCell::default(),
             has_loaded_plpgsql: Cell::new(false),
             random: RefCell::new(Prng::from_entropy()),
             temporary: Temporary::default(),

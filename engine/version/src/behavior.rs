@@ -177,6 +177,8 @@ behaviors! {
         HeadlineErrorsSayMust,
         /// Wait events have one capital to a word, as in `WalWrite`.
         CamelCaseWaitEvents,
+        /// `pg_hint_plan` reads a hint comment wherever it stands in its statement.
+        HintsAnywhere,
         /// EXPLAIN takes MEMORY.
         ExplainMemory,
         /// EXPLAIN takes SERIALIZE.

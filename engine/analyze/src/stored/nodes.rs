@@ -71,7 +71,7 @@ structs! { Fields for
         command, jointree, target_list, result_relation, on_conflict, returning, merge, group_by, grouping_sets,
         having, has_aggs, windows, has_target_srfs, distinct, sort, limit_offset, limit_count, with_ties, row_marks,
         set_operation, constraint_deps, overriding_system, written_groups;
-        ctes, rtable, view_checks, policy_checks, rewritten
+        ctes, rtable, view_checks, policy_checks, rewritten, hints
     }
     Cte { name, query, recursive, materialized, references, column_names, columns, written, has_column_list }
     Call {

@@ -206,6 +206,7 @@ fn insert_of_parameters(target: &Target) -> ast::Insert {
         order_by: Vec::new(),
         limit: ast::Limit::default(),
         locking: Vec::new(),
+        hints: None,
         pos: 0,
     });
     ast::Insert {
@@ -216,6 +217,7 @@ fn insert_of_parameters(target: &Target) -> ast::Insert {
         overriding_system: Some(true),
         on_conflict: None,
         returning: ast::Returning::default(),
+        hints: None,
         pos: 0,
     }
 }

@@ -171,6 +171,7 @@ fn select_of(target: &Target) -> DmlStatement {
         order_by: Vec::new(),
         limit: ast::Limit::default(),
         locking: Vec::new(),
+        hints: None,
         pos: 0,
     }))
 }

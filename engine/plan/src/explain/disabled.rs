@@ -23,7 +23,9 @@ pub(super) fn is_disabled(plan: &Plan, node: &PlanNode) -> Option<bool> {
         NodeKind::HashJoin(_) => settings.enable_hashjoin,
         _ => true,
     };
-    Behavior::RevisedExplain.is_on().then_some(!is_enabled)
+    // A hint switches its method on.
+    let is_hinted = settings.hints.is_some() && node.estimate.startup < DISABLE_COST;
+    Behavior::RevisedExplain.is_on().then_some(!is_enabled && !is_hinted)
 }
 
 /// Where such nodes are marked, their penalty is left out of the costs.

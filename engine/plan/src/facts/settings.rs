@@ -56,6 +56,8 @@ pub struct PlannerSettings {
     pub always_looks_ahead: bool,
     /// `redoubt.batch_rows`.
     pub batch_rows: usize,
+    /// Not a setting: the statement's hints.
+    pub hints: Option<std::sync::Arc<crate::hints::Hints>>,
 }
 
 /// What the planner may do to a query that changes no answer. Each has a setting `redoubt.enable_*`, which describes it.
@@ -157,6 +159,7 @@ impl Default for PlannerSettings {
             rechecks_all_rows: false,
             always_looks_ahead: false,
             batch_rows: 1024,
+            hints: None,
         }
     }
 }

@@ -104,6 +104,10 @@ pub(crate) struct BaseRel {
     pub rows: f64,
     pub width: i32,
     pub indexes: Vec<Arc<IndexFacts>>,
+    /// What a hint says of its scans.
+    pub scan_rule: Option<Box<crate::planner::path::hinted::scans::ScanRule>>,
+    /// The indexes that `DisableIndex` names.
+    pub disabled_indexes: Vec<redoubt_functions::Oid>,
     /// Of a subquery: the column that it alone is grouped by.
     pub unique_column: Option<i16>,
     /// Of a LATERAL subquery whose rows may be cached: the columns that they depend on.
@@ -131,6 +135,8 @@ impl BaseRel {
             rows: 0.0,
             width: 0,
             indexes: Vec::new(),
+            scan_rule: None,
+            disabled_indexes: Vec::new(),
             unique_column: None,
             unplanned: None,
             pushed_ors: Vec::new(),
@@ -205,6 +211,8 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub clause_count: usize,
     /// The relations whose join order is being searched.
     pub searched: RelSet,
+    /// Nothing in a statement without hints.
+    pub join_hints: Option<Box<crate::planner::path::hinted::joins::JoinHints>>,
     /// The level's aggregates, if all are `min` or `max`.
     pub extremes: Vec<crate::planner::path::extremes::Extreme>,
     /// For each of them, a scan whose first row has its result.

@@ -14,6 +14,7 @@ pub(crate) mod extremes;
 pub(crate) mod finish;
 pub(crate) mod grouping;
 pub(crate) mod grouping_sets;
+pub(crate) mod hinted;
 pub(crate) mod index_bounds;
 pub(crate) mod index_paths;
 pub(crate) mod inheritance;

@@ -377,7 +377,8 @@ impl Expression {
             let (mut query, params) = analyze_statement(&dml, context)?;
             *columns = columns_of(&query);
             visit::params_to_constants(&mut query, values);
-            tx.plan_by_rows(scope, query, &params)
+            let text = matches!(self.origin.form, Form::Statement).then_some(&*self.origin.text);
+            tx.plan_routine_query(scope, query, &params, text)
         };
         tx.plan_locked(|| super::machine::look(tx, machine.callers.as_ref()), plan)
     }

@@ -402,7 +402,7 @@ impl<'s> Machine<'s> {
                     AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
                 let (query, params) = analyze_statement(dml, context)?;
                 columns = super::expression::columns_of(&query);
-                caller.tx.plan_by_rows(scope, query, &params)
+                caller.tx.plan_routine_query(scope, query, &params, Some(&*origin.text))
             },
         );
         Ok((planned.map_err(|error| origin.blame(error))?, columns))

@@ -24,6 +24,7 @@ impl Cursor<'_> {
             overriding_system: None,
             on_conflict: None,
             returning: Returning::default(),
+            hints: None,
             pos,
         };
         self.insert_source(&mut insert)?;

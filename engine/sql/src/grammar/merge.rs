@@ -23,7 +23,7 @@ impl Cursor<'_> {
         }
         let returning =
             if Behavior::ExtendedMerge.is_on() { self.returning()? } else { Returning::default() };
-        Ok(Merge { with, relation, source, condition, whens, returning, pos })
+        Ok(Merge { with, relation, source, condition, whens, returning, hints: None, pos })
     }
 
     fn merge_when(&mut self) -> PgResult<MergeWhen> {

@@ -15,7 +15,7 @@ impl Cursor<'_> {
         let from = if self.eat("from") { self.table_refs()? } else { Vec::new() };
         let where_clause = self.where_or_current()?;
         let returning = self.returning()?;
-        Ok(Update { with, relation, set, from, where_clause, returning, pos })
+        Ok(Update { with, relation, set, from, where_clause, returning, hints: None, pos })
     }
 
     pub(super) fn delete(&mut self, with: Option<With>) -> PgResult<Delete> {
@@ -25,7 +25,7 @@ impl Cursor<'_> {
         let using = if self.eat("using") { self.table_refs()? } else { Vec::new() };
         let where_clause = self.where_or_current()?;
         let returning = self.returning()?;
-        Ok(Delete { with, relation, using, where_clause, returning, pos })
+        Ok(Delete { with, relation, using, where_clause, returning, hints: None, pos })
     }
 
     /// The relation changed; SET is no alias here unless AS says so.

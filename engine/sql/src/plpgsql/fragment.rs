@@ -15,8 +15,12 @@ pub fn parse_value(text: &str, from: usize) -> PgResult<Statement> {
     let mut lexed = lex_to_parse(text);
     lexed.tokens.retain(|token| byte_range(token.span).start >= from);
     lexed.tokens.insert(0, nothing_at(from, crate::lexer::word("select".into(), None)));
+    let hints = std::mem::take(&mut lexed.hints);
     let mut cursor = Cursor::from_lexed(text, lexed);
-    let statement = cursor.statement()?;
+    let mut statement = cursor.statement()?;
+    if !hints.is_empty() {
+        crate::hint_comment::attach(std::slice::from_mut(&mut statement), text, from, &hints);
+    }
     cursor.expect_end().map(|()| statement)
 }
 
@@ -71,6 +75,14 @@ impl Cursor<'_> {
     /// The same of a statement.
     pub(super) fn sql_fragment(&mut self, ends: &[End], expected: &str) -> PgResult<Fragment> {
         self.fragment_of(ends, expected, "statement")
+    }
+
+    /// What stands behind PERFORM, with a hint comment before it.
+    pub(super) fn performed(&mut self) -> PgResult<Fragment> {
+        let start = self.end_of_last();
+        let fragment = self.sql_fragment(&[End::Semicolon], ";")?;
+        let before = self.text[start..fragment.pos].trim_start();
+        Ok(if before.starts_with("/*+") { self.cut(fragment.pos - before.len(), self.end_of_last()) } else { fragment })
     }
 
     fn fragment_of(&mut self, ends: &[End], expected: &str, what: &str) -> PgResult<Fragment> {

@@ -66,7 +66,7 @@ impl Cursor<'_> {
             return Ok(K::Null);
         }
         if self.eat("perform") {
-            return self.sql_fragment(&[End::Semicolon], ";").map(K::Perform);
+            return self.performed().map(K::Perform);
         }
         if self.eat("assert") {
             let condition = self.fragment(&[End::Comma, End::Semicolon], ";")?;

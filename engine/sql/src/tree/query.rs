@@ -3,6 +3,8 @@
 
 use super::expr::*;
 use super::utility::IntoClause;
+use crate::HintComment;
+use std::sync::Arc;
 
 /// What can be analyzed and planned: the statements that PREPARE accepts.
 #[derive(Clone, Debug)]
@@ -13,7 +15,7 @@ pub enum DmlStatement {
     Delete(Box<Delete>),
     Merge(Box<Merge>),
     /// An analyzed statement from the catalogs, in its stored form. The grammar makes none.
-    Stored(std::sync::Arc<str>),
+    Stored(Arc<str>),
 }
 
 /// A query expression: a SELECT, VALUES or set operation with what stands around it.
@@ -24,6 +26,7 @@ pub struct Query {
     pub order_by: Vec<SortBy>,
     pub limit: Limit,
     pub locking: Vec<Locking>,
+    pub hints: Option<Arc<HintComment>>,
     pub pos: usize,
 }
 
@@ -308,6 +311,7 @@ pub struct Insert {
     pub overriding_system: Option<bool>,
     pub on_conflict: Option<OnConflict>,
     pub returning: Returning,
+    pub hints: Option<Arc<HintComment>>,
     pub pos: usize,
 }
 
@@ -371,6 +375,7 @@ pub struct Update {
     pub from: Vec<TableRef>,
     pub where_clause: Option<Expr>,
     pub returning: Returning,
+    pub hints: Option<Arc<HintComment>>,
     pub pos: usize,
 }
 
@@ -384,6 +389,7 @@ pub struct Merge {
     pub condition: Expr,
     pub whens: Vec<MergeWhen>,
     pub returning: Returning,
+    pub hints: Option<Arc<HintComment>>,
     pub pos: usize,
 }
 
@@ -448,6 +454,7 @@ pub struct Delete {
     pub using: Vec<TableRef>,
     pub where_clause: Option<Expr>,
     pub returning: Returning,
+    pub hints: Option<Arc<HintComment>>,
     pub pos: usize,
 }
 

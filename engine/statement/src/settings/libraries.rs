@@ -25,8 +25,8 @@ impl Settings {
 /// A list with plain names and commas.
 pub(super) fn check(list: Parameter, text: &str) -> PgResult<Value> {
     let known: &[&str] = match list {
-        Parameter::SharedPreloadLibraries => &["auto_explain", "pg_cron", "pg_stat_statements", "pgaudit"],
-        _ => &["auto_explain"],
+        Parameter::SharedPreloadLibraries => &["auto_explain", "pg_cron", "pg_hint_plan", "pg_stat_statements", "pgaudit"],
+        _ => &["auto_explain", "pg_hint_plan"],
     };
     let plain =
         |name: &str| name.trim().to_ascii_lowercase().replace(['-', '_', '"'], "").replace("$libdir/", "");

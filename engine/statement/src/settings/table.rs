@@ -167,7 +167,7 @@ parameters! {
     FromCollapseLimit "from_collapse_limit" Kind::Int(1, MAX_INT, Unit::None), "8", User, [Explain], "Query Tuning / Other Planner Options", "FROM items above which subqueries are not pulled up.";
     Fsync "fsync" Kind::Bool, "on", Sighup, [Inert], "Write-Ahead Log / Settings", NO_WAL;
     FullPageWrites "full_page_writes" Kind::Bool, "on", Sighup, [Inert], "Write-Ahead Log / Settings", NO_WAL;
-    Geqo "geqo" Kind::Bool, "off", User, [Explain Inert], "Query Tuning / Genetic Query Optimizer", NO_GEQO;
+    Geqo "geqo" Kind::Bool, "on", User, [Explain Inert], "Query Tuning / Genetic Query Optimizer", NO_GEQO;
     GeqoEffort "geqo_effort" Kind::Int(1, 10, Unit::None), "5", User, [Explain Inert], "Query Tuning / Genetic Query Optimizer", NO_GEQO;
     GeqoGenerations "geqo_generations" Kind::Int(0, MAX_INT, Unit::None), "0", User, [Explain Inert], "Query Tuning / Genetic Query Optimizer", NO_GEQO;
     GeqoPoolSize "geqo_pool_size" Kind::Int(0, MAX_INT, Unit::None), "0", User, [Explain Inert], "Query Tuning / Genetic Query Optimizer", NO_GEQO;
@@ -292,6 +292,12 @@ parameters! {
     ParallelSetupCost "parallel_setup_cost" Kind::Real(0.0, f64::MAX, Unit::None), "1000", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
     ParallelTupleCost "parallel_tuple_cost" Kind::Real(0.0, f64::MAX, Unit::None), "0.1", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
     PasswordEncryption "password_encryption" Kind::Enum(&["md5", "scram-sha-256"]), "scram-sha-256", User, [], "Connections and Authentication / Authentication", "How passwords are stored.";
+    HintPlanDebugPrint "pg_hint_plan.debug_print" Kind::Enum(&["off", "on", "detailed", "verbose"]), "off", User, [], "Customized Options", "Whether planning reports which hints it has used.";
+    HintPlanEnableHint "pg_hint_plan.enable_hint" Kind::Bool, "on", User, [], "Customized Options", "Whether the planner follows hints.";
+    HintPlanEnableHintTable "pg_hint_plan.enable_hint_table" Kind::Bool, "off", User, [], "Customized Options", "Whether statements are looked up in hint_plan.hints.";
+    HintPlanHintsAnywhere "pg_hint_plan.hints_anywhere" Kind::Bool, "off", User, [], "Customized Options", "Whether a hint comment may stand anywhere in its statement.";
+    HintPlanMessageLevel "pg_hint_plan.message_level" Kind::Enum(&["debug5", "debug4", "debug3", "debug2", "debug1", "log", "info", "notice", "warning", "error"]), "log", User, [], "Customized Options", "Severity of the report on hints.";
+    HintPlanParseMessages "pg_hint_plan.parse_messages" Kind::Enum(&["debug5", "debug4", "debug3", "debug2", "debug1", "log", "info", "notice", "warning", "error"]), "info", User, [], "Customized Options", "Severity of messages about wrong hints.";
     PgStatStatementsMax "pg_stat_statements.max" Kind::Int(100, MAX_INT / 2, Unit::None), "5000", Postmaster, [], "Customized Options", "Most statements that pg_stat_statements keeps.";
     PgStatStatementsTrack "pg_stat_statements.track" Kind::Enum(&["none", "top", "all"]), "top", Superuser, [], "Customized Options", "Which statements pg_stat_statements counts.";
     PgStatStatementsTrackPlanning "pg_stat_statements.track_planning" Kind::Bool, "off", Superuser, [], "Customized Options", "Whether pg_stat_statements counts and times planning.";
@@ -433,13 +439,13 @@ parameters! {
     ServerVersion "server_version" Kind::Text, "15.18 (Redoubt)", Internal, [Report NotInSample], "Preset Options", "The PostgreSQL version this server behaves as.";
     ServerVersionNum "server_version_num" Kind::Int(150_018, 150_018, Unit::None), "150018", Internal, [NotInSample], "Preset Options", "The same as a number.";
     SessionAuthorization "session_authorization" Kind::Text, "", User, [Report NoResetAll NoShowAll NotInSample], "Ungrouped", "The session's user.";
-    SessionPreloadLibraries "session_preload_libraries" Kind::Text, "", Superuser, [SuperuserOnly List], "Client Connection Defaults / Shared Library Preloading", "Libraries to load; only auto_explain can be.";
+    SessionPreloadLibraries "session_preload_libraries" Kind::Text, "", Superuser, [SuperuserOnly List], "Client Connection Defaults / Shared Library Preloading", "Libraries to load; only auto_explain and pg_hint_plan can be.";
     SessionReplicationRole "session_replication_role" Kind::Enum(&["origin", "replica", "local"]), "origin", Superuser, [], "Client Connection Defaults / Statement Behavior", "For which rows triggers and rules fire.";
     SharedBuffers "shared_buffers" Kind::Int(16, 1_073_741_823, Unit::Pages), "16384", Postmaster, [], "Resource Usage / Memory", "Pages the buffer pool holds.";
     SharedMemorySize "shared_memory_size" Kind::Int(0, MAX_INT, Unit::MB), "0", Internal, [NotInSample RuntimeComputed Inert], "Preset Options", NO_SHARED_MEMORY;
     SharedMemorySizeInHugePages "shared_memory_size_in_huge_pages" Kind::Int(-1, MAX_INT, Unit::None), "-1", Internal, [NotInSample RuntimeComputed Inert], "Preset Options", NO_SHARED_MEMORY;
     SharedMemoryType "shared_memory_type" Kind::Enum(&["sysv", "mmap"]), "mmap", Postmaster, [Inert], "Resource Usage / Memory", NO_SHARED_MEMORY;
-    SharedPreloadLibraries "shared_preload_libraries" Kind::Text, "", Postmaster, [SuperuserOnly List], "Client Connection Defaults / Shared Library Preloading", "Libraries to load, of auto_explain, pg_cron, pg_stat_statements and pgaudit.";
+    SharedPreloadLibraries "shared_preload_libraries" Kind::Text, "", Postmaster, [SuperuserOnly List], "Client Connection Defaults / Shared Library Preloading", "Libraries to load, of auto_explain, pg_cron, pg_hint_plan, pg_stat_statements and pgaudit.";
     Ssl "ssl" Kind::Bool, "off", Sighup, [], "Connections and Authentication / SSL", "Whether connections may be encrypted.";
     SslCaFile "ssl_ca_file" Kind::Text, "", Sighup, [], "Connections and Authentication / SSL", "Authorities of clients' certificates.";
     SslCertFile "ssl_cert_file" Kind::Text, "server.crt", Sighup, [], "Connections and Authentication / SSL", "The server's certificate and its chain, from the data directory if relative.";

@@ -38,6 +38,11 @@ pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
         tx.state.has_loaded_auto_explain.set(true);
         return Ok(());
     }
+    if check_built_in(library, &["pg_hint_plan"]).is_ok() {
+        tx.state.has_loaded_hint_plan.set(true);
+        tx.state.discard_plans();
+        return Ok(());
+    }
     if check_built_in(library, &["plpgsql"]).is_ok() {
         tx.load_plpgsql();
         return Ok(());

@@ -93,7 +93,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Merges a sub-list into its parent's unless that gets too long for an exhaustive search.
     fn append_items(&self, into: &mut Vec<JoinItem>, mut items: Vec<JoinItem>, limit: usize) {
-        if items.len() <= 1 || into.len() + items.len() <= limit {
+        if items.len() <= 1 || into.len() + items.len() <= limit || self.has_hinted_order() {
             into.append(&mut items);
         } else {
             into.push(JoinItem::List(items));

@@ -1,6 +1,7 @@
 //! Base relations: their sizes and the ways to scan them.
 
 use super::order::DISABLE_COST;
+use crate::hints::Methods;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::{self, Cost, clamp_rows};
 use crate::planner::inspect::may_have_effects;
@@ -263,13 +264,16 @@ impl LevelPlanner<'_, '_> {
         let selectivity = self.clauses_selectivity(&clauses)?;
         let base = self.bases.get_mut(&range).expect("registered");
         base.rows = clamp_rows(base.tuples * selectivity);
-        let paths = self.scan_paths(range, &clauses)?;
+        let paths = match self.builder.ctx.settings.hints {
+            Some(_) => self.hinted_scan_paths(range, &clauses)?,
+            None => self.scan_paths(range, &clauses)?,
+        };
         self.note_open_conditions(range, &paths)?;
         self.bases.get_mut(&range).expect("registered").paths = paths;
         Ok(())
     }
 
-    fn scan_paths(&mut self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<Vec<Rc<Path>>> {
+    pub(crate) fn scan_paths(&mut self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<Vec<Rc<Path>>> {
         if let Some(paths) = self.remote_scan_paths(range, clauses)? {
             return Ok(paths);
         }
@@ -332,7 +336,7 @@ impl LevelPlanner<'_, '_> {
         let base = &self.bases[&range];
         let quals = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?;
         let mut startup = quals.startup;
-        if !settings.enable_seqscan {
+        if !base.allows(Methods::SEQ_SCAN, settings.enable_seqscan) {
             startup += DISABLE_COST;
         }
         let run = base.pages * settings.seq_page_cost + (settings.cpu_tuple_cost + quals.total) * base.tuples;
@@ -497,6 +501,7 @@ pub(crate) fn empty_query() -> Query {
         constraint_deps: Vec::new(),
         overriding_system: None,
         rewritten: None,
+ hints: None,
         view_checks: Vec::new(),
         policy_checks: Vec::new(),
     }

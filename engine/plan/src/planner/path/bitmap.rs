@@ -4,6 +4,7 @@
 use super::order::DISABLE_COST;
 use crate::equal::same;
 use crate::facts::{IndexFacts, IndexForm};
+use crate::hints::Methods;
 use crate::planner::conditions::clause::{Clause, conjuncts};
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::estimate::index_cost::pages_fetched;
@@ -55,7 +56,8 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn bitmap_indexes(&self, range: usize) -> impl Iterator<Item = &Arc<IndexFacts>> {
-        self.bases[&range].indexes.iter().filter(|index| index.valid && index.gives_bitmaps_only())
+        let base = &self.bases[&range];
+        base.indexes.iter().filter(move |index| index.valid && (index.gives_bitmaps_only() || base.is_hinted_to_bitmaps()))
     }
 
     /// A bitmap scan for each row of other relations, if the join's conditions call for one.
@@ -111,7 +113,8 @@ impl LevelPlanner<'_, '_> {
         loops: f64,
     ) -> PgResult<Vec<Rc<BitmapPath>>> {
         let mut found = Vec::new();
-        for index in self.bases[&range].indexes.iter().filter(|index| index.valid) {
+        let base = &self.bases[&range];
+        for index in base.indexes.iter().filter(|index| index.valid && base.may_scan(index)) {
             let mut conditions = self.match_clauses(range, index, clauses)?;
             if !conditions.is_empty() && index.key_columns > 1 && clauses.len() < all.len() {
                 // In an arm of an OR, the conditions around it may give the index's other columns.
@@ -291,7 +294,7 @@ impl LevelPlanner<'_, '_> {
             if pages >= 2.0 { random - (random - sequential) * (pages / table).sqrt() } else { random };
         let quals = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?;
         let mut startup = self.bitmap_cost(bitmap) + quals.startup;
-        if !settings.enable_bitmapscan {
+        if !base.allows(Methods::BITMAP_SCAN, settings.enable_bitmapscan) {
             startup += DISABLE_COST;
         }
         let run = pages * per_page + (settings.cpu_tuple_cost + quals.total) * tuples;

@@ -4,6 +4,7 @@ use super::drivers::with_pairs;
 use super::order::DISABLE_COST;
 use crate::equal::same;
 use crate::facts::{IndexColumn, IndexFacts, IndexForm, OperatorFacts, Rewrite};
+use crate::hints::Methods;
 use crate::planner::conditions::clause::{Clause, operator_of};
 use crate::planner::conditions::equivalence::key::have_one_order;
 use crate::planner::conditions::equivalence::strip_relabel;
@@ -35,7 +36,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<()> {
         let indexes: Vec<Arc<IndexFacts>> = self.bases[&range].indexes.clone();
         for index in indexes.iter().filter(|index| index.valid && !index.gives_bitmaps_only()) {
-            if !self.predicate_holds(range, index, clauses)? {
+            if !self.bases[&range].may_scan(index) || !self.predicate_holds(range, index, clauses)? {
                 continue;
             }
             if let Some(path) = self.nearest_path(range, index, clauses)? {
@@ -397,7 +398,7 @@ impl LevelPlanner<'_, '_> {
             by_distance: None,
             unread,
         };
-        if !settings.enable_indexscan {
+        if !base.allows(Methods::INDEX_SCAN, settings.enable_indexscan) {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
@@ -427,7 +428,7 @@ impl LevelPlanner<'_, '_> {
         restrictions: &[Rc<Clause>],
         conditions: &[IndexClause],
     ) -> bool {
-        if !self.builder.ctx.settings.enable_indexonlyscan
+        if !self.bases[&range].allows(Methods::INDEX_ONLY_SCAN, self.builder.ctx.settings.enable_indexonlyscan)
             || !(0..index.columns.len()).any(|at| index.returns(at))
         {
             return false;

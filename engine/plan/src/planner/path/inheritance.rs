@@ -344,7 +344,7 @@ impl LevelPlanner<'_, '_> {
         let mut paths = Vec::new();
         for index in self.bases[&member].indexes.clone().iter().filter(|index| index.valid) {
             let own = self.bases[&member].restrictions.clone();
-            if !self.predicate_holds(member, index, &own)? {
+            if !self.bases[&member].may_scan(index) || !self.predicate_holds(member, index, &own)? {
                 continue;
             }
             let conditions = self.match_clauses(member, index, &clauses)?;
@@ -357,6 +357,7 @@ impl LevelPlanner<'_, '_> {
             }
         }
         paths.extend(self.driven_bitmap(member, joins, outer)?.map(Rc::new));
+        self.bases[&member].note_hinted_scans(&paths);
         let indexed = paths.iter().min_by(|a, b| a.total.total_cmp(&b.total)).cloned();
         let mut whole = self.seq_scan(member, &clauses)?;
         whole.outer = outer.clone();

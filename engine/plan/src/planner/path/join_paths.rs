@@ -8,6 +8,7 @@ mod merge;
 mod nested_loop;
 
 use self::candidates::Candidates;
+use super::hinted::joins::JoinMethods;
 use super::joining::LegalJoin;
 use super::order::DISABLE_COST;
 use crate::join::JoinType;
@@ -41,6 +42,7 @@ struct Pair<'s> {
     rows: f64,
     width: i32,
     single_match: bool,
+    methods: JoinMethods,
     factors: Option<MatchFactors>,
 }
 
@@ -60,7 +62,10 @@ impl LevelPlanner<'_, '_> {
             let (left_rel, right_rel) = (&self.join_rels[left], &self.join_rels[right]);
             let input_rows = (left_rel.rows, right_rel.rows);
             let width = left_rel.width + right_rel.width;
-            let rows = self.join_rows(join, input_rows, (left, right), &clauses)?;
+            let mut rows = self.join_rows(join, input_rows, (left, right), &clauses)?;
+            if let Some(hints) = &mut self.join_hints {
+                rows = hints.corrected_rows(left, right, rows);
+            }
             self.join_rels.insert(joined.clone(), JoinRel { rows, width, paths: Vec::new() });
         }
         self.add_both_ways(left, right, legal, &clauses)?;
@@ -234,6 +239,7 @@ impl LevelPlanner<'_, '_> {
             rows,
             width,
             single_match,
+            methods: self.join_methods(outer, inner),
             factors,
         };
         let paths =
@@ -358,7 +364,7 @@ impl LevelPlanner<'_, '_> {
         } else {
             join_cost::hash_join(&costing, &hash, outer, inner)
         };
-        if !settings.enable_hashjoin {
+        if !pair.methods.hash {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }

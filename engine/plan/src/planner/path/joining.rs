@@ -43,17 +43,23 @@ impl LevelPlanner<'_, '_> {
             let rel = JoinRel { rows: base.rows, width: base.width, paths: base.paths.clone() };
             self.join_rels.insert(RelSet::single(range), rel);
         }
-        let set = self.join_list(&items)?;
+        let set = match self.builder.ctx.settings.hints {
+            Some(_) => self.join_with_hints(&items)?,
+            None => self.join_list(&items)?,
+        };
         Ok(self.join_rels[&set].paths.clone())
     }
 
-    fn join_list(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
+    pub(crate) fn join_list(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
         let mut sets = Vec::with_capacity(items.len());
         for item in items {
             sets.push(match item {
                 JoinItem::Rel(range) => RelSet::single(*range),
                 JoinItem::List(list) => self.join_list(list)?,
             });
+        }
+        if self.join_hints.is_some() {
+            self.make_leading_joins(&mut sets)?;
         }
         self.searched = sets.iter().fold(RelSet::new(), |all, set| all.union(set));
         match sets.len() {
@@ -163,7 +169,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Makes the join of two sets, in every way that is legal.
-    fn try_join(&mut self, left: &RelSet, right: &RelSet, made: &mut Vec<RelSet>) -> PgResult<()> {
+    pub(crate) fn try_join(&mut self, left: &RelSet, right: &RelSet, made: &mut Vec<RelSet>) -> PgResult<()> {
         self.builder.ctx.env.check_interrupts()?;
         let Some(legal) = self.join_is_legal(left, right) else { return Ok(()) };
         let joined = left.union(right);

@@ -217,4 +217,4 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// What a method that is switched off costs (PostgreSQL's `disable_cost`).
-pub(crate) const DISABLE_COST: f64 = 1.0e10;
+pub const DISABLE_COST: f64 = 1.0e10;

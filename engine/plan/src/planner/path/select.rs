@@ -37,6 +37,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             wanted_order: Vec::new(),
             clause_count: 0,
             searched: RelSet::new(),
+            join_hints: None,
             extremes: Vec::new(),
             extreme_scans: Vec::new(),
             demand: Default::default(),

@@ -1,6 +1,7 @@
 //! Reading rows by ctid: at given places, or between two.
 
 use super::order::DISABLE_COST;
+use crate::hints::Methods;
 use crate::planner::conditions::clause::{Clause, operator_of};
 use crate::planner::estimate::cost;
 use crate::planner::level::LevelPlanner;
@@ -95,7 +96,7 @@ impl LevelPlanner<'_, '_> {
         let startup = quals.startup
             + tested.startup
             + tested.total
-            + if settings.enable_tidscan { 0.0 } else { DISABLE_COST };
+            + if base.allows(Methods::TID_SCAN, settings.enable_tidscan) { 0.0 } else { DISABLE_COST };
         let relids = RelSet::single(range);
         let outer = if conditions[0].relids.len() > 1 {
             conditions[0].relids.difference(&relids)

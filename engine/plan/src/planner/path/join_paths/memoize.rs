@@ -35,7 +35,8 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Option<Rc<Path>>> {
         let settings = self.builder.ctx.settings;
         let may_recheck = self.builder.rechecks || !self.query.row_marks.is_empty();
-        if !settings.enable_memoize || may_recheck || !inner.outer.overlaps(pair.outer) || outer.rows < 2.0 {
+        let is_allowed = pair.methods.memoize.unwrap_or(settings.enable_memoize);
+        if !is_allowed || may_recheck || !inner.outer.overlaps(pair.outer) || outer.rows < 2.0 {
             return Ok(None);
         }
         if keys.is_none() {
@@ -44,7 +45,8 @@ impl LevelPlanner<'_, '_> {
         let Some(keys) = keys.as_ref().filter(|keys| !keys.exprs.is_empty()) else { return Ok(None) };
         let distinct = clamp_rows(keys.distinct.min(outer.rows));
         let misses = distinct / outer.rows;
-        if misses > MAX_MISS_RATIO || distinct * keys.result_bytes > settings.work_mem_kb as f64 * 1024.0 {
+        let pays = misses <= MAX_MISS_RATIO || pair.methods.memoize.is_some();
+        if !pays || distinct * keys.result_bytes > settings.work_mem_kb as f64 * 1024.0 {
             return Ok(None);
         }
         let startup = inner.startup * misses + settings.cpu_tuple_cost;

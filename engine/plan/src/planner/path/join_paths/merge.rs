@@ -192,7 +192,7 @@ impl LevelPlanner<'_, '_> {
             cost.startup += DISABLE_COST * sorts;
             cost.total += DISABLE_COST * sorts;
         }
-        if !settings.enable_mergejoin {
+        if !pair.methods.merge {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }

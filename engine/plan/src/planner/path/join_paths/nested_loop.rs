@@ -24,7 +24,7 @@ impl LevelPlanner<'_, '_> {
             .filter(|inner| settings.enable_material && !keeps_rows(inner))
             .map(|inner| materialised(settings, inner));
         let can_hash =
-            settings.enable_hashjoin && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
+            pair.methods.hash && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
         let inners = pair.inner_paths.iter().chain(&material);
         let mut sides =
             Vec::from_iter(inners.map(|path| InnerSide { path, untested: None, cache_keys: None }));
@@ -112,7 +112,7 @@ impl LevelPlanner<'_, '_> {
             clauses.is_empty() && !inner.outer.is_empty() && !matches!(inner.kind, PathKind::Memoize { .. });
         let costing = JoinCosting { settings, quals, single: pair.factors, indexed };
         let mut cost = join_cost::nested_loop(&costing, outer, inner);
-        if !settings.enable_nestloop {
+        if !pair.methods.nested_loop {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }

@@ -1,0 +1,200 @@
+//! The hints of `pg_hint_plan` for one statement, and what has become of each.
+//!
+//! `planner/path/hinted` applies those for scans and joins. `engine/statement/src/hints.rs` applies `Set` and reports.
+
+mod parse;
+
+use crate::node::Plan;
+use crate::range::RangeKind;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// The hints of a statement, in the order in which they were written.
+#[derive(Debug)]
+pub struct Hints(Vec<Arc<Hint>>);
+
+/// One hint.
+#[derive(Debug)]
+pub struct Hint {
+    /// The hint with single spaces, or the text from a syntax error on.
+    pub text: String,
+    pub(crate) kind: HintKind,
+    /// A later hint is about the same thing.
+    is_duplicate: bool,
+    is_used: AtomicBool,
+    error: OnceLock<String>,
+}
+
+/// What has become of a hint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HintOutcome {
+    /// The planner has followed it.
+    Used,
+    /// It names nothing in the statement, or asks for the impossible.
+    NotUsed,
+    /// A later hint has replaced it.
+    Duplicate,
+    /// It is wrong; see [`Hint::error`].
+    Error,
+}
+
+/// What the `Parallel` hints of a statement ask for.
+#[derive(Clone, Copy, Debug)]
+pub struct Parallelism {
+    /// 0 for a single thread.
+    pub workers: usize,
+    /// Whatever the costs say.
+    pub is_hard: bool,
+}
+
+#[derive(Debug)]
+pub(crate) enum HintKind {
+    /// `is_forced` hints switch their methods on. The others only take methods away.
+    Scan { table: String, methods: Methods, is_forced: bool, indexes: IndexNames },
+    DisableIndex { table: String, indexes: IndexNames },
+    Join { tables: Vec<String>, methods: Methods, is_forced: bool },
+    Memoize { tables: Vec<String>, is_allowed: bool },
+    /// The joins in an order in which they can be made. With `is_directed`, the first side of each is its outer side.
+    Leading { tables: Vec<String>, joins: Vec<LeadingJoin>, is_directed: bool },
+    Rows { tables: Vec<String>, correction: Correction },
+    Parallel { table: String, parallelism: Parallelism },
+    Set { name: String, value: String },
+    Invalid,
+}
+
+/// The two sides of a join, as places in its hint's list of tables.
+pub(crate) type LeadingJoin = [std::ops::Range<usize>; 2];
+
+/// The indexes that a hint names.
+#[derive(Debug)]
+pub(crate) enum IndexNames {
+    Any,
+    Exact(Vec<String>),
+    Patterns(Vec<String>),
+}
+
+/// A set of ways to scan or to join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Methods(u8);
+
+impl Methods {
+    pub(crate) const SEQ_SCAN: Methods = Methods(1);
+    pub(crate) const INDEX_SCAN: Methods = Methods(1 << 1);
+    pub(crate) const INDEX_ONLY_SCAN: Methods = Methods(1 << 2);
+    pub(crate) const BITMAP_SCAN: Methods = Methods(1 << 3);
+    pub(crate) const TID_SCAN: Methods = Methods(1 << 4);
+    pub(crate) const NESTED_LOOP: Methods = Methods(1 << 5);
+    pub(crate) const HASH_JOIN: Methods = Methods(1 << 6);
+    pub(crate) const MERGE_JOIN: Methods = Methods(1 << 7);
+
+    pub(crate) fn contains(self, method: Methods) -> bool {
+        self.0 & method.0 != 0
+    }
+
+    /// Whether a hint for these methods allows one, which the session may have switched off.
+    pub(crate) fn allows(self, is_forced: bool, method: Methods, is_enabled: bool) -> bool {
+        self.contains(method) && (is_forced || is_enabled)
+    }
+}
+
+/// How `Rows` changes an estimate.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Correction {
+    Replace(f64),
+    Add(f64),
+    Multiply(f64),
+}
+
+impl Correction {
+    pub(crate) fn apply(self, rows: f64) -> f64 {
+        match self {
+            Correction::Replace(number) => number,
+            Correction::Add(number) => rows + number,
+            Correction::Multiply(number) => rows * number,
+        }
+    }
+}
+
+impl Hints {
+    /// All hints, whatever has become of them.
+    pub fn all(&self) -> impl Iterator<Item = &Hint> {
+        self.0.iter().map(|hint| &**hint)
+    }
+
+    /// Those that were well-formed and have not been replaced.
+    pub(crate) fn active(&self) -> impl Iterator<Item = &Arc<Hint>> {
+        self.0.iter().filter(|hint| !hint.is_duplicate && !matches!(hint.kind, HintKind::Invalid))
+    }
+
+    /// The `Set` hints, each with its parameter and value.
+    pub fn settings(&self) -> impl Iterator<Item = (&Hint, &str, &str)> {
+        self.active().filter_map(|hint| match &hint.kind {
+            HintKind::Set { name, value } => Some((&**hint, name.as_str(), value.as_str())),
+            _ => None,
+        })
+    }
+
+    /// Whether some hint has chosen a scan, a join method or a join order.
+    pub fn have_shaped_plan(&self) -> bool {
+        self.active().any(|hint| {
+            matches!(hint.kind, HintKind::Scan { .. } | HintKind::Join { .. } | HintKind::Leading { .. })
+                && hint.outcome() == HintOutcome::Used
+        })
+    }
+
+    /// What `Parallel` asks for the tables of a plan. It holds for the whole plan, and 0 workers win.
+    pub fn parallelism(&self, plan: &Plan) -> Option<Parallelism> {
+        self.parallel_hints(plan).map(|(_, asked)| asked).reduce(|one, other| Parallelism {
+            workers: if one.workers.min(other.workers) == 0 { 0 } else { one.workers.max(other.workers) },
+            is_hard: one.is_hard || other.is_hard,
+        })
+    }
+
+    /// Notes which `Parallel` hints a finished plan follows.
+    pub fn note_parallelism(&self, plan: &Plan) {
+        let is_parallel = plan.offloaded().next().is_some();
+        for (hint, asked) in self.parallel_hints(plan) {
+            if is_parallel == (asked.workers > 0) {
+                hint.note_use();
+            }
+        }
+    }
+
+    fn parallel_hints(&self, plan: &Plan) -> impl Iterator<Item = (&Hint, Parallelism)> {
+        self.active().filter_map(move |hint| {
+            let HintKind::Parallel { table, parallelism } = &hint.kind else { return None };
+            let mut tables = plan.ranges.iter().filter(|range| matches!(range.kind, RangeKind::Relation { .. }));
+            tables.any(|range| *range.alias == **table).then_some((&**hint, *parallelism))
+        })
+    }
+}
+
+impl Hint {
+    /// Notes that it has been followed.
+    pub fn note_use(&self) {
+        self.is_used.store(true, Ordering::Relaxed);
+    }
+
+    /// Notes why it is wrong. The first reason is kept.
+    pub fn note_error(&self, detail: String) {
+        self.error.get_or_init(|| detail);
+    }
+
+    /// Why it is wrong, if it is.
+    pub fn error(&self) -> Option<&str> {
+        self.error.get().map(String::as_str)
+    }
+
+    /// What has become of it so far.
+    pub fn outcome(&self) -> HintOutcome {
+        if self.error().is_some() {
+            HintOutcome::Error
+        } else if self.is_duplicate {
+            HintOutcome::Duplicate
+        } else if self.is_used.load(Ordering::Relaxed) {
+            HintOutcome::Used
+        } else {
+            HintOutcome::NotUsed
+        }
+    }
+}

@@ -1,0 +1,323 @@
+//! The text of hints: `Keyword(argument ...)`, any number of times.
+//!
+//! A syntax error ends the reading, and the hints before it count. A hint with wrong arguments spoils only itself.
+
+use super::{Correction, Hint, HintKind, Hints, IndexNames, LeadingJoin, Methods, Parallelism};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// How deeply the pairs of `Leading` may nest.
+const MAX_NESTING: usize = 200;
+/// As `max_parallel_workers_per_gather`.
+const MAX_WORKERS: usize = 1024;
+
+/// Why a hint is wrong.
+type Detail = String;
+
+enum Argument {
+    Word(String),
+    List(Vec<Argument>),
+}
+
+impl Hints {
+    /// Reads hints. What is wrong with them is noted in each.
+    pub fn parse(text: &str) -> Hints {
+        let (mut list, mut rest) = (Vec::new(), text.trim());
+        if text.contains("/*") {
+            list.push(new_hint(rest.into(), Err("Nested block comments are not supported.".into())));
+            rest = "";
+        }
+        while !rest.is_empty() {
+            let start = rest;
+            match read_hint(&mut rest) {
+                Ok(hint) => list.push(hint),
+                Err(detail) => {
+                    list.push(new_hint(start.into(), Err(detail)));
+                    break;
+                }
+            }
+            rest = rest.trim_start();
+        }
+        let mut subjects = HashSet::new();
+        for hint in list.iter_mut().rev() {
+            hint.is_duplicate = subject(&hint.kind).is_some_and(|subject| !subjects.insert(subject));
+        }
+        Hints(list.into_iter().map(Arc::new).collect())
+    }
+}
+
+fn new_hint(text: String, kind: Result<HintKind, Detail>) -> Hint {
+    let (kind, error) = match kind {
+        Ok(kind) => (kind, Default::default()),
+        Err(detail) => (HintKind::Invalid, detail.into()),
+    };
+    Hint { text, kind, is_duplicate: false, is_used: false.into(), error }
+}
+
+/// Of hints with the same subject, the last one counts.
+fn subject(kind: &HintKind) -> Option<(std::mem::Discriminant<HintKind>, Vec<String>)> {
+    let mut names = match kind {
+        HintKind::Scan { table, .. } | HintKind::DisableIndex { table, .. } | HintKind::Parallel { table, .. } => {
+            vec![table.clone()]
+        }
+        HintKind::Join { tables, .. } | HintKind::Memoize { tables, .. } | HintKind::Rows { tables, .. } => {
+            tables.clone()
+        }
+        HintKind::Set { name, .. } => vec![name.to_ascii_lowercase()],
+        HintKind::Leading { .. } => Vec::new(),
+        HintKind::Invalid => return None,
+    };
+    names.sort_unstable();
+    Some((std::mem::discriminant(kind), names))
+}
+
+#[derive(Clone, Copy)]
+enum Keyword {
+    Scan(Methods),
+    IndexScan(Methods),
+    IndexScanRegexp(Methods),
+    NoScan(Methods),
+    DisableIndex,
+    Join(Methods),
+    NoJoin(Methods),
+    Memoize(bool),
+    Leading,
+    Rows,
+    Parallel,
+    Set,
+}
+
+/// An index-only scan is an index scan that need not read the table.
+const BOTH_INDEX_SCANS: Methods = Methods(Methods::INDEX_SCAN.0 | Methods::INDEX_ONLY_SCAN.0);
+
+const KEYWORDS: &[(&str, Keyword)] = &[
+    ("SeqScan", Keyword::Scan(Methods::SEQ_SCAN)),
+    ("TidScan", Keyword::Scan(Methods::TID_SCAN)),
+    ("IndexScan", Keyword::IndexScan(Methods::INDEX_SCAN)),
+    ("IndexOnlyScan", Keyword::IndexScan(BOTH_INDEX_SCANS)),
+    ("BitmapScan", Keyword::IndexScan(Methods::BITMAP_SCAN)),
+    ("IndexScanRegexp", Keyword::IndexScanRegexp(Methods::INDEX_SCAN)),
+    ("IndexOnlyScanRegexp", Keyword::IndexScanRegexp(BOTH_INDEX_SCANS)),
+    ("BitmapScanRegexp", Keyword::IndexScanRegexp(Methods::BITMAP_SCAN)),
+    ("NoSeqScan", Keyword::NoScan(Methods::SEQ_SCAN)),
+    ("NoTidScan", Keyword::NoScan(Methods::TID_SCAN)),
+    ("NoIndexScan", Keyword::NoScan(BOTH_INDEX_SCANS)),
+    ("NoIndexOnlyScan", Keyword::NoScan(Methods::INDEX_ONLY_SCAN)),
+    ("NoBitmapScan", Keyword::NoScan(Methods::BITMAP_SCAN)),
+    ("DisableIndex", Keyword::DisableIndex),
+    ("NestLoop", Keyword::Join(Methods::NESTED_LOOP)),
+    ("HashJoin", Keyword::Join(Methods::HASH_JOIN)),
+    ("MergeJoin", Keyword::Join(Methods::MERGE_JOIN)),
+    ("NoNestLoop", Keyword::NoJoin(Methods::NESTED_LOOP)),
+    ("NoHashJoin", Keyword::NoJoin(Methods::HASH_JOIN)),
+    ("NoMergeJoin", Keyword::NoJoin(Methods::MERGE_JOIN)),
+    ("Memoize", Keyword::Memoize(true)),
+    ("NoMemoize", Keyword::Memoize(false)),
+    ("Leading", Keyword::Leading),
+    ("Rows", Keyword::Rows),
+    ("Parallel", Keyword::Parallel),
+    ("Set", Keyword::Set),
+];
+
+fn read_hint(rest: &mut &str) -> Result<Hint, Detail> {
+    let word = read_bare_word(rest);
+    let found = KEYWORDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
+    let &(name, keyword) = found.ok_or_else(|| format!("Unrecognized hint keyword \"{word}\"."))?;
+    *rest = rest.trim_start().strip_prefix('(').ok_or("An opening parenthesis is missing.")?;
+    let arguments = read_arguments(rest, 0)?;
+    Ok(new_hint(format!("{name}{}", shown(&arguments)), kind_of(name, keyword, arguments)))
+}
+
+fn ends_word(c: char) -> bool {
+    c.is_whitespace() || c == '(' || c == ')'
+}
+
+fn read_bare_word<'t>(rest: &mut &'t str) -> &'t str {
+    let text: &'t str = rest;
+    let (word, after) = text.split_at(text.find(ends_word).unwrap_or(text.len()));
+    *rest = after;
+    word
+}
+
+/// Reads from behind an opening parenthesis to behind its closing one.
+fn read_arguments(rest: &mut &str, depth: usize) -> Result<Vec<Argument>, Detail> {
+    let mut arguments = Vec::new();
+    loop {
+        *rest = rest.trim_start();
+        let Some(next) = rest.chars().next() else { return Err("A closing parenthesis is missing.".into()) };
+        if matches!(next, '(' | ')' | '"') {
+            *rest = &rest[1..];
+        }
+        arguments.push(match next {
+            ')' => return Ok(arguments),
+            '(' if depth == MAX_NESTING => return Err("Parentheses are nested too deeply.".into()),
+            '(' => Argument::List(read_arguments(rest, depth + 1)?),
+            '"' => Argument::Word(read_quoted(rest)?),
+            _ => Argument::Word(read_bare_word(rest).into()),
+        });
+    }
+}
+
+/// Reads from behind an opening quote to behind its closing one.
+fn read_quoted(rest: &mut &str) -> Result<String, Detail> {
+    let mut word = String::new();
+    loop {
+        let (part, after) = rest.split_once('"').ok_or("A closing quote is missing.")?;
+        word.push_str(part);
+        *rest = after;
+        let Some(after) = after.strip_prefix('"') else { return Ok(word) };
+        word.push('"');
+        *rest = after;
+    }
+}
+
+fn shown(arguments: &[Argument]) -> String {
+    let parts = arguments.iter().map(|argument| match argument {
+        Argument::Word(word) if word.is_empty() || word.contains(ends_word) || word.contains('"') => {
+            format!("\"{}\"", word.replace('"', "\"\""))
+        }
+        Argument::Word(word) => word.clone(),
+        Argument::List(list) => shown(list),
+    });
+    format!("({})", Vec::from_iter(parts).join(" "))
+}
+
+fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<HintKind, Detail> {
+    if let (Keyword::Leading, [pair @ Argument::List(_)]) = (keyword, &arguments[..]) {
+        let (mut tables, mut joins) = (Vec::new(), Vec::new());
+        add_pair(pair, &mut tables, &mut joins)?;
+        return Ok(HintKind::Leading { tables, joins, is_directed: true });
+    }
+    let words = arguments.into_iter().map(|argument| match argument {
+        Argument::Word(word) => Ok(word),
+        Argument::List(_) => Err(format!("{name} takes no parentheses here.")),
+    });
+    let words = words.collect::<Result<Vec<String>, Detail>>()?;
+    let all_but = |methods: Methods| Methods(!methods.0);
+    let scan = |table: &String, methods, is_forced, indexes| HintKind::Scan {
+        table: table.clone(),
+        methods,
+        is_forced,
+        indexes,
+    };
+    let needs = |what: &str| format!("{name} takes {what}.");
+    Ok(match (keyword, &words[..]) {
+        (Keyword::Scan(methods) | Keyword::IndexScan(methods) | Keyword::IndexScanRegexp(methods), [table]) => {
+            scan(table, methods, true, IndexNames::Any)
+        }
+        (Keyword::NoScan(methods), [table]) => scan(table, all_but(methods), false, IndexNames::Any),
+        (Keyword::IndexScan(methods), [table, names @ ..]) => {
+            scan(table, methods, true, IndexNames::Exact(names.to_vec()))
+        }
+        (Keyword::IndexScanRegexp(methods), [table, patterns @ ..]) => {
+            scan(table, methods, true, IndexNames::Patterns(patterns.to_vec()))
+        }
+        (Keyword::Scan(_) | Keyword::NoScan(_), _) => return Err(needs("one table")),
+        (Keyword::IndexScan(_) | Keyword::IndexScanRegexp(_), _) => return Err(needs("a table")),
+        (Keyword::DisableIndex, [table, names @ ..]) if !names.is_empty() => {
+            HintKind::DisableIndex { table: table.clone(), indexes: IndexNames::Exact(names.to_vec()) }
+        }
+        (Keyword::DisableIndex, _) => return Err(needs("a table and at least one index")),
+        (Keyword::Join(_) | Keyword::NoJoin(_) | Keyword::Memoize(_) | Keyword::Leading, [] | [_]) => {
+            return Err(needs("at least two tables"));
+        }
+        (Keyword::Join(methods), tables) => HintKind::Join { tables: tables.to_vec(), methods, is_forced: true },
+        (Keyword::NoJoin(methods), tables) => {
+            HintKind::Join { tables: tables.to_vec(), methods: all_but(methods), is_forced: false }
+        }
+        (Keyword::Memoize(is_allowed), tables) => HintKind::Memoize { tables: tables.to_vec(), is_allowed },
+        (Keyword::Leading, tables) => {
+            let joins = (1..tables.len()).map(|at| [0..at, at..at + 1]).collect();
+            HintKind::Leading { tables: tables.to_vec(), joins, is_directed: false }
+        }
+        (Keyword::Rows, [tables @ .., number]) if tables.len() > 1 => {
+            HintKind::Rows { tables: tables.to_vec(), correction: correction(number)? }
+        }
+        (Keyword::Rows, _) => return Err(needs("at least two tables and a correction")),
+        (Keyword::Parallel, [table, workers, strength @ ..]) if strength.len() < 2 => {
+            HintKind::Parallel { table: table.clone(), parallelism: parallelism(workers, strength.first())? }
+        }
+        (Keyword::Parallel, _) => return Err(needs("a table, a number of workers, and optionally soft or hard")),
+        (Keyword::Set, [name, value]) => HintKind::Set { name: name.clone(), value: value.clone() },
+        (Keyword::Set, _) => return Err(needs("a parameter and a value")),
+    })
+}
+
+/// Adds a table, or a pair of `Leading` after the pairs in it.
+fn add_pair(argument: &Argument, tables: &mut Vec<String>, joins: &mut Vec<LeadingJoin>) -> Result<(), Detail> {
+    match argument {
+        Argument::Word(table) => tables.push(table.clone()),
+        Argument::List(list) => {
+            let [outer, inner] = &list[..] else { return Err("A pair in Leading has two sides.".into()) };
+            let start = tables.len();
+            add_pair(outer, tables, joins)?;
+            let middle = tables.len();
+            add_pair(inner, tables, joins)?;
+            joins.push([start..middle, middle..tables.len()]);
+        }
+    }
+    Ok(())
+}
+
+fn correction(text: &str) -> Result<Correction, Detail> {
+    let mut chars = text.chars();
+    let sign = chars.next();
+    match (sign, chars.as_str().parse::<f64>().ok().filter(|number| number.is_finite())) {
+        (Some('#'), Some(number)) => Ok(Correction::Replace(number)),
+        (Some('+'), Some(number)) => Ok(Correction::Add(number)),
+        (Some('-'), Some(number)) => Ok(Correction::Add(-number)),
+        (Some('*'), Some(number)) => Ok(Correction::Multiply(number)),
+        _ => Err(format!("\"{text}\" is not #, +, - or * followed by a number.")),
+    }
+}
+
+fn parallelism(workers: &str, strength: Option<&String>) -> Result<Parallelism, Detail> {
+    let number = workers.parse::<usize>().ok().filter(|number| *number <= MAX_WORKERS);
+    let workers = number.ok_or_else(|| format!("The number of workers must be from 0 to {MAX_WORKERS}."))?;
+    match strength.map(|word| word.to_ascii_lowercase()).as_deref() {
+        None | Some("soft") => Ok(Parallelism { workers, is_hard: false }),
+        Some("hard") => Ok(Parallelism { workers, is_hard: true }),
+        Some(other) => Err(format!("\"{other}\" is neither soft nor hard.")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(text: &str, expected: &[&str]) {
+        let hints = Hints::parse(text);
+        let found = hints.all().map(|hint| format!("{:?} {}", hint.outcome(), hint.text));
+        assert_eq!(Vec::from_iter(found), expected, "{text}");
+    }
+
+    #[test]
+    fn hints_are_read_up_to_a_syntax_error() {
+        check(" ", &[]);
+        check("seqscan ( t )Leading((a(b c)))", &["NotUsed SeqScan(t)", "NotUsed Leading((a (b c)))"]);
+        check(r#"IndexScan("a ""b" "é")"#, &[r#"NotUsed IndexScan("a ""b" é)"#]);
+        check("SeqScan(a) Full(b) SeqScan(c)", &["NotUsed SeqScan(a)", "Error Full(b) SeqScan(c)"]);
+        check("SeqScan(a) /* b */", &["Error SeqScan(a) /* b */"]);
+        for text in ["SeqScan", "SeqScan(a", "SeqScan(\"a)", ")", &format!("Leading{}", "(".repeat(100_000))] {
+            check(text, &[&format!("Error {text}")]);
+        }
+    }
+
+    #[test]
+    fn wrong_arguments_spoil_only_their_hint() {
+        let wrong = "SeqScan();SeqScan(a b);IndexScan();DisableIndex(a);HashJoin(a);HashJoin((a b) c);Leading(a);\
+            Leading((a b c));Leading((a b) c);Rows(a #1);Rows(a b 1);Rows(a b #nan);Parallel(a);Parallel(a -1);\
+            Parallel(a 1 firm);Set(a)";
+        for text in wrong.split(';') {
+            check(&format!("{text} TidScan(t)"), &[&format!("Error {text}"), "NotUsed TidScan(t)"]);
+        }
+    }
+
+    #[test]
+    fn the_last_hint_on_a_subject_counts() {
+        check("SeqScan(a) NoSeqScan(a)", &["Duplicate SeqScan(a)", "NotUsed NoSeqScan(a)"]);
+        check("HashJoin(a b) NestLoop(b a)", &["Duplicate HashJoin(a b)", "NotUsed NestLoop(b a)"]);
+        check("Leading(a b) Leading(c d)", &["Duplicate Leading(a b)", "NotUsed Leading(c d)"]);
+        check("HashJoin(a b) Rows(a b #1)", &["NotUsed HashJoin(a b)", "NotUsed Rows(a b #1)"]);
+    }
+}

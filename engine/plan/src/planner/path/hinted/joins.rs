@@ -1,0 +1,261 @@
+//! Hints for the joins of one query level: methods, order and row counts.
+
+use crate::facts::PlannerSettings;
+use crate::hints::{Correction, Hint, HintKind, Methods};
+use crate::planner::conditions::deconstruct::JoinItem;
+use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::level::LevelPlanner;
+use crate::planner::path::{self, JoinPath, Path, PathKind};
+use crate::planner::relset::RelSet;
+use redoubt_error::{PgResult, unless_transient};
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+
+/// The hints whose tables are all in this level.
+#[derive(Default)]
+pub(crate) struct JoinHints {
+    /// By the tables of the join.
+    methods: FxHashMap<RelSet, Arc<Hint>>,
+    caches: FxHashMap<RelSet, Arc<Hint>>,
+    order: Option<JoinOrder>,
+    rows: Vec<RowsRule>,
+}
+
+/// What `Leading` asks for.
+struct JoinOrder {
+    hint: Arc<Hint>,
+    joins: Vec<[RelSet; 2]>,
+    is_directed: bool,
+}
+
+struct RowsRule {
+    hint: Arc<Hint>,
+    tables: RelSet,
+    correction: Correction,
+    /// By how much it has changed the estimate of its own join.
+    factor: Option<f64>,
+}
+
+/// The ways to join one pair of inputs that are free of a penalty.
+#[derive(Clone, Copy)]
+pub(crate) struct JoinMethods {
+    pub nested_loop: bool,
+    pub hash: bool,
+    pub merge: bool,
+    /// What a hint says of a cache over the inner side.
+    pub memoize: Option<bool>,
+}
+
+impl JoinMethods {
+    fn of(settings: &PlannerSettings) -> JoinMethods {
+        JoinMethods {
+            nested_loop: settings.enable_nestloop,
+            hash: settings.enable_hashjoin,
+            merge: settings.enable_mergejoin,
+            memoize: None,
+        }
+    }
+}
+
+impl JoinHints {
+    #[cold]
+    fn restrict(&self, mut allowed: JoinMethods, outer: &RelSet, inner: &RelSet) -> JoinMethods {
+        let joined = outer.union(inner);
+        if let Some(&HintKind::Join { methods, is_forced, .. }) = self.methods.get(&joined).map(|hint| &hint.kind) {
+            allowed.nested_loop = methods.allows(is_forced, Methods::NESTED_LOOP, allowed.nested_loop);
+            allowed.hash = methods.allows(is_forced, Methods::HASH_JOIN, allowed.hash);
+            allowed.merge = methods.allows(is_forced, Methods::MERGE_JOIN, allowed.merge);
+        }
+        if let Some(&HintKind::Memoize { is_allowed, .. }) = self.caches.get(&joined).map(|hint| &hint.kind) {
+            allowed.memoize = Some(is_allowed);
+        }
+        let mut directed = self.order.iter().filter(|order| order.is_directed).flat_map(|order| &order.joins);
+        if directed.any(|[first, second]| first == inner && second == outer) {
+            (allowed.nested_loop, allowed.hash, allowed.merge) = (false, false, false);
+        }
+        allowed
+    }
+
+    /// The estimate for a new join of two sets. A larger join gets the correction of one inside it once, in whatever order it is made.
+    #[cold]
+    pub(crate) fn corrected_rows(&mut self, left: &RelSet, right: &RelSet, estimate: f64) -> f64 {
+        let (joined, mut rows) = (left.union(right), estimate);
+        for rule in self.rows.iter().filter(|rule| rule.tables != joined && rule.tables.is_subset_of(&joined)) {
+            if !rule.tables.is_subset_of(left) && !rule.tables.is_subset_of(right) {
+                rows *= rule.factor.unwrap_or(1.0);
+            }
+        }
+        rows = clamp_rows(rows);
+        let Some(rule) = self.rows.iter_mut().find(|rule| rule.tables == joined) else { return rows };
+        let corrected = clamp_rows(rule.correction.apply(rows));
+        rule.factor = Some(corrected / rows);
+        rule.hint.note_use();
+        corrected
+    }
+
+    /// Notes which hints a path follows.
+    fn note_uses(&self, best: &Path) {
+        let joins = joins_in(best);
+        for (method, join) in &joins {
+            let joined = join.outer.relids.union(&join.inner.relids);
+            if let Some(hint) = self.methods.get(&joined)
+                && matches!(hint.kind, HintKind::Join { methods, .. } if methods.contains(*method))
+            {
+                hint.note_use();
+            }
+            let is_cached = matches!(join.inner.kind, PathKind::Memoize { .. });
+            if let Some(hint) = self.caches.get(&joined)
+                && matches!(hint.kind, HintKind::Memoize { is_allowed, .. } if is_allowed == is_cached)
+            {
+                hint.note_use();
+            }
+        }
+        let Some(order) = &self.order else { return };
+        let is_made = |outer: &RelSet, inner: &RelSet| {
+            joins.iter().any(|(_, join)| join.outer.relids == *outer && join.inner.relids == *inner)
+        };
+        if order.joins.iter().all(|[a, b]| is_made(a, b) || !order.is_directed && is_made(b, a)) {
+            order.hint.note_use();
+        }
+    }
+}
+
+/// The joins of one level in a path, each with its method.
+fn joins_in(top: &Path) -> Vec<(Methods, &JoinPath)> {
+    let (mut open, mut joins) = (vec![top], Vec::new());
+    while let Some(path) = open.pop() {
+        let (method, join) = match &path.kind {
+            PathKind::NestLoop(join) => (Methods::NESTED_LOOP, join),
+            PathKind::Hash { join, .. } => (Methods::HASH_JOIN, join),
+            PathKind::Merge { join, .. } => (Methods::MERGE_JOIN, join),
+            PathKind::Material(sub) | PathKind::Memoize { sub, .. } | PathKind::Distinct { sub, .. } => {
+                open.push(&**sub);
+                continue;
+            }
+            PathKind::Append { children, .. } => {
+                open.extend(children.iter().map(|child| &**child));
+                continue;
+            }
+            _ => continue,
+        };
+        open.extend([&*join.outer, &*join.inner]);
+        joins.push((method, join));
+    }
+    joins
+}
+
+impl LevelPlanner<'_, '_> {
+    /// What settings and hints allow for a pair of inputs.
+    #[inline]
+    pub(crate) fn join_methods(&self, outer: &RelSet, inner: &RelSet) -> JoinMethods {
+        let enabled = JoinMethods::of(self.builder.ctx.settings);
+        self.join_hints.as_ref().map_or(enabled, |hints| hints.restrict(enabled, outer, inner))
+    }
+
+    /// Whether `Leading` names tables of this level. It may then join any of them, whatever the collapse limits say.
+    pub(crate) fn has_hinted_order(&self) -> bool {
+        self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active()).any(|hint| {
+            matches!(&hint.kind, HintKind::Leading { tables, .. } if self.named_ranges(hint, tables).is_some())
+        })
+    }
+
+    /// Joins the items of a statement with hints.
+    #[cold]
+    pub(crate) fn join_with_hints(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
+        let hints = self.resolve_join_hints();
+        let has_order = hints.order.is_some();
+        self.join_hints = Some(Box::new(hints));
+        let set = if has_order { self.join_in_order(items)? } else { self.join_list(items)? };
+        if let (Some(hints), Some(best)) = (&self.join_hints, path::cheapest_fractional(&self.join_rels[&set].paths, self.fraction)) {
+            hints.note_uses(best);
+        }
+        Ok(set)
+    }
+
+    /// Joins that are legal one by one can leave no way to join the rest. The search then begins again without `Leading`.
+    fn join_in_order(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
+        let before = (self.join_rels.clone(), self.remote_rels.clone(), self.partitioned.clone());
+        if let Ok(set) = unless_transient(self.join_list(items))?
+            && path::cheapest_total(&self.join_rels[&set].paths).is_some()
+        {
+            return Ok(set);
+        }
+        (self.join_rels, self.remote_rels, self.partitioned) = before;
+        self.join_hints = Some(Box::new(JoinHints { order: None, ..self.resolve_join_hints() }));
+        self.join_list(items)
+    }
+
+    /// Makes those joins of `Leading` that are possible among these sets, and puts each in the place of its sides.
+    #[cold]
+    pub(crate) fn make_leading_joins(&mut self, sets: &mut Vec<RelSet>) -> PgResult<()> {
+        let order = self.join_hints.as_ref().and_then(|hints| hints.order.as_ref());
+        let joins = order.map(|order| order.joins.clone()).unwrap_or_default();
+        for [left, right] in joins {
+            if !sets.contains(&left) || !sets.contains(&right) {
+                continue;
+            }
+            // Nothing else can be joined first, so paths that need other relations' rows are worth keeping.
+            self.searched = left.union(&right);
+            let mut made = Vec::new();
+            self.try_join(&left, &right, &mut made)?;
+            if let Some(joined) = made.pop() {
+                sets.retain(|set| !set.overlaps(&joined));
+                sets.push(joined);
+            }
+        }
+        Ok(())
+    }
+
+    fn resolve_join_hints(&self) -> JoinHints {
+        let mut found = JoinHints::default();
+        for hint in self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active()) {
+            let (HintKind::Join { tables, .. }
+            | HintKind::Memoize { tables, .. }
+            | HintKind::Leading { tables, .. }
+            | HintKind::Rows { tables, .. }) = &hint.kind
+            else {
+                continue;
+            };
+            let Some(ranges) = self.named_ranges(hint, tables) else { continue };
+            let set_of = |places: &std::ops::Range<usize>| RelSet::from_iter(ranges[places.clone()].iter().copied());
+            let tables = set_of(&(0..ranges.len()));
+            match &hint.kind {
+                HintKind::Leading { joins, is_directed, .. } => {
+                    let joins = joins.iter().map(|[left, right]| [set_of(left), set_of(right)]).collect();
+                    found.order = Some(JoinOrder { hint: hint.clone(), joins, is_directed: *is_directed });
+                }
+                HintKind::Rows { correction, .. } => {
+                    let factor = if let Correction::Multiply(factor) = correction { Some(*factor) } else { None };
+                    found.rows.push(RowsRule { hint: hint.clone(), tables, correction: *correction, factor });
+                }
+                HintKind::Memoize { .. } => {
+                    found.caches.insert(tables, hint.clone());
+                }
+                _ => {
+                    found.methods.insert(tables, hint.clone());
+                }
+            }
+        }
+        found
+    }
+
+    /// The relation of this level for each name; nothing unless each name has one of its own.
+    fn named_ranges(&self, hint: &Hint, names: &[String]) -> Option<Vec<usize>> {
+        let mut ranges = Vec::new();
+        for name in names {
+            let mut named = self.from.iter().filter(|range| *self.builder.ranges[*range].alias == **name);
+            let range = named.next()?;
+            let fault = if named.next().is_some() {
+                "ambiguous"
+            } else if ranges.contains(&range) {
+                "duplicated"
+            } else {
+                ranges.push(range);
+                continue;
+            };
+            hint.note_error(format!("Relation name \"{name}\" is {fault}."));
+            return None;
+        }
+        Some(ranges)
+    }
+}

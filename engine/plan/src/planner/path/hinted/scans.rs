@@ -1,0 +1,153 @@
+//! Hints for the scans of a table. Those for a partitioned or inherited table hold for all tables of its tree.
+
+use crate::facts::IndexFacts;
+use crate::hints::{Hint, HintKind, IndexNames, Methods};
+use crate::planner::conditions::clause::Clause;
+use crate::planner::level::{BaseKind, BaseRel, LevelPlanner};
+use crate::planner::path::Path;
+use crate::planner::path::order::DISABLE_COST;
+use crate::range::RangeKind;
+use redoubt_error::{PgResult, unless_transient};
+use redoubt_functions::Oid;
+use redoubt_functions::extension::regex_is_match;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// What a scan hint allows for one table.
+#[derive(Debug)]
+pub(crate) struct ScanRule {
+    hint: Arc<Hint>,
+    methods: Methods,
+    is_forced: bool,
+    indexes: Vec<Oid>,
+}
+
+impl BaseRel {
+    /// Whether a way to scan it is free of a penalty. `is_enabled` is the session's setting for that way.
+    #[inline]
+    pub(crate) fn allows(&self, method: Methods, is_enabled: bool) -> bool {
+        self.scan_rule.as_ref().map_or(is_enabled, |rule| rule.methods.allows(rule.is_forced, method, is_enabled))
+    }
+
+    /// Whether hints let an index be scanned. One that is not still counts for estimates and as a proof of uniqueness.
+    #[inline]
+    pub(crate) fn may_scan(&self, index: &IndexFacts) -> bool {
+        !self.disabled_indexes.contains(&index.oid)
+            && self.scan_rule.as_ref().is_none_or(|rule| rule.indexes.contains(&index.oid))
+    }
+
+    /// Whether a hint leaves bitmaps as the only way into its indexes.
+    pub(crate) fn is_hinted_to_bitmaps(&self) -> bool {
+        self.scan_rule.as_ref().is_some_and(|rule| {
+            rule.methods.contains(Methods::BITMAP_SCAN) && !rule.methods.contains(Methods::INDEX_SCAN)
+        })
+    }
+
+    /// Whether one of these scans follows its hint, which then counts as used.
+    pub(crate) fn note_hinted_scans(&self, paths: &[Rc<Path>]) -> bool {
+        let Some(rule) = &self.scan_rule else { return false };
+        let is_followed = paths.iter().any(|path| path.startup < DISABLE_COST);
+        if is_followed {
+            rule.hint.note_use();
+        }
+        is_followed
+    }
+}
+
+impl LevelPlanner<'_, '_> {
+    /// The ways to scan a relation in a statement with hints.
+    #[cold]
+    pub(crate) fn hinted_scan_paths(&mut self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<Vec<Rc<Path>>> {
+        self.resolve_scan_hints(range)?;
+        let paths = self.scan_paths(range, clauses)?;
+        // The scans of a tree's table under other relations' rows are made later.
+        let may_follow_later = self.builder.ranges[range].parent.is_some() && self.from.len() > 1;
+        let base = self.bases.get_mut(&range).expect("registered");
+        if base.note_hinted_scans(&paths) || may_follow_later || base.scan_rule.take().is_none() {
+            return Ok(paths);
+        }
+        // With the penalty on all paths, their costs would no longer tell them apart.
+        self.scan_paths(range, clauses)
+    }
+
+    fn resolve_scan_hints(&mut self, range: usize) -> PgResult<()> {
+        let (entry, base) = (&self.builder.ranges[range], &self.bases[&range]);
+        let is_local = !matches!(entry.kind, RangeKind::Relation { relkind: 'f', .. });
+        if !is_local || !matches!(base.kind, BaseKind::Table { .. }) {
+            return Ok(());
+        }
+        let (mut rule, mut disabled) = (None, Vec::new());
+        for hint in self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active()) {
+            match &hint.kind {
+                HintKind::Scan { table, methods, is_forced, indexes } if **table == *entry.alias => {
+                    rule = self.named_indexes(range, hint, indexes)?.map(|indexes| {
+                        Box::new(ScanRule { hint: hint.clone(), methods: *methods, is_forced: *is_forced, indexes })
+                    });
+                }
+                HintKind::DisableIndex { table, indexes } if **table == *entry.alias => {
+                    disabled = self.named_indexes(range, hint, indexes)?.unwrap_or_default();
+                    if !disabled.is_empty() {
+                        hint.note_use();
+                    }
+                }
+                _ => {}
+            }
+        }
+        let base = self.bases.get_mut(&range).expect("registered");
+        (base.scan_rule, base.disabled_indexes) = (rule, disabled);
+        Ok(())
+    }
+
+    /// The indexes of a table that a hint names; nothing if it has a malformed pattern.
+    fn named_indexes(&self, range: usize, hint: &Hint, wanted: &IndexNames) -> PgResult<Option<Vec<Oid>>> {
+        let mut found = Vec::new();
+        for index in &self.bases[&range].indexes {
+            let is_named = match wanted {
+                IndexNames::Any => true,
+                IndexNames::Exact(names) => {
+                    self.index_names(range, index)?.iter().any(|own| names.iter().any(|name| **name == **own))
+                }
+                IndexNames::Patterns(patterns) => {
+                    match unless_transient(any_match(patterns, &self.index_names(range, index)?))? {
+                        Ok(is_match) => is_match,
+                        Err(error) => {
+                            hint.note_error(error.message().into());
+                            return Ok(None);
+                        }
+                    }
+                }
+            };
+            found.extend(is_named.then_some(index.oid));
+        }
+        Ok(Some(found))
+    }
+
+    /// The name of an index, and those of the indexes that it stands for in a partition or a child table.
+    fn index_names(&self, range: usize, index: &IndexFacts) -> PgResult<Vec<Arc<str>>> {
+        let (catalog, mut names) = (self.builder.ctx.catalog, vec![index.name.clone()]);
+        let Some(columns) = self.builder.inherited.get(&range) else { return Ok(names) };
+        for parent in catalog.index_parents(index.oid)? {
+            names.push(catalog.relation_name(parent)?);
+        }
+        let RangeKind::Relation { relid, .. } = self.builder.ranges[columns.parent].kind else { return Ok(names) };
+        for other in catalog.indexes(relid)? {
+            let own_keys = index.columns.iter().map(|column| (columns.parent_attno(column.attno), column.family));
+            if own_keys.eq(other.columns.iter().map(|column| (Some(column.attno), column.family)))
+                && (index.unique, index.predicate.is_some()) == (other.unique, other.predicate.is_some())
+            {
+                names.push(other.name.clone());
+            }
+        }
+        Ok(names)
+    }
+}
+
+fn any_match(patterns: &[String], names: &[Arc<str>]) -> PgResult<bool> {
+    let mut is_match = false;
+    for pattern in patterns {
+        for name in names {
+            is_match |= regex_is_match(pattern, name)?;
+        }
+    }
+    Ok(is_match)
+}

@@ -1,0 +1,154 @@
+//! Comments that begin with `/*+`. The planner reads what they say (`engine/plan/src/hints.rs`).
+
+use crate::lexer::{bare_word, lex};
+use crate::tree::{CopySource, CreateTableAsSource, DmlStatement, Statement, StatementKind, UtilityStatement};
+use sqlparser::tokenizer::Token;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// A statement's first hint comment.
+#[derive(Debug, PartialEq, Eq)]
+pub struct HintComment {
+    /// What stands between `/*+` and `*/`.
+    pub text: String,
+    /// Whether only words, digits, commas and parentheses come before it in its statement.
+    pub is_leading: bool,
+}
+
+impl HintComment {
+    /// The comment at these bytes of the text, in a statement that begins at `start`.
+    pub(crate) fn new(text: &str, start: usize, comment: &Range<usize>) -> HintComment {
+        let is_plain = |token: &Token| match token {
+            Token::Number(digits, _) => digits.bytes().all(|byte| byte.is_ascii_digit()),
+            Token::Comma | Token::LParen | Token::RParen => true,
+            other => bare_word(other).is_some(),
+        };
+        let before = lex(&text[start..comment.start]).tokens;
+        let mut own = before.iter().map(|token| &token.token).skip_while(|token| **token == Token::SemiColon);
+        HintComment { text: text[comment.start + 3..comment.end - 2].to_string(), is_leading: own.all(is_plain) }
+    }
+}
+
+/// Gives each statement its first hint comment, or else the one that leads the whole text. The statements begin at `from`.
+#[cold]
+pub(crate) fn attach(statements: &mut [Statement], text: &str, from: usize, comments: &[Range<usize>]) {
+    let (mut start, mut shared) = (from, None);
+    let count = statements.len();
+    for (at, statement) in statements.iter_mut().enumerate() {
+        let end = if at + 1 == count { text.len() } else { statement.text_range.end };
+        let first = comments.get(comments.partition_point(|comment| comment.start < start));
+        let own = first.filter(|comment| comment.start < end);
+        let own = own.map(|comment| Arc::new(HintComment::new(text, start, comment)));
+        if at == 0 {
+            shared = own.clone().filter(|comment| comment.is_leading);
+        }
+        if let Some(place) = statement.kind.place_of_hints() {
+            *place = own.or_else(|| shared.clone());
+        }
+        start = end;
+    }
+}
+
+impl StatementKind {
+    /// Whether it is a planned statement with a hint comment.
+    pub fn has_hints(&self) -> bool {
+        match self {
+            StatementKind::Query(query) => query.hints.is_some(),
+            StatementKind::Insert(insert) => insert.hints.is_some(),
+            StatementKind::Update(update) => update.hints.is_some(),
+            StatementKind::Delete(delete) => delete.hints.is_some(),
+            StatementKind::Merge(merge) => merge.hints.is_some(),
+            StatementKind::Utility(_) => false,
+        }
+    }
+
+    /// Where the part that is planned keeps its comment.
+    fn place_of_hints(&mut self) -> Option<&mut Option<Arc<HintComment>>> {
+        match self {
+            StatementKind::Query(query) => Some(&mut query.hints),
+            StatementKind::Insert(insert) => Some(&mut insert.hints),
+            StatementKind::Update(update) => Some(&mut update.hints),
+            StatementKind::Delete(delete) => Some(&mut delete.hints),
+            StatementKind::Merge(merge) => Some(&mut merge.hints),
+            StatementKind::Utility(utility) => match &mut **utility {
+                UtilityStatement::Explain(explain) => explain.statement.kind.place_of_hints(),
+                UtilityStatement::Prepare { statement, .. } => statement.kind.place_of_hints(),
+                UtilityStatement::DeclareCursor(declare) => Some(&mut declare.query.hints),
+                UtilityStatement::CreateTableAs(create) => match &mut create.source {
+                    CreateTableAsSource::Query(query) => Some(&mut query.hints),
+                    CreateTableAsSource::Execute(_) => None,
+                },
+                UtilityStatement::Copy(copy) => match &mut copy.source {
+                    CopySource::Query { statement } => statement.kind.place_of_hints(),
+                    CopySource::Relation { .. } => None,
+                },
+                _ => None,
+            },
+        }
+    }
+}
+
+impl Statement {
+    /// The bytes of the part that is planned: all of a query, or the query in EXPLAIN, PREPARE and their like.
+    pub fn planned_range(&self) -> Option<Range<usize>> {
+        let StatementKind::Utility(utility) = &self.kind else { return Some(self.text_range.clone()) };
+        match &**utility {
+            UtilityStatement::Explain(explain) => explain.statement.planned_range(),
+            UtilityStatement::Prepare { statement, .. } => statement.planned_range(),
+            UtilityStatement::DeclareCursor(declare) => Some(declare.query_range.clone()),
+            UtilityStatement::CreateTableAs(create) => {
+                matches!(create.source, CreateTableAsSource::Query(_)).then(|| create.query_range.clone())
+            }
+            UtilityStatement::Copy(copy) => match &copy.source {
+                CopySource::Query { statement } => statement.planned_range(),
+                CopySource::Relation { .. } => None,
+            },
+            _ => None,
+        }
+    }
+}
+
+impl DmlStatement {
+    /// Its hint comment.
+    pub fn hints(&self) -> Option<&Arc<HintComment>> {
+        match self {
+            DmlStatement::Select(query) => query.hints.as_ref(),
+            DmlStatement::Insert(insert) => insert.hints.as_ref(),
+            DmlStatement::Update(update) => update.hints.as_ref(),
+            DmlStatement::Delete(delete) => delete.hints.as_ref(),
+            DmlStatement::Merge(merge) => merge.hints.as_ref(),
+            DmlStatement::Stored(_) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    fn check(text: &str, expected: &[Option<(&str, bool)>]) {
+        let mut statements = crate::parse(text).expect(text);
+        let found = statements.iter_mut().map(|statement| statement.kind.place_of_hints()?.clone());
+        let found = Vec::from_iter(found);
+        let found = found.iter().map(|own| own.as_ref().map(|own| (own.text.as_str(), own.is_leading)));
+        assert_eq!(Vec::from_iter(found), expected, "{text}");
+    }
+
+    #[test]
+    fn a_statement_gets_its_first_hint_comment() {
+        check("/*+a*/ /*+b*/ SELECT /*+c*/ 1", &[Some(("a", true))]);
+        check("/* tag */ EXPLAIN (COSTS OFF) DELETE /*+*/ FROM t", &[Some(("", true))]);
+        check("SELECT * FROM t /*+a*/;", &[Some(("a", false))]);
+        check("SELECT '/*+a*/' /* /*+b*/ */ -- /*+c*/", &[None]);
+        check("CREATE VIEW v AS SELECT /*+a*/ 1", &[None]);
+        check("SELECT 1; PREPARE p AS SELECT /*+a*/ 2; SELECT 3", &[None, Some(("a", true)), None]);
+        check("/*+a*/ SELECT 1; /*+b*/ SELECT 2; SELECT 3", &[Some(("a", true)), Some(("b", true)), Some(("a", true))]);
+    }
+
+    #[test]
+    fn statements_that_differ_in_hints_have_different_shapes() {
+        let shape = |text: &str| crate::normalise(text).expect(text).shape;
+        assert_eq!(shape("SELECT /*+a*/ 1"), shape("SELECT /*+a*/ 2"));
+        assert_ne!(shape("SELECT /*+a*/ 1"), shape("SELECT /*+b*/ 1"));
+        assert_ne!(shape("SELECT /*+a*/ 1"), shape("SELECT 1"));
+        assert_ne!(shape("SELECT /*+a*/ * FROM t"), shape("SELECT * FROM t /*+a*/"));
+    }
+}

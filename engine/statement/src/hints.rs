@@ -1,0 +1,179 @@
+//! `pg_hint_plan`: finding a statement's hints, applying `Set`, and reporting on them (decision 98).
+
+mod table;
+
+pub(crate) use table::ClientText;
+
+use crate::run::Planned;
+use crate::scope::StatementScope;
+use crate::settings::{BeforeCall, Context, Flag, Parameter};
+use crate::transaction::Transaction;
+use redoubt_catalog::Relation;
+use redoubt_catalog::rows::PgExtension;
+use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
+use redoubt_plan::hints::{HintOutcome, Hints};
+use redoubt_sql::HintComment;
+use redoubt_version::Behavior;
+use std::sync::Arc;
+
+const EXTENSION: &str = "pg_hint_plan";
+
+/// Where the hint table's key for a statement comes from.
+#[derive(Clone, Copy)]
+pub(crate) enum StatementText<'t> {
+    /// The last call of [`Transaction::note_statement_text`].
+    Client,
+    /// A statement of a routine.
+    Routine(&'t str),
+    /// It has no text of its own.
+    Unknown,
+}
+
+/// Hints whose statement is being planned.
+struct AppliedHints {
+    hints: Arc<Hints>,
+    /// What `Set` has changed.
+    changed: Vec<BeforeCall>,
+}
+
+impl Transaction<'_> {
+    /// Plans a statement under its hints, if it has any.
+    #[inline]
+    pub(crate) fn with_hints(
+        self,
+        scope: &StatementScope<'_>,
+        comment: Option<Arc<HintComment>>,
+        text: StatementText<'_>,
+        plan: impl FnOnce(Option<&Arc<Hints>>) -> PgResult<Planned>,
+    ) -> PgResult<Planned> {
+        let may_have_hints = comment.is_some() || self.uses_hint_table();
+        let applied = if may_have_hints { self.apply_hints(scope, comment.as_deref(), text)? } else { None };
+        let planned = plan(applied.as_ref().map(|applied| &applied.hints));
+        match applied {
+            Some(applied) => self.finish_hints(applied, planned),
+            None => planned,
+        }
+    }
+
+    #[cold]
+    fn apply_hints(
+        self,
+        scope: &StatementScope<'_>,
+        comment: Option<&HintComment>,
+        text: StatementText<'_>,
+    ) -> PgResult<Option<AppliedHints>> {
+        if !self.settings.bool(Parameter::HintPlanEnableHint) {
+            return Ok(None);
+        }
+        let table = hint_table(scope)?;
+        let is_loaded = self.state.has_loaded_hint_plan.get() || self.settings.borrow().preloads(EXTENSION);
+        if table.is_none() && !is_loaded {
+            return Ok(None);
+        }
+        let stored = match table {
+            Some(table) if self.uses_hint_table() => self.stored_hints(&table, text)?,
+            _ => None,
+        };
+        let anywhere = Behavior::HintsAnywhere.is_on() || self.settings.bool(Parameter::HintPlanHintsAnywhere);
+        let written = comment.filter(|comment| comment.is_leading || anywhere).map(|comment| comment.text.as_str());
+        let Some(hints) = stored.as_deref().or(written).map(Hints::parse) else { return Ok(None) };
+        let mut changed = Vec::new();
+        for (hint, name, value) in hints.settings() {
+            match Parameter::by_name(name) {
+                Some(parameter) if only_steers_planning(parameter) => {
+                    match self.settings.set_for_call(name, value, false) {
+                        Ok(before) => {
+                            changed.push(before);
+                            // Whether the executor is the one asked for shows in the plan.
+                            if parameter != Parameter::RedoubtExecutor {
+                                hint.note_use();
+                            }
+                        }
+                        Err(error) => hint.note_error(error.message().into()),
+                    }
+                }
+                None if !name.contains('.') => {
+                    hint.note_error(format!("unrecognized configuration parameter \"{name}\""));
+                }
+                _ => {}
+            }
+        }
+        Ok(Some(AppliedHints { hints: Arc::new(hints), changed }))
+    }
+
+    #[cold]
+    fn finish_hints(self, applied: AppliedHints, planned: PgResult<Planned>) -> PgResult<Planned> {
+        let AppliedHints { hints, changed } = applied;
+        let reported = planned.and_then(|planned| self.report_hints(&hints, &planned).map(|()| planned));
+        changed.into_iter().rev().for_each(|before| self.settings.end_call(before));
+        reported
+    }
+
+    fn report_hints(self, hints: &Hints, planned: &Planned) -> PgResult<()> {
+        hints.note_parallelism(&planned.plan);
+        let has_executor = !self.datafusion_only() || planned.plan.offloaded().next().is_some();
+        for (hint, name, _) in hints.settings() {
+            if has_executor && Parameter::by_name(name) == Some(Parameter::RedoubtExecutor) {
+                hint.note_use();
+            }
+        }
+        for hint in hints.all() {
+            if let Some(detail) = hint.error() {
+                let message = format!("{EXTENSION}: hint syntax error at or near \"{}\"", hint.text);
+                self.report_at(Parameter::HintPlanParseMessages, code::SYNTAX_ERROR, message, Some(detail))?;
+            }
+        }
+        if &*self.settings.text(Parameter::HintPlanDebugPrint) == "off" {
+            return Ok(());
+        }
+        let mut message = format!("{EXTENSION}:\n");
+        for (heading, outcome) in [
+            ("used hint:\n", HintOutcome::Used),
+            ("not used hint:\n", HintOutcome::NotUsed),
+            ("duplication hint:\n", HintOutcome::Duplicate),
+            ("error hint:\n", HintOutcome::Error),
+        ] {
+            let listed = hints.all().filter(|hint| hint.outcome() == outcome);
+            message.push_str(heading);
+            message.extend(listed.flat_map(|hint| [hint.text.as_str(), "\n"]));
+        }
+        self.report_at(Parameter::HintPlanMessageLevel, code::INTERNAL_ERROR, message, None)
+    }
+
+    /// Sends a message at the level that a setting names. At the level `error`, the statement fails with `error_code`.
+    fn report_at(self, level: Parameter, error_code: SqlState, message: String, detail: Option<&str>) -> PgResult<()> {
+        let is_error = matches!(&*self.settings.text(level), "error" | "fatal" | "panic");
+        let mut report = match (is_error, self.log_level(level)) {
+            (true, _) => PgError::new(error_code, message),
+            (false, Severity::Warning) => PgError::report(Severity::Warning, code::WARNING, message),
+            (false, severity) => PgError::report(severity, code::SUCCESSFUL_COMPLETION, message),
+        };
+        if let Some(detail) = detail {
+            report = report.detail(detail);
+        }
+        if is_error {
+            return Err(report);
+        }
+        self.notice(report);
+        Ok(())
+    }
+}
+
+/// Whether `Set` may change a parameter. Others, such as `TimeZone` or `role`, could change a result.
+fn only_steers_planning(parameter: Parameter) -> bool {
+    use Parameter as P;
+    match parameter {
+        P::HintPlanDebugPrint | P::HintPlanMessageLevel | P::HintPlanParseMessages => true,
+        P::SearchPath | P::PlanCacheMode => false,
+        _ => parameter.is(Flag::Explain) && parameter.definition().context == Context::User,
+    }
+}
+
+/// `hint_plan.hints`, if the database has the extension. Anybody who may create schemas could make a table of that name.
+fn hint_table(scope: &StatementScope<'_>) -> PgResult<Option<Arc<Relation>>> {
+    let catalog = scope.catalog();
+    let Some(schema) = catalog.namespace_by_name("hint_plan")? else { return Ok(None) };
+    let Some(table) = catalog.relation_by_name(schema.oid, "hints")? else { return Ok(None) };
+    let is_installed = catalog.scan::<PgExtension>()?.iter().any(|row| &*row.extname == EXTENSION);
+    Ok(is_installed.then_some(table))
+}

@@ -1,0 +1,114 @@
+//! The hint table, `hint_plan.hints`. Version 1.5 knows a statement by its text, and 1.8 by its query identifier.
+
+use super::StatementText;
+use crate::in_use::Owner;
+use crate::scope::StatementScope;
+use crate::settings::Parameter;
+use crate::transaction::Transaction;
+use redoubt_catalog::Relation;
+use redoubt_error::{PgResult, unless_transient};
+use redoubt_functions::{ArrayValue, Datum, types};
+use redoubt_sql::lexer::{byte_range, lex};
+use std::ops::Range;
+use std::sync::Arc;
+
+// The session's search path must not choose the operators. A row for this application comes first, then the longer text.
+const BY_TEXT: &str = "SELECT hints FROM ONLY hint_plan.hints WHERE norm_query_string OPERATOR(pg_catalog.=) ANY ($1) \
+    AND (application_name OPERATOR(pg_catalog.=) $2 OR application_name OPERATOR(pg_catalog.=) '') \
+    ORDER BY application_name DESC, pg_catalog.length(norm_query_string) DESC LIMIT 1";
+const BY_IDENTIFIER: &str = "SELECT hints FROM ONLY hint_plan.hints WHERE query_id OPERATOR(pg_catalog.=) $1 \
+    AND (application_name OPERATOR(pg_catalog.=) $2 OR application_name OPERATOR(pg_catalog.=) '') \
+    ORDER BY application_name DESC LIMIT 1";
+
+/// The text that the client's statement is in.
+#[derive(Clone)]
+pub(crate) struct ClientText {
+    text: Arc<str>,
+    /// A byte of the statement.
+    at: usize,
+    /// Routines that it calls have other texts.
+    call_depth: u32,
+}
+
+impl Transaction<'_> {
+    /// Whether statements are looked up in the hint table. No plan may then be found by its text, because the table may have changed.
+    #[inline]
+    pub fn uses_hint_table(self) -> bool {
+        self.settings.bool(Parameter::HintPlanEnableHintTable)
+    }
+
+    /// Says that the statement at byte `at` of the text is the next to be planned.
+    #[inline]
+    pub fn note_statement_text(self, text: &str, at: usize) {
+        if self.uses_hint_table() {
+            let call_depth = self.state.call_depth.get();
+            self.state.client_text.replace(Some(ClientText { text: text.into(), at, call_depth }));
+        }
+    }
+
+    /// The hints that the table has for a statement.
+    pub(super) fn stored_hints(self, table: &Relation, text: StatementText<'_>) -> PgResult<Option<String>> {
+        let noted = self.state.client_text.borrow().clone();
+        let keys = match (text, noted) {
+            (StatementText::Routine(text), _) => self.keys_of(text, 0)?,
+            (StatementText::Client, Some(noted)) if noted.call_depth == self.state.call_depth.get() => {
+                self.keys_of(&noted.text, noted.at)?
+            }
+            _ => None,
+        };
+        let Some((identifier, texts)) = keys else { return Ok(None) };
+        let (query, key_type, key) = if table.desc.position("query_id").is_some() {
+            (BY_IDENTIFIER, types::INT8, Datum::Int8(identifier))
+        } else {
+            let texts = texts.iter().map(|text| Datum::text(text.as_str())).collect();
+            (BY_TEXT, types::TEXT_ARRAY, Datum::Array(Arc::new(ArrayValue::from_elems(types::TEXT, texts))))
+        };
+        let application = Datum::text(&*self.settings.text(Parameter::ApplicationName));
+        let (plan, mut found) = (self.internal_plan(query, &[key_type, types::TEXT])?, None);
+        StatementScope::current(self)?.run(&plan, &[key, application], Owner::Inner, 1, &mut |row| {
+            if let [Datum::Text(hints)] = row {
+                found = Some(hints.to_string());
+            }
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    /// The query identifier of the statement at a byte of the text, and the texts that a row may have for it.
+    fn keys_of(self, text: &str, at: usize) -> PgResult<Option<(i64, Vec<String>)>> {
+        let statements = unless_transient(redoubt_sql::parse(text))?.unwrap_or_default();
+        let statement = statements.iter().find(|statement| at < statement.text_range.end);
+        let ranges = statement.and_then(|found| Some((found.text_range.clone(), found.planned_range()?)));
+        let Some((own, planned)) = ranges else { return Ok(None) };
+        let query = &text[planned.clone()];
+        let Some((identifier, numbered)) = self.host.normalized_statement(query) else { return Ok(None) };
+        let normalized = with_question_marks(&numbered, parameters(query).map(|(_, number)| number).max());
+        let whole = if statements.len() == 1 { 0..text.len() } else { own.clone() };
+        let mut texts = Vec::new();
+        for around in [&planned, &own, &whole] {
+            let key = [&text[around.start..planned.start], normalized.as_str(), &text[planned.end..around.end]].concat();
+            let key = key.trim().trim_end_matches(';');
+            texts.extend([key.to_string(), format!("{key};")]);
+        }
+        Ok(Some((identifier, texts)))
+    }
+}
+
+/// The places and numbers of `$1` and its like.
+fn parameters(text: &str) -> impl Iterator<Item = (Range<usize>, u64)> {
+    lex(text).tokens.into_iter().filter_map(move |token| {
+        let range = byte_range(token.span);
+        let number: u64 = text[range.clone()].strip_prefix('$')?.parse().ok()?;
+        Some((range, number))
+    })
+}
+
+/// Puts `?` in the places of the parameters that stand for constants: those above the statement's own last one.
+fn with_question_marks(numbered: &str, last_own: Option<u64>) -> String {
+    let (mut text, mut from) = (String::new(), 0);
+    for (range, _) in parameters(numbered).filter(|(_, number)| Some(*number) > last_own) {
+        text.extend([&numbered[from..range.start], "?"]);
+        from = range.end;
+    }
+    text + &numbered[from..]
+}
