@@ -202,7 +202,7 @@ impl Analyzer<'_> {
             constraint_deps: Vec::new(),
             overriding_system: None,
             rewritten: None,
- hints: None,
+            hints: None,
             view_checks: Vec::new(),
             policy_checks: Vec::new(),
         }

@@ -458,7 +458,7 @@ pub(crate) fn placeholder() -> Query {
         constraint_deps: Vec::new(),
         overriding_system: None,
         rewritten: None,
- hints: None,
+        hints: None,
         view_checks: Vec::new(),
         policy_checks: Vec::new(),
     }

@@ -50,15 +50,43 @@ pub struct Parallelism {
 #[derive(Debug)]
 pub(crate) enum HintKind {
     /// `is_forced` hints switch their methods on. The others only take methods away.
-    Scan { table: String, methods: Methods, is_forced: bool, indexes: IndexNames },
-    DisableIndex { table: String, indexes: IndexNames },
-    Join { tables: Vec<String>, methods: Methods, is_forced: bool },
-    Memoize { tables: Vec<String>, is_allowed: bool },
+    Scan {
+        table: String,
+        methods: Methods,
+        is_forced: bool,
+        indexes: IndexNames,
+    },
+    DisableIndex {
+        table: String,
+        indexes: IndexNames,
+    },
+    Join {
+        tables: Vec<String>,
+        methods: Methods,
+        is_forced: bool,
+    },
+    Memoize {
+        tables: Vec<String>,
+        is_allowed: bool,
+    },
     /// The joins in an order in which they can be made. With `is_directed`, the first side of each is its outer side.
-    Leading { tables: Vec<String>, joins: Vec<LeadingJoin>, is_directed: bool },
-    Rows { tables: Vec<String>, correction: Correction },
-    Parallel { table: String, parallelism: Parallelism },
-    Set { name: String, value: String },
+    Leading {
+        tables: Vec<String>,
+        joins: Vec<LeadingJoin>,
+        is_directed: bool,
+    },
+    Rows {
+        tables: Vec<String>,
+        correction: Correction,
+    },
+    Parallel {
+        table: String,
+        parallelism: Parallelism,
+    },
+    Set {
+        name: String,
+        value: String,
+    },
     Invalid,
 }
 
@@ -163,7 +191,8 @@ impl Hints {
     fn parallel_hints(&self, plan: &Plan) -> impl Iterator<Item = (&Hint, Parallelism)> {
         self.active().filter_map(move |hint| {
             let HintKind::Parallel { table, parallelism } = &hint.kind else { return None };
-            let mut tables = plan.ranges.iter().filter(|range| matches!(range.kind, RangeKind::Relation { .. }));
+            let mut tables =
+                plan.ranges.iter().filter(|range| matches!(range.kind, RangeKind::Relation { .. }));
             tables.any(|range| *range.alias == **table).then_some((&**hint, *parallelism))
         })
     }

@@ -162,7 +162,8 @@ impl Session {
             let own = &text[statement.text_range.clone()];
             // What a backslash means was settled when the whole text was read; a SET may have changed it since.
             // A hint comment may stand outside of the statement's own text.
-            let may_be_cached = several && statement.notices.is_empty() && !own.contains('\\') && !statement.kind.has_hints();
+            let may_be_cached =
+                several && statement.notices.is_empty() && !own.contains('\\') && !statement.kind.has_hints();
             let cached = if may_be_cached { self.run_from_cache(own, client)? } else { None };
             let audited = if several { own } else { text };
             let tag = cached.map_or_else(|| self.run_statement(statement, text, audited, client), Ok)?;

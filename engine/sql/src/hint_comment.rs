@@ -1,7 +1,9 @@
 //! Comments that begin with `/*+`. The planner reads what they say (`engine/plan/src/hints.rs`).
 
 use crate::lexer::{bare_word, lex};
-use crate::tree::{CopySource, CreateTableAsSource, DmlStatement, Statement, StatementKind, UtilityStatement};
+use crate::tree::{
+    CopySource, CreateTableAsSource, DmlStatement, Statement, StatementKind, UtilityStatement,
+};
 use sqlparser::tokenizer::Token;
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,7 +27,10 @@ impl HintComment {
         };
         let before = lex(&text[start..comment.start]).tokens;
         let mut own = before.iter().map(|token| &token.token).skip_while(|token| **token == Token::SemiColon);
-        HintComment { text: text[comment.start + 3..comment.end - 2].to_string(), is_leading: own.all(is_plain) }
+        HintComment {
+            text: text[comment.start + 3..comment.end - 2].to_string(),
+            is_leading: own.all(is_plain),
+        }
     }
 }
 
@@ -140,7 +145,10 @@ mod tests {
         check("SELECT '/*+a*/' /* /*+b*/ */ -- /*+c*/", &[None]);
         check("CREATE VIEW v AS SELECT /*+a*/ 1", &[None]);
         check("SELECT 1; PREPARE p AS SELECT /*+a*/ 2; SELECT 3", &[None, Some(("a", true)), None]);
-        check("/*+a*/ SELECT 1; /*+b*/ SELECT 2; SELECT 3", &[Some(("a", true)), Some(("b", true)), Some(("a", true))]);
+        check(
+            "/*+a*/ SELECT 1; /*+b*/ SELECT 2; SELECT 3",
+            &[Some(("a", true)), Some(("b", true)), Some(("a", true))],
+        );
     }
 
     #[test]

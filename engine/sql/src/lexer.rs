@@ -69,7 +69,14 @@ pub(crate) fn is_interruptible(text: &str) -> bool {
 }
 
 fn lex_with(text: &str, checks_interrupts: bool) -> Lexed {
-    let mut lexer = Lexer { text, bytes: text.as_bytes(), at: 0, tokens: Vec::new(), notices: Vec::new(), hints: Vec::new() };
+    let mut lexer = Lexer {
+        text,
+        bytes: text.as_bytes(),
+        at: 0,
+        tokens: Vec::new(),
+        notices: Vec::new(),
+        hints: Vec::new(),
+    };
     let error = lexer.run(checks_interrupts).err();
     Lexed { tokens: lexer.tokens, notices: lexer.notices, hints: lexer.hints, error }
 }

@@ -127,7 +127,9 @@ impl Transaction<'_> {
         }
         let (executor, has_indexes) = (self.datafusion(), uses_indexes(&plan));
         let (plan, saved) = offload_parts(with_base_types(plan, env)?, min_cost, &executor, false);
-        if !runs_subqueries_once(&plan) && rescans == 0.0 || hints.as_deref().is_some_and(Hints::have_shaped_plan) {
+        if !runs_subqueries_once(&plan) && rescans == 0.0
+            || hints.as_deref().is_some_and(Hints::have_shaped_plan)
+        {
             return Ok(plan);
         }
         // Only a costly statement is planned twice.

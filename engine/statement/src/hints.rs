@@ -74,8 +74,10 @@ impl Transaction<'_> {
             Some(table) if self.uses_hint_table() => self.stored_hints(&table, text)?,
             _ => None,
         };
-        let anywhere = Behavior::HintsAnywhere.is_on() || self.settings.bool(Parameter::HintPlanHintsAnywhere);
-        let written = comment.filter(|comment| comment.is_leading || anywhere).map(|comment| comment.text.as_str());
+        let anywhere =
+            Behavior::HintsAnywhere.is_on() || self.settings.bool(Parameter::HintPlanHintsAnywhere);
+        let written =
+            comment.filter(|comment| comment.is_leading || anywhere).map(|comment| comment.text.as_str());
         let Some(hints) = stored.as_deref().or(written).map(Hints::parse) else { return Ok(None) };
         let mut changed = Vec::new();
         for (hint, name, value) in hints.settings() {
@@ -141,7 +143,13 @@ impl Transaction<'_> {
     }
 
     /// Sends a message at the level that a setting names. At the level `error`, the statement fails with `error_code`.
-    fn report_at(self, level: Parameter, error_code: SqlState, message: String, detail: Option<&str>) -> PgResult<()> {
+    fn report_at(
+        self,
+        level: Parameter,
+        error_code: SqlState,
+        message: String,
+        detail: Option<&str>,
+    ) -> PgResult<()> {
         let is_error = matches!(&*self.settings.text(level), "error" | "fatal" | "panic");
         let mut report = match (is_error, self.log_level(level)) {
             (true, _) => PgError::new(error_code, message),

@@ -57,7 +57,9 @@ fn new_hint(text: String, kind: Result<HintKind, Detail>) -> Hint {
 /// Of hints with the same subject, the last one counts.
 fn subject(kind: &HintKind) -> Option<(std::mem::Discriminant<HintKind>, Vec<String>)> {
     let mut names = match kind {
-        HintKind::Scan { table, .. } | HintKind::DisableIndex { table, .. } | HintKind::Parallel { table, .. } => {
+        HintKind::Scan { table, .. }
+        | HintKind::DisableIndex { table, .. }
+        | HintKind::Parallel { table, .. } => {
             vec![table.clone()]
         }
         HintKind::Join { tables, .. } | HintKind::Memoize { tables, .. } | HintKind::Rows { tables, .. } => {
@@ -202,9 +204,10 @@ fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<Hin
     };
     let needs = |what: &str| format!("{name} takes {what}.");
     Ok(match (keyword, &words[..]) {
-        (Keyword::Scan(methods) | Keyword::IndexScan(methods) | Keyword::IndexScanRegexp(methods), [table]) => {
-            scan(table, methods, true, IndexNames::Any)
-        }
+        (
+            Keyword::Scan(methods) | Keyword::IndexScan(methods) | Keyword::IndexScanRegexp(methods),
+            [table],
+        ) => scan(table, methods, true, IndexNames::Any),
         (Keyword::NoScan(methods), [table]) => scan(table, all_but(methods), false, IndexNames::Any),
         (Keyword::IndexScan(methods), [table, names @ ..]) => {
             scan(table, methods, true, IndexNames::Exact(names.to_vec()))
@@ -221,7 +224,9 @@ fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<Hin
         (Keyword::Join(_) | Keyword::NoJoin(_) | Keyword::Memoize(_) | Keyword::Leading, [] | [_]) => {
             return Err(needs("at least two tables"));
         }
-        (Keyword::Join(methods), tables) => HintKind::Join { tables: tables.to_vec(), methods, is_forced: true },
+        (Keyword::Join(methods), tables) => {
+            HintKind::Join { tables: tables.to_vec(), methods, is_forced: true }
+        }
         (Keyword::NoJoin(methods), tables) => {
             HintKind::Join { tables: tables.to_vec(), methods: all_but(methods), is_forced: false }
         }
@@ -237,14 +242,20 @@ fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<Hin
         (Keyword::Parallel, [table, workers, strength @ ..]) if strength.len() < 2 => {
             HintKind::Parallel { table: table.clone(), parallelism: parallelism(workers, strength.first())? }
         }
-        (Keyword::Parallel, _) => return Err(needs("a table, a number of workers, and optionally soft or hard")),
+        (Keyword::Parallel, _) => {
+            return Err(needs("a table, a number of workers, and optionally soft or hard"));
+        }
         (Keyword::Set, [name, value]) => HintKind::Set { name: name.clone(), value: value.clone() },
         (Keyword::Set, _) => return Err(needs("a parameter and a value")),
     })
 }
 
 /// Adds a table, or a pair of `Leading` after the pairs in it.
-fn add_pair(argument: &Argument, tables: &mut Vec<String>, joins: &mut Vec<LeadingJoin>) -> Result<(), Detail> {
+fn add_pair(
+    argument: &Argument,
+    tables: &mut Vec<String>,
+    joins: &mut Vec<LeadingJoin>,
+) -> Result<(), Detail> {
     match argument {
         Argument::Word(table) => tables.push(table.clone()),
         Argument::List(list) => {
@@ -298,7 +309,8 @@ mod tests {
         check(r#"IndexScan("a ""b" "é")"#, &[r#"NotUsed IndexScan("a ""b" é)"#]);
         check("SeqScan(a) Full(b) SeqScan(c)", &["NotUsed SeqScan(a)", "Error Full(b) SeqScan(c)"]);
         check("SeqScan(a) /* b */", &["Error SeqScan(a) /* b */"]);
-        for text in ["SeqScan", "SeqScan(a", "SeqScan(\"a)", ")", &format!("Leading{}", "(".repeat(100_000))] {
+        for text in ["SeqScan", "SeqScan(a", "SeqScan(\"a)", ")", &format!("Leading{}", "(".repeat(100_000))]
+        {
             check(text, &[&format!("Error {text}")]);
         }
     }

@@ -522,7 +522,15 @@ fn syntax_error(message: &str, pos: usize) -> PgError {
 }
 
 pub(super) fn bare_query(body: QueryBody, pos: usize) -> Query {
-    Query { with: None, body, order_by: Vec::new(), limit: Limit::default(), locking: Vec::new(), hints: None, pos }
+    Query {
+        with: None,
+        body,
+        order_by: Vec::new(),
+        limit: Limit::default(),
+        locking: Vec::new(),
+        hints: None,
+        pos,
+    }
 }
 
 fn empty_select(pos: usize) -> Select {

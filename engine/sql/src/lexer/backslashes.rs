@@ -25,8 +25,14 @@ impl Backslashes {
         if !self.escape_everywhere && self.may_quote {
             return Ok(Cow::Borrowed(text));
         }
-        let mut lexer =
-            Lexer { text, bytes: text.as_bytes(), at: 0, tokens: Vec::new(), notices: Vec::new(), hints: Vec::new() };
+        let mut lexer = Lexer {
+            text,
+            bytes: text.as_bytes(),
+            at: 0,
+            tokens: Vec::new(),
+            notices: Vec::new(),
+            hints: Vec::new(),
+        };
         let (mut out, mut copied) = (String::new(), 0);
         while lexer.skip_blank()? {
             let start = lexer.at;

@@ -82,7 +82,11 @@ impl Cursor<'_> {
         let start = self.end_of_last();
         let fragment = self.sql_fragment(&[End::Semicolon], ";")?;
         let before = self.text[start..fragment.pos].trim_start();
-        Ok(if before.starts_with("/*+") { self.cut(fragment.pos - before.len(), self.end_of_last()) } else { fragment })
+        Ok(if before.starts_with("/*+") {
+            self.cut(fragment.pos - before.len(), self.end_of_last())
+        } else {
+            fragment
+        })
     }
 
     fn fragment_of(&mut self, ends: &[End], expected: &str, what: &str) -> PgResult<Fragment> {

@@ -86,7 +86,9 @@ impl Transaction<'_> {
         let whole = if statements.len() == 1 { 0..text.len() } else { own.clone() };
         let mut texts = Vec::new();
         for around in [&planned, &own, &whole] {
-            let key = [&text[around.start..planned.start], normalized.as_str(), &text[planned.end..around.end]].concat();
+            let key =
+                [&text[around.start..planned.start], normalized.as_str(), &text[planned.end..around.end]]
+                    .concat();
             let key = key.trim().trim_end_matches(';');
             texts.extend([key.to_string(), format!("{key};")]);
         }

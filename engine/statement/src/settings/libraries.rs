@@ -25,7 +25,9 @@ impl Settings {
 /// A list with plain names and commas.
 pub(super) fn check(list: Parameter, text: &str) -> PgResult<Value> {
     let known: &[&str] = match list {
-        Parameter::SharedPreloadLibraries => &["auto_explain", "pg_cron", "pg_hint_plan", "pg_stat_statements", "pgaudit"],
+        Parameter::SharedPreloadLibraries => {
+            &["auto_explain", "pg_cron", "pg_hint_plan", "pg_stat_statements", "pgaudit"]
+        }
         _ => &["auto_explain", "pg_hint_plan"],
     };
     let plain =

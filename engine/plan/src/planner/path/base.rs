@@ -501,7 +501,7 @@ pub(crate) fn empty_query() -> Query {
         constraint_deps: Vec::new(),
         overriding_system: None,
         rewritten: None,
- hints: None,
+        hints: None,
         view_checks: Vec::new(),
         policy_checks: Vec::new(),
     }

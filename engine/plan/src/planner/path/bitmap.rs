@@ -57,7 +57,9 @@ impl LevelPlanner<'_, '_> {
 
     fn bitmap_indexes(&self, range: usize) -> impl Iterator<Item = &Arc<IndexFacts>> {
         let base = &self.bases[&range];
-        base.indexes.iter().filter(move |index| index.valid && (index.gives_bitmaps_only() || base.is_hinted_to_bitmaps()))
+        base.indexes
+            .iter()
+            .filter(move |index| index.valid && (index.gives_bitmaps_only() || base.is_hinted_to_bitmaps()))
     }
 
     /// A bitmap scan for each row of other relations, if the join's conditions call for one.

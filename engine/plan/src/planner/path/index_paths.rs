@@ -428,7 +428,8 @@ impl LevelPlanner<'_, '_> {
         restrictions: &[Rc<Clause>],
         conditions: &[IndexClause],
     ) -> bool {
-        if !self.bases[&range].allows(Methods::INDEX_ONLY_SCAN, self.builder.ctx.settings.enable_indexonlyscan)
+        if !self.bases[&range]
+            .allows(Methods::INDEX_ONLY_SCAN, self.builder.ctx.settings.enable_indexonlyscan)
             || !(0..index.columns.len()).any(|at| index.returns(at))
         {
             return false;

@@ -53,7 +53,8 @@ impl LevelPlanner<'_, '_> {
             NearestMethod::IvfFlat { lists } => lists as f64 + base.tuples / lists as f64,
         };
         let per_vector = settings.cpu_index_tuple_cost + settings.cpu_operator_cost;
-        let startup = compared * per_vector + if base.allows(Methods::INDEX_SCAN, settings.enable_indexscan) { 0.0 } else { DISABLE_COST };
+        let startup = compared * per_vector
+            + if base.allows(Methods::INDEX_SCAN, settings.enable_indexscan) { 0.0 } else { DISABLE_COST };
         let total = startup + base.tuples * per_vector + f64::from(index.pages) * settings.random_page_cost;
         let cost = IndexCost { startup, total, selectivity: 1.0, correlation: 0.0 };
         let cost = self.index_scan_cost(base, index, &cost, filter, (false, 1.0))?;

@@ -61,7 +61,9 @@ impl JoinHints {
     #[cold]
     fn restrict(&self, mut allowed: JoinMethods, outer: &RelSet, inner: &RelSet) -> JoinMethods {
         let joined = outer.union(inner);
-        if let Some(&HintKind::Join { methods, is_forced, .. }) = self.methods.get(&joined).map(|hint| &hint.kind) {
+        if let Some(&HintKind::Join { methods, is_forced, .. }) =
+            self.methods.get(&joined).map(|hint| &hint.kind)
+        {
             allowed.nested_loop = methods.allows(is_forced, Methods::NESTED_LOOP, allowed.nested_loop);
             allowed.hash = methods.allows(is_forced, Methods::HASH_JOIN, allowed.hash);
             allowed.merge = methods.allows(is_forced, Methods::MERGE_JOIN, allowed.merge);
@@ -80,7 +82,8 @@ impl JoinHints {
     #[cold]
     pub(crate) fn corrected_rows(&mut self, left: &RelSet, right: &RelSet, estimate: f64) -> f64 {
         let (joined, mut rows) = (left.union(right), estimate);
-        for rule in self.rows.iter().filter(|rule| rule.tables != joined && rule.tables.is_subset_of(&joined)) {
+        for rule in self.rows.iter().filter(|rule| rule.tables != joined && rule.tables.is_subset_of(&joined))
+        {
             if !rule.tables.is_subset_of(left) && !rule.tables.is_subset_of(right) {
                 rows *= rule.factor.unwrap_or(1.0);
             }
@@ -166,7 +169,9 @@ impl LevelPlanner<'_, '_> {
         let has_order = hints.order.is_some();
         self.join_hints = Some(Box::new(hints));
         let set = if has_order { self.join_in_order(items)? } else { self.join_list(items)? };
-        if let (Some(hints), Some(best)) = (&self.join_hints, path::cheapest_fractional(&self.join_rels[&set].paths, self.fraction)) {
+        if let (Some(hints), Some(best)) =
+            (&self.join_hints, path::cheapest_fractional(&self.join_rels[&set].paths, self.fraction))
+        {
             hints.note_uses(best);
         }
         Ok(set)
@@ -217,7 +222,8 @@ impl LevelPlanner<'_, '_> {
                 continue;
             };
             let Some(ranges) = self.named_ranges(hint, tables) else { continue };
-            let set_of = |places: &std::ops::Range<usize>| RelSet::from_iter(ranges[places.clone()].iter().copied());
+            let set_of =
+                |places: &std::ops::Range<usize>| RelSet::from_iter(ranges[places.clone()].iter().copied());
             let tables = set_of(&(0..ranges.len()));
             match &hint.kind {
                 HintKind::Leading { joins, is_directed, .. } => {
@@ -225,7 +231,8 @@ impl LevelPlanner<'_, '_> {
                     found.order = Some(JoinOrder { hint: hint.clone(), joins, is_directed: *is_directed });
                 }
                 HintKind::Rows { correction, .. } => {
-                    let factor = if let Correction::Multiply(factor) = correction { Some(*factor) } else { None };
+                    let factor =
+                        if let Correction::Multiply(factor) = correction { Some(*factor) } else { None };
                     found.rows.push(RowsRule { hint: hint.clone(), tables, correction: *correction, factor });
                 }
                 HintKind::Memoize { .. } => {

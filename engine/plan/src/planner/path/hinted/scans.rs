@@ -26,7 +26,9 @@ impl BaseRel {
     /// Whether a way to scan it is free of a penalty. `is_enabled` is the session's setting for that way.
     #[inline]
     pub(crate) fn allows(&self, method: Methods, is_enabled: bool) -> bool {
-        self.scan_rule.as_ref().map_or(is_enabled, |rule| rule.methods.allows(rule.is_forced, method, is_enabled))
+        self.scan_rule
+            .as_ref()
+            .map_or(is_enabled, |rule| rule.methods.allows(rule.is_forced, method, is_enabled))
     }
 
     /// Whether hints let an index be scanned. One that is not still counts for estimates and as a proof of uniqueness.
@@ -57,7 +59,11 @@ impl BaseRel {
 impl LevelPlanner<'_, '_> {
     /// The ways to scan a relation in a statement with hints.
     #[cold]
-    pub(crate) fn hinted_scan_paths(&mut self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<Vec<Rc<Path>>> {
+    pub(crate) fn hinted_scan_paths(
+        &mut self,
+        range: usize,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<Vec<Rc<Path>>> {
         self.resolve_scan_hints(range)?;
         let paths = self.scan_paths(range, clauses)?;
         // The scans of a tree's table under other relations' rows are made later.
@@ -81,7 +87,12 @@ impl LevelPlanner<'_, '_> {
             match &hint.kind {
                 HintKind::Scan { table, methods, is_forced, indexes } if **table == *entry.alias => {
                     rule = self.named_indexes(range, hint, indexes)?.map(|indexes| {
-                        Box::new(ScanRule { hint: hint.clone(), methods: *methods, is_forced: *is_forced, indexes })
+                        Box::new(ScanRule {
+                            hint: hint.clone(),
+                            methods: *methods,
+                            is_forced: *is_forced,
+                            indexes,
+                        })
                     });
                 }
                 HintKind::DisableIndex { table, indexes } if **table == *entry.alias => {
@@ -129,9 +140,12 @@ impl LevelPlanner<'_, '_> {
         for parent in catalog.index_parents(index.oid)? {
             names.push(catalog.relation_name(parent)?);
         }
-        let RangeKind::Relation { relid, .. } = self.builder.ranges[columns.parent].kind else { return Ok(names) };
+        let RangeKind::Relation { relid, .. } = self.builder.ranges[columns.parent].kind else {
+            return Ok(names);
+        };
         for other in catalog.indexes(relid)? {
-            let own_keys = index.columns.iter().map(|column| (columns.parent_attno(column.attno), column.family));
+            let own_keys =
+                index.columns.iter().map(|column| (columns.parent_attno(column.attno), column.family));
             if own_keys.eq(other.columns.iter().map(|column| (Some(column.attno), column.family)))
                 && (index.unique, index.predicate.is_some()) == (other.unique, other.predicate.is_some())
             {

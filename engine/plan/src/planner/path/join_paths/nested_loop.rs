@@ -23,8 +23,7 @@ impl LevelPlanner<'_, '_> {
         let material = path::cheapest_total(&pair.inner_paths)
             .filter(|inner| settings.enable_material && !keeps_rows(inner))
             .map(|inner| materialised(settings, inner));
-        let can_hash =
-            pair.methods.hash && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
+        let can_hash = pair.methods.hash && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
         let inners = pair.inner_paths.iter().chain(&material);
         let mut sides =
             Vec::from_iter(inners.map(|path| InnerSide { path, untested: None, cache_keys: None }));

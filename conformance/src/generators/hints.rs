@@ -1,0 +1,103 @@
+//! Random hints for the planner. No answer may depend on them. To PostgreSQL they are a comment.
+
+use crate::dice::Dice;
+use crate::raw_client::RawClient;
+
+const SCANS: &[&str] = &[
+    "SeqScan",
+    "IndexScan",
+    "IndexOnlyScan",
+    "BitmapScan",
+    "TidScan",
+    "NoSeqScan",
+    "NoIndexScan",
+    "NoIndexOnlyScan",
+    "NoBitmapScan",
+];
+const JOINS: &[&str] =
+    &["NestLoop", "HashJoin", "MergeJoin", "NoNestLoop", "NoHashJoin", "NoMergeJoin", "Memoize", "NoMemoize"];
+const SETTINGS: &[&str] = &[
+    "enable_material off",
+    "enable_sort off",
+    "enable_hashagg off",
+    "join_collapse_limit 1",
+    "random_page_cost 0",
+    "work_mem 64kB",
+    "redoubt.executor row",
+    "redoubt.executor datafusion",
+];
+
+/// It has dice of its own, so that a seed keeps its statements.
+pub(super) struct Hints(Dice);
+
+impl Hints {
+    /// Turns hints on in a superuser's session of Redoubt. Earlier releases refuse that, and ignore hints.
+    pub(super) fn new(ours: &mut RawClient, seed: u64) -> Hints {
+        ours.query("LOAD 'pg_hint_plan'");
+        Hints(Dice::new(seed))
+    }
+
+    /// One text in three gets hints.
+    pub(super) fn sometimes(&mut self, text: &str, tables: &[&str]) -> String {
+        if self.0.roll(3) == 0 { self.always(text, tables) } else { text.into() }
+    }
+
+    /// The text behind a comment with hints for its aliases and for those of these tables that it names.
+    pub(super) fn always(&mut self, text: &str, tables: &[&str]) -> String {
+        let names = names_in(text, tables);
+        // A name may be ambiguous, and the message about that is no part of the answer.
+        let mut hints = vec!["Set(pg_hint_plan.parse_messages debug1)".to_string()];
+        for _ in 0..self.0.roll(8) + 1 {
+            hints.extend(self.hint(&names));
+        }
+        format!("/*+ {} */ {text}", hints.join(" "))
+    }
+
+    fn hint(&mut self, names: &[&str]) -> Option<String> {
+        let dice = &mut self.0;
+        // Names that stand near each other are most often of one join.
+        let start = dice.roll(names.len().max(1));
+        let mut near = Vec::from_iter(names.iter().skip(start).take(2 + dice.roll(3)).copied());
+        for at in 1..near.len() {
+            near.swap(at, dice.roll(at + 1));
+        }
+        let (first, all) = (*near.first()?, near.join(" "));
+        Some(match dice.roll(if near.len() > 1 { 20 } else { 8 }) {
+            0..5 => format!("{}({first})", dice.pick(SCANS)),
+            5 => format!(
+                "{}Regexp({first} {})",
+                dice.pick(&SCANS[1..4]),
+                dice.pick(&["pkey", "_a", "_b", "."])
+            ),
+            6 => format!("Set({})", dice.pick(SETTINGS)),
+            7 => format!("Parallel({first} {})", dice.pick(&["0", "2", "2 hard"])),
+            8..13 => format!("{}({all})", dice.pick(JOINS)),
+            13..15 => format!("Rows({all} {})", dice.pick(&["#1", "#1e9", "*1000", "-1000"])),
+            15..17 => format!("Leading({all})"),
+            _ => format!("Leading({})", pairs(dice, &near)),
+        })
+    }
+}
+
+/// A random tree of pairs.
+fn pairs(dice: &mut Dice, names: &[&str]) -> String {
+    if let [name] = names {
+        return (*name).into();
+    }
+    let (outer, inner) = names.split_at(1 + dice.roll(names.len() - 1));
+    format!("({} {})", pairs(dice, outer), pairs(dice, inner))
+}
+
+/// The words that qualify a column somewhere or are among these tables, each once, in the order of the text.
+fn names_in<'t>(text: &'t str, tables: &[&str]) -> Vec<&'t str> {
+    let words = || text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '.');
+    let qualifiers = Vec::from_iter(words().filter_map(|word| Some(word.split_once('.')?.0)));
+    let mut names = Vec::new();
+    for word in words().filter(|word| word.starts_with(|c: char| c.is_ascii_alphabetic())) {
+        let is_name = qualifiers.contains(&word) || tables.contains(&word);
+        if is_name && !names.contains(&word) {
+            names.push(word);
+        }
+    }
+    names
+}
