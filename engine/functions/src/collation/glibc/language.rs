@@ -3,9 +3,9 @@
 use super::Release;
 
 /// Languages with letters of their own. ICU's rules for them say where those belong.
-const WITH_OWN_ALPHABET: [&str; 33] = [
-    "az", "be", "br", "bs", "cs", "cy", "da", "dsb", "es", "et", "fa", "fi", "fil", "fo", "ha", "hr", "hsb",
-    "hu", "ig", "is", "kk", "lt", "lv", "no", "pl", "ro", "se", "sk", "sl", "sq", "sv", "tr", "uk",
+const WITH_OWN_ALPHABET: [&str; 30] = [
+    "az", "be", "br", "cs", "cy", "da", "dsb", "es", "et", "fa", "fi", "fil", "ha", "hr", "hsb",
+    "hu", "ig", "is", "kk", "lt", "lv", "no", "pl", "ro", "se", "sl", "sq", "sv", "tr", "uk",
 ];
 
 /// What a locale's order depends on. Most locales have the same.
@@ -16,6 +16,7 @@ pub(crate) struct Language {
     pub(super) alphabet: &'static str,
     /// The last accent of a Latin word counts first.
     pub(super) has_backward_accents: bool,
+    pub(super) has_upper_case_first: bool,
 }
 
 impl Language {
@@ -23,7 +24,11 @@ impl Language {
     pub(in crate::collation) fn of(locale: &str, release: Release) -> Language {
         let (language, is_old) = (locale.split('_').next().unwrap_or(locale), release == Release::V2_26);
         let alphabet = match language {
-            "es" if is_old && locale != "es_US" => "und",
+            "es" if is_old && !matches!(locale, "es_US" | "es_EC") => "und",
+            "an" | "ast" | "ca" | "gl" | "oc" if !is_old => "es",
+            "sk" => "cs",
+            "bs" | "sr" => "hr",
+            "fo" | "kl" => "da",
             "nb" | "nn" => "no",
             "ja" => "ja",
             "ko" => "ko",
@@ -34,7 +39,9 @@ impl Language {
             _ => WITH_OWN_ALPHABET.into_iter().find(|known| *known == language).unwrap_or("und"),
         };
         let has_backward_accents = locale == "fr_CA" || is_old && !matches!(language, "de" | "lb" | "tr");
-        Language { release, alphabet, has_backward_accents }
+        let has_upper_case_first = matches!(locale, "en_CA" | "fr_CA" | "iu_CA")
+            || matches!(alphabet, "da" | "et" | "no" | "tr" | "uk");
+        Language { release, alphabet, has_backward_accents, has_upper_case_first }
     }
 
     pub(super) fn is_old(self) -> bool {

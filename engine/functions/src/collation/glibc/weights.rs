@@ -12,8 +12,9 @@ use std::sync::LazyLock;
 pub(super) const HAN: RangeInclusive<char> = '\u{4E00}'..='\u{9FA5}';
 /// On the second level of ICU's keys, bytes up to this one count common weights.
 const ICU_LAST_ACCENT_RUN: u8 = 0x45;
-/// The same on the third.
+/// The same on the third, where one common weight is [`ICU_COMMON`].
 const ICU_LAST_CASE_RUN: u8 = 0xC5;
+const ICU_COMMON: u8 = 0x05;
 /// These follow all other accents: before 2.28 the horn and a letter's special form, and always the mark of a ligature.
 const HORN: [u8; 2] = [0xFF, 0];
 const SPECIAL_FORM: [u8; 2] = [0xFF, 1];
@@ -111,7 +112,7 @@ impl Weigher {
         let is_moved = |text| self.first_level(text) != first_level(&self.root, text);
         weights.is_tailored =
             script == 2 && self.language.alphabet != "und" && !is_moved("a") && is_moved(text);
-        if self.language.alphabet == "da" || self.language.is_old() && script == 4 {
+        if self.language.has_upper_case_first || self.language.is_old() && script == 4 {
             // Upper case comes first.
             match weights.cases.first_mut() {
                 Some(case) if first.is_uppercase() => *case = COMMON,
@@ -119,7 +120,21 @@ impl Weigher {
                 _ => {}
             }
         }
+        weights.letters.iter_mut().for_each(|letter| self.reorder(letter));
         weights
+    }
+
+    /// Czech has its digits after the Latin letters, and Ukrainian its own script before them.
+    fn reorder(&self, (script, bytes): &mut Letter) {
+        let is_old = self.language.is_old();
+        match self.language.alphabet {
+            "cs" if self.ascii[..10].contains(bytes) => {
+                *script = if is_old { 0 } else { 2 };
+                bytes.insert(0, u8::MAX);
+            }
+            "uk" if !is_old && *script == 4 => *script = 1,
+            _ => {}
+        }
     }
 
     fn han(&self, c: char) -> Letter {
@@ -133,7 +148,8 @@ impl Weigher {
         first_level(&self.tailored, text)
     }
 
-    /// The position of a letter's script. ICU puts a language's own script first, which glibc does not.
+    /// The position of a letter's script. Since 2.28 digits have 0, Latin 2, Greek 3 and Cyrillic 4.
+    /// ICU puts a language's own script first, which glibc does not.
     fn script(&self, text: &str) -> u8 {
         self.script_by_key(text, &first_level(&self.root, text))
     }
@@ -185,7 +201,12 @@ impl Weigher {
             return letter((0, vec![1, at as u8]), COMMON);
         }
         let [first, second, third] = levels(&self.tailored, text);
-        let case = third.first().copied().filter(|case| *case > ICU_LAST_CASE_RUN).unwrap_or(COMMON);
+        let case = match third.first() {
+            Some(&case) if case > ICU_LAST_CASE_RUN => case,
+            // Small hiragana have a weight below ICU's common one, and keys have no room for such.
+            Some(&case) if case >= ICU_COMMON && text.starts_with(|c| ('ぁ'..='ゖ').contains(&c)) => ICU_LAST_CASE_RUN,
+            _ => COMMON,
+        };
         let accent =
             second.iter().copied().skip_while(|byte| *byte <= ICU_LAST_ACCENT_RUN).collect::<Accent>();
         let is_root = first.is_empty() || self.language.alphabet == "und";
