@@ -10,6 +10,7 @@ use super::schema::{self, Entry, Schema, Stage};
 use super::tables::{self, Following, Table};
 use super::{Import, cutover, dump, unbuilt};
 use crate::error::{Error, Result};
+use redoubt_error::code;
 use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 
@@ -27,12 +28,14 @@ struct Rehearsal<'r, 'a> {
     untried: usize,
     /// The target has other rows than the cutover will give it.
     lacks_rows: bool,
+    /// The rehearsal is in another database, which lacks the language of the one that the import will create.
+    lacks_order: bool,
 }
 
 /// `exists` says whether the session on the target is in the target database.
 pub(super) fn run(import: &mut Import<'_>, schema: &Schema, exists: bool) -> Result<Vec<Finding>> {
     let (findings, failed) = (Vec::new(), BTreeSet::new());
-    let mut rehearsal = Rehearsal { import, schema, findings, failed, untried: 0, lacks_rows: false };
+    let mut rehearsal = Rehearsal { import, schema, findings, failed, untried: 0, lacks_rows: false, lacks_order: false };
     rehearsal.run(exists).map(|()| rehearsal.findings)
 }
 
@@ -71,6 +74,7 @@ impl Rehearsal<'_, '_> {
         if !exists && let Some(error) = self.import.target.attempt(&locale.rehearsal())? {
             self.problem(format!("{error}; create the target database yourself"));
         }
+        self.lacks_order = !exists && locale.has_language();
         self.load(&tables)?;
         self.import.compare_undumped(schema, &mut report)?;
         self.check_routines()?;
@@ -84,6 +88,9 @@ impl Rehearsal<'_, '_> {
 
     /// An error about values may be due to the rows that are missing.
     fn failure(&mut self, what: &str, error: &Error) {
+        if self.note_if_due_to_order(what, error) {
+            return;
+        }
         let is_about_rows = state_of(error).is_some_and(|state| {
             ["21", "22", "23", "P0"].iter().any(|class| state.as_str().starts_with(class))
         });
@@ -93,6 +100,18 @@ impl Rehearsal<'_, '_> {
             }
             false => Finding::Problem(format!("{what}: {error}")),
         });
+    }
+
+    /// Checks and partition bounds may hold only in the right order of text. Returns whether the error may be of that kind.
+    fn note_if_due_to_order(&mut self, what: &str, error: &Error) -> bool {
+        let states = [code::CHECK_VIOLATION, code::INVALID_OBJECT_DEFINITION];
+        let may_be = self.lacks_order && state_of(error).is_some_and(|state| states.contains(&state));
+        self.findings.extend(may_be.then(|| {
+            Finding::Note(format!(
+                "{what}: {error}; that may be because the rehearsal lacks the source's locale; create the target database to try it"
+            ))
+        }));
+        may_be
     }
 
     /// A table that the source has not changed around the catching up must be the same on the target.
@@ -203,7 +222,10 @@ impl Rehearsal<'_, '_> {
                 // It may be in the middle of COPY.
                 *source = Connection::source(options)?;
                 self.lacks_rows = true;
-                self.problem(format!("could not copy {}: {error}", table.name));
+                let what = format!("could not copy {}", table.name);
+                if !self.note_if_due_to_order(&what, &error) {
+                    self.problem(format!("{what}: {error}"));
+                }
             }
         }
         Ok(())
