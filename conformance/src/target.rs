@@ -43,6 +43,8 @@ pub struct Target {
     pub fsync: bool,
     /// Further settings.
     pub settings: &'static [&'static str],
+    /// Where PostgreSQL finds locales that the system lacks.
+    pub locales: Option<PathBuf>,
     is_strict: bool,
     child: Option<Child>,
     /// Whether that process supervises others.
@@ -59,6 +61,7 @@ impl Target {
             port,
             fsync: false,
             settings: &[],
+            locales: None,
             is_strict: false,
             child: None,
             has_members: false,
@@ -74,6 +77,7 @@ impl Target {
             port,
             fsync: false,
             settings: &[],
+            locales: None,
             is_strict: false,
             child: None,
             has_members: false,
@@ -263,7 +267,7 @@ impl Target {
         }
         command.arg(program);
         self.suite.clean_environment(&mut command);
-        command.current_dir(&self.home);
+        command.envs(self.locales.iter().map(|path| ("LOCPATH", path))).current_dir(&self.home);
         command
     }
 }

@@ -2,6 +2,7 @@
 
 mod accounting;
 mod comparing;
+mod orders;
 mod postgis;
 mod random;
 mod rds;

@@ -28,11 +28,24 @@ impl Postgres {
         Postgres::of(&Suite::fetch().expect("PostgreSQL"))
     }
 
-    pub(crate) fn of(suite: &Suite) -> Postgres {
+    /// With the locale `en_US.UTF-8`, compiled from the system's sources.
+    pub(crate) fn with_english() -> Postgres {
         let home = scratch_dir("postgresql");
+        let mut localedef = std::process::Command::new("localedef");
+        localedef.args(["-i", "en_US", "-f", "UTF-8"]).arg(home.join("en_US.UTF-8"));
+        assert!(localedef.status().expect("localedef runs").success());
+        Postgres::start_in(&Suite::fetch().expect("PostgreSQL"), home, true)
+    }
+
+    pub(crate) fn of(suite: &Suite) -> Postgres {
+        Postgres::start_in(suite, scratch_dir("postgresql"), false)
+    }
+
+    fn start_in(suite: &Suite, home: std::path::PathBuf, has_locales: bool) -> Postgres {
         let suite = readable_copy(suite, &home).expect("a copy");
         let mut target = Target::postgres(&suite, &[], home.join("server"), unused_port());
         target.settings = SETTINGS;
+        target.locales = has_locales.then(|| home.clone());
         target.start_fresh().expect("PostgreSQL starts");
         Postgres { target, home }
     }

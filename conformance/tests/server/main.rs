@@ -40,5 +40,6 @@ mod tls;
 mod upgrade;
 mod upgrade_copies;
 mod upgrade_keys;
+mod upgrade_orders;
 mod upgrade_slots;
 mod wire;

@@ -23,6 +23,7 @@ mod isolation;
 mod leniencies;
 mod merged_columns;
 mod modules;
+mod glibc_orders;
 mod orders;
 mod partitionwise;
 mod plans;

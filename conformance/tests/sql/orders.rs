@@ -59,7 +59,8 @@ fn orders_that_keys_cannot_have_are_refused() {
         "CREATE INDEX ON t (two)",
         "CREATE TYPE back_span AS RANGE (subtype = int, subtype_opclass = back_ops)",
         "CREATE OPERATOR CLASS one_ops DEFAULT FOR TYPE json USING hash AS FUNCTION 1 one",
-        "CREATE TYPE span AS RANGE (subtype = text, collation = \"de-x-icu\")",
+        "CREATE COLLATION blind (provider = icu, locale = 'und-u-ks-level1', deterministic = false);
+         CREATE TYPE span AS RANGE (subtype = text, collation = blind)",
         "CREATE COLLATION greek_first (provider = icu, locale = 'und-u-kr-grek')",
     ] {
         assert!(server.try_psql(sql).is_err_and(|error| error.contains("is not supported")), "{sql}");

@@ -57,3 +57,48 @@ fn keys_are_those_of_the_version() {
         "see docs/decisions/0030-collations.md"
     );
 }
+
+fn glibc(locale: &str, version: Version) -> &'static Collator {
+    Collation::libc(locale, "C", Some(version.name())).unwrap().collator.unwrap()
+}
+
+#[test]
+fn glibc_keys_order_as_comparisons_do_and_give_their_strings_back() {
+    let mut words = words();
+    words.extend(["a".repeat(100), "aB-".repeat(40), format!("{}A{}_", "я".repeat(32), "1".repeat(65))]);
+    for (locale, version) in [("en_US", Version::Glibc226), ("cs_CZ", Version::Glibc228), ("ja_JP", Version::Glibc228)] {
+        let collator = glibc(locale, version);
+        assert_eq!(Collator::named(&collator.name(), true).unwrap(), collator);
+        words.sort_by_cached_key(|word| collator.sort_key(word));
+        for (a, b) in words.iter().zip(&words[1..]) {
+            let key = collator.sort_key(a);
+            assert_eq!(collator.compare(a, b), key.cmp(&collator.sort_key(b)), "{locale}: {a:?} {b:?}");
+            assert_eq!(collator.read_key(&key).as_ref(), Some(a), "{locale}");
+        }
+        assert_eq!(collator.read_key(&[0x20, 0x20]), None);
+    }
+}
+
+/// The weights come from ICU4X, `regex-syntax`, `encoding_rs` and the standard library, so an upgrade of any may change them.
+#[test]
+fn glibc_keys_are_those_of_their_versions() {
+    let mut words = vec![String::new()];
+    for _ in 0..4 {
+        words = words.iter().flat_map(|word| "aAéch -1я中😀".chars().map(move |c| format!("{word}{c}"))).collect();
+    }
+    words.extend(('\u{1}'..'\u{20000}').filter(|c| *c != '\n').map(String::from));
+    for (locale, version, expected) in [
+        ("en_US", Version::Glibc228, 8_975_993_711_535_178_048_u64),
+        ("en_US", Version::Glibc226, 13_841_696_002_460_809_966),
+        ("cs_CZ", Version::Glibc228, 6_469_946_336_689_805_589),
+        ("ja_JP", Version::Glibc228, 17_151_326_427_262_419_507),
+        ("zh_CN", Version::Glibc226, 18_234_680_386_704_028_713),
+    ] {
+        let collator = glibc(locale, version);
+        let mut keys = Vec::from_iter(words.iter().map(|word| collator.sort_key(word)));
+        keys.sort();
+        let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+        let hash = keys.iter().flatten().fold(0xcbf2_9ce4_8422_2325, fnv);
+        assert_eq!(hash, expected, "{locale} {version:?}: see docs/decisions/0097-glibc-orders.md");
+    }
+}

@@ -1,0 +1,83 @@
+//! New databases sort as PostgreSQL does with glibc. The expected orders are those of `strcoll`.
+
+use redoubt_conformance::{Server, scratch_dir};
+
+const SINCE_2_28: &str =
+    "😀|$5|1-1|11|12a|1-2a|_a|a|a_|Æon|afar|anna|ann.lee|apple|Apple|coté|côte|Dean|de Wit|_zone|ёж|еще|中";
+const BEFORE_2_28: &str =
+    "😀|11|1-1|12a|1-2a|$5|a|_a|a_|Æon|afar|anna|ann.lee|apple|Apple|côte|coté|Dean|de Wit|_zone|еще|ёж|中";
+
+/// With any warnings and errors, and `|` between rows.
+fn answer(server: &Server, database: &str, sql: &str) -> String {
+    let output = server.psql_command().args(["-qAt", "-d", database, "-c", sql]).output().expect("psql runs");
+    String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).trim().replace('\n', "|")
+}
+
+#[track_caller]
+fn check_in_all_plans(server: &Server, database: &str, query: &str, expected: &str) {
+    for settings in [
+        "enable_indexscan = off; SET enable_bitmapscan = off",
+        "enable_seqscan = off; SET enable_sort = off",
+        "enable_hashjoin = off; SET enable_nestloop = off",
+        "redoubt.datafusion_above_cost = 0",
+    ] {
+        assert_eq!(answer(server, database, &format!("SET {settings}; {query}")), expected, "{settings}; {query}");
+    }
+}
+
+#[test]
+fn text_has_the_order_that_is_asked_for() {
+    let server = Server::start(&scratch_dir("glibc-text").join("data"));
+    for (database, locale, expected) in [
+        ("plain", "'en_US.UTF-8'", SINCE_2_28),
+        ("by_version", "'en_US.UTF-8' COLLATION_VERSION 'glibc-2.26'", BEFORE_2_28),
+        ("by_name", "'en_US.UTF-8@glibc-2.26'", BEFORE_2_28),
+    ] {
+        server.psql(&format!("CREATE DATABASE {database} TEMPLATE template0 LOCALE {locale}"));
+        let setup = format!(
+            "CREATE COLLATION own (locale = 'en_US.UTF-8'); CREATE COLLATION newer (locale = 'en_US.UTF-8@glibc-2.28');
+             CREATE TABLE t (w text PRIMARY KEY); INSERT INTO t SELECT string_to_table('{SINCE_2_28}', '|')"
+        );
+        assert_eq!(answer(&server, database, &setup), "");
+        assert_eq!(answer(&server, database, "VACUUM t"), "");
+        let check = |query: &str, expected: &str| check_in_all_plans(&server, database, query, expected);
+        for key in ["w", "w COLLATE own", "w COLLATE \"en_US\"", "w::char(9)", "ARRAY[w]"] {
+            check(&format!("SELECT w FROM t ORDER BY {key}"), expected);
+        }
+        check("SELECT w FROM t ORDER BY w COLLATE newer", SINCE_2_28);
+        check("SELECT w FROM t ORDER BY w DESC", &Vec::from_iter(expected.rsplit('|')).join("|"));
+        check("SELECT w FROM t WHERE w > 'anna' AND w < 'Apple' ORDER BY w", "ann.lee|apple");
+    }
+    server.assert_integrity();
+}
+
+#[test]
+fn citext_jsonb_and_ranges_follow_the_database() {
+    let server = Server::start(&scratch_dir("glibc-types").join("data"));
+    for (database, locale) in [("of_libc", "LOCALE 'en_US.UTF-8'"), ("of_icu", "LOCALE_PROVIDER icu ICU_LOCALE 'en'")] {
+        server.psql(&format!("CREATE DATABASE {database} TEMPLATE template0 {locale}"));
+        let setup = r#"CREATE EXTENSION citext; CREATE TYPE span AS RANGE (subtype = text);
+            CREATE TABLE t (w text, c citext UNIQUE, j jsonb UNIQUE, s span UNIQUE);
+            CREATE INDEX ON t (c citext_pattern_ops); CREATE INDEX ON t USING gist (s); CREATE INDEX ON t ((ARRAY[j]));
+            INSERT INTO t SELECT w, w, to_jsonb(w), span(w, w || 'z') FROM unnest('{Zoe,émile,Eva,ann}'::text[]) w;
+            CREATE TABLE parts (j jsonb) PARTITION BY RANGE (j);
+            CREATE TABLE early PARTITION OF parts FOR VALUES FROM ('"a"') TO ('"F"');
+            CREATE TABLE late PARTITION OF parts FOR VALUES FROM ('"F"') TO (MAXVALUE);
+            INSERT INTO parts SELECT j FROM t"#;
+        assert_eq!(answer(&server, database, setup), "");
+        let check = |query: &str, expected: &str| check_in_all_plans(&server, database, query, expected);
+        for key in ["c", "j", "s", "ARRAY[j]", "ARRAY[c]", "ROW(j, 1)", "jsonb_build_object(w, 1)"] {
+            check(&format!("SELECT w FROM t ORDER BY {key}"), "ann|émile|Eva|Zoe");
+        }
+        for condition in ["c < 'F'", "j < '\"F\"'", "greatest(j, '\"F\"') = '\"F\"'", "s && '[a,F)'", "w <@ '[a,F)'::span"] {
+            check(&format!("SELECT w FROM t WHERE {condition} ORDER BY w"), "ann|émile|Eva");
+        }
+        check("SELECT w FROM t ORDER BY c USING ~<~", "ann|Eva|Zoe|émile");
+        check("SELECT w FROM t WHERE c ~>~ 'zz'", "émile");
+        check("SELECT w FROM t WHERE s @> 'Émilea'::text", "émile");
+        check("SELECT max(c), range_merge(range_agg(s)) FROM t", "Zoe|[ann,Zoez)");
+        check("SELECT count(*) FROM t a JOIN t b USING (c) JOIN parts ON parts.j = b.j", "4");
+        check("SELECT count(*) FROM parts WHERE j < '\"f\"'", "3");
+    }
+    server.assert_integrity();
+}
