@@ -16,7 +16,7 @@ from servers import Cluster, PostgreSQL, Redoubt, Server, run
 
 HERE = Path(__file__).resolve().parent
 CEILINGS = HERE / "ceilings.json"
-SETS = ("core", "application", "tpcc", "cluster")
+SETS = ("core", "application", "tpcc", "locale", "cluster")
 WRITING = ("update", "update_key", "insert_child", "upsert", "tpcb")
 # Background work makes the counts vary.
 HEADROOM = 1.15

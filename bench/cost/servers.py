@@ -63,6 +63,7 @@ class Server(ABC):
             probe.bind(("127.0.0.1", 0))
             port = str(probe.getsockname()[1])
         self.home, self.programs, self.user, self.pid = home, programs, user, 0
+        self.environment = dict(os.environ)
         self.address = f"host=127.0.0.1 port={port} user=postgres dbname=postgres"
         self.callgrind = ["valgrind", "-q", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={home}/out.%p"]
         self.command = [*command, "-D", home / "data", "-p", port]
@@ -92,7 +93,9 @@ class Server(ABC):
     def running(self, is_counted: bool) -> Iterator[None]:
         command, log = [*self.callgrind, *self.command] if is_counted else self.command, self.home / "log"
         with log.open("a") as output:
-            process = subprocess.Popen(command, stdout=output, stderr=output, user=self.user, cwd=self.home, preexec_fn=hide_vdso)
+            process = subprocess.Popen(
+                command, stdout=output, stderr=output, user=self.user, cwd=self.home, env=self.environment, preexec_fn=hide_vdso
+            )
 
         def is_ready() -> bool:
             if process.poll() is not None:
@@ -188,10 +191,12 @@ class PostgreSQL(Server):
             (home / part).mkdir()
             run("cp", "-R", root / part / "postgresql", home / part)
         programs = home / programs.relative_to(root)
+        run("localedef", "-i", "en_US", "-f", "UTF-8", home / "en_US.UTF-8")
         if user:
             run("chown", "-R", user, home)
         run(programs / "initdb", "-D", home / "data", "-U", "postgres", "-A", "trust", "--locale=C.UTF-8", user=user)
         super().__init__(home, programs, [programs / "postgres", "-c", "jit=off", "-c", "log_connections=on"], user)
+        self.environment["LOCPATH"] = str(home)
 
     def profile(self, part: str, short: list[str], long: list[str]) -> tuple[Profile, Profile]:
         return self.profile_backend(short), self.profile_backend(long)
