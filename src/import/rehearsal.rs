@@ -35,7 +35,8 @@ struct Rehearsal<'r, 'a> {
 /// `exists` says whether the session on the target is in the target database.
 pub(super) fn run(import: &mut Import<'_>, schema: &Schema, exists: bool) -> Result<Vec<Finding>> {
     let (findings, failed) = (Vec::new(), BTreeSet::new());
-    let mut rehearsal = Rehearsal { import, schema, findings, failed, untried: 0, lacks_rows: false, lacks_order: false };
+    let mut rehearsal =
+        Rehearsal { import, schema, findings, failed, untried: 0, lacks_rows: false, lacks_order: false };
     rehearsal.run(exists).map(|()| rehearsal.findings)
 }
 

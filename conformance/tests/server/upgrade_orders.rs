@@ -55,7 +55,10 @@ fn in_a_directory_and_in_copies_of_its_databases() {
     assert_eq!(answer(&server, "still_unfilled", IS_ICU), "t|t|t");
     assert_eq!(answer(&server, "fresh", IS_ICU), "f|f|f");
     assert_eq!(server.psql("UPDATE built_in SET w = w; SELECT min(w) FROM built_in"), "_z");
-    assert_eq!(answer(&server, "swedish", "SELECT min(c), (SELECT j FROM words ORDER BY j LIMIT 1) FROM words"), "Z|\"Z\"");
+    assert_eq!(
+        answer(&server, "swedish", "SELECT min(c), (SELECT j FROM words ORDER BY j LIMIT 1) FROM words"),
+        "Z|\"Z\""
+    );
     server.assert_integrity();
 }
 
@@ -64,8 +67,10 @@ fn in_a_dump_with_the_setting_that_the_hint_names() {
     let server = Server::start(&scratch_dir("dumped-orders").join("data"));
     let restore = |version: &str| {
         let mut psql = server.psql_command();
-        psql.env("PGOPTIONS", format!("-c redoubt.collation_version={version}")).args(["-vON_ERROR_STOP=1", "-f"]);
-        let output = psql.arg(project_path("conformance/upgrade/format-6-orders.dump")).output().expect("psql runs");
+        psql.env("PGOPTIONS", format!("-c redoubt.collation_version={version}"))
+            .args(["-vON_ERROR_STOP=1", "-f"]);
+        let output =
+            psql.arg(project_path("conformance/upgrade/format-6-orders.dump")).output().expect("psql runs");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
     let error = restore("auto");

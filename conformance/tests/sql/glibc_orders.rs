@@ -21,7 +21,11 @@ fn check_in_all_plans(server: &Server, database: &str, query: &str, expected: &s
         "enable_hashjoin = off; SET enable_nestloop = off",
         "redoubt.datafusion_above_cost = 0",
     ] {
-        assert_eq!(answer(server, database, &format!("SET {settings}; {query}")), expected, "{settings}; {query}");
+        assert_eq!(
+            answer(server, database, &format!("SET {settings}; {query}")),
+            expected,
+            "{settings}; {query}"
+        );
     }
 }
 
@@ -54,7 +58,9 @@ fn text_has_the_order_that_is_asked_for() {
 #[test]
 fn citext_jsonb_and_ranges_follow_the_database() {
     let server = Server::start(&scratch_dir("glibc-types").join("data"));
-    for (database, locale) in [("of_libc", "LOCALE 'en_US.UTF-8'"), ("of_icu", "LOCALE_PROVIDER icu ICU_LOCALE 'en'")] {
+    for (database, locale) in
+        [("of_libc", "LOCALE 'en_US.UTF-8'"), ("of_icu", "LOCALE_PROVIDER icu ICU_LOCALE 'en'")]
+    {
         server.psql(&format!("CREATE DATABASE {database} TEMPLATE template0 {locale}"));
         let setup = r#"CREATE EXTENSION citext; CREATE TYPE span AS RANGE (subtype = text);
             CREATE TABLE t (w text, c citext UNIQUE, j jsonb UNIQUE, s span UNIQUE);
@@ -69,7 +75,9 @@ fn citext_jsonb_and_ranges_follow_the_database() {
         for key in ["c", "j", "s", "ARRAY[j]", "ARRAY[c]", "ROW(j, 1)", "jsonb_build_object(w, 1)"] {
             check(&format!("SELECT w FROM t ORDER BY {key}"), "ann|émile|Eva|Zoe");
         }
-        for condition in ["c < 'F'", "j < '\"F\"'", "greatest(j, '\"F\"') = '\"F\"'", "s && '[a,F)'", "w <@ '[a,F)'::span"] {
+        for condition in
+            ["c < 'F'", "j < '\"F\"'", "greatest(j, '\"F\"') = '\"F\"'", "s && '[a,F)'", "w <@ '[a,F)'::span"]
+        {
             check(&format!("SELECT w FROM t WHERE {condition} ORDER BY w"), "ann|émile|Eva");
         }
         check("SELECT w FROM t ORDER BY c USING ~<~", "ann|Eva|Zoe|émile");

@@ -66,7 +66,9 @@ fn glibc(locale: &str, version: Version) -> &'static Collator {
 fn glibc_keys_order_as_comparisons_do_and_give_their_strings_back() {
     let mut words = words();
     words.extend(["a".repeat(100), "aB-".repeat(40), format!("{}A{}_", "я".repeat(32), "1".repeat(65))]);
-    for (locale, version) in [("en_US", Version::Glibc226), ("cs_CZ", Version::Glibc228), ("ja_JP", Version::Glibc228)] {
+    for (locale, version) in
+        [("en_US", Version::Glibc226), ("cs_CZ", Version::Glibc228), ("ja_JP", Version::Glibc228)]
+    {
         let collator = glibc(locale, version);
         assert_eq!(Collator::named(&collator.name(), true).unwrap(), collator);
         words.sort_by_cached_key(|word| collator.sort_key(word));
@@ -84,7 +86,10 @@ fn glibc_keys_order_as_comparisons_do_and_give_their_strings_back() {
 fn glibc_keys_are_those_of_their_versions() {
     let mut words = vec![String::new()];
     for _ in 0..4 {
-        words = words.iter().flat_map(|word| "aAéch -1я中😀".chars().map(move |c| format!("{word}{c}"))).collect();
+        words = words
+            .iter()
+            .flat_map(|word| "aAéch -1я中😀".chars().map(move |c| format!("{word}{c}")))
+            .collect();
     }
     words.extend(('\u{1}'..'\u{20000}').filter(|c| *c != '\n').map(String::from));
     for (locale, version, expected) in [

@@ -4,8 +4,8 @@ use super::Release;
 
 /// Languages with letters of their own. ICU's rules for them say where those belong.
 const WITH_OWN_ALPHABET: [&str; 30] = [
-    "az", "be", "br", "cs", "cy", "da", "dsb", "es", "et", "fa", "fi", "fil", "ha", "hr", "hsb",
-    "hu", "ig", "is", "kk", "lt", "lv", "no", "pl", "ro", "se", "sl", "sq", "sv", "tr", "uk",
+    "az", "be", "br", "cs", "cy", "da", "dsb", "es", "et", "fa", "fi", "fil", "ha", "hr", "hsb", "hu", "ig",
+    "is", "kk", "lt", "lv", "no", "pl", "ro", "se", "sl", "sq", "sv", "tr", "uk",
 ];
 
 /// What a locale's order depends on. Most locales have the same.

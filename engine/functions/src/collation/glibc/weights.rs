@@ -204,7 +204,9 @@ impl Weigher {
         let case = match third.first() {
             Some(&case) if case > ICU_LAST_CASE_RUN => case,
             // Small hiragana have a weight below ICU's common one, and keys have no room for such.
-            Some(&case) if case >= ICU_COMMON && text.starts_with(|c| ('ぁ'..='ゖ').contains(&c)) => ICU_LAST_CASE_RUN,
+            Some(&case) if case >= ICU_COMMON && text.starts_with(|c| ('ぁ'..='ゖ').contains(&c)) => {
+                ICU_LAST_CASE_RUN
+            }
             _ => COMMON,
         };
         let accent =
