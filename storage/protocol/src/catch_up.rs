@@ -248,6 +248,10 @@ impl CatchUp {
                 if !core.is_receiving() {
                     return;
                 }
+                // A receiver requests nothing while it waits for staging, which a busy background can put off for long.
+                for donor in core.responsive_donors() {
+                    self.donor.renew(now_ms, donor, core.control().address);
+                }
                 for (by_way_of, request) in core.image_questions() {
                     match by_way_of {
                         Some(recovery) => {

@@ -7,7 +7,7 @@ use redoubt_page::{Lsn, PageId, PgId};
 use super::{CatchUpAction, RETRY_MS};
 use crate::backoff::Backoff;
 use crate::ids::{Origin, SegmentId};
-use crate::message::Images;
+use crate::message::{Address, Images};
 
 /// A donation ends when its receiver has not asked for this long. It outlasts one lost request.
 const TIMEOUT_MS: u64 = 3 * RETRY_MS;
@@ -94,6 +94,14 @@ impl Donor {
         }
         if donation.pin() > pin {
             actions.push(CatchUpAction::WakeBackground);
+        }
+    }
+
+    /// Restarts the timeout of a donation to a neighbour. Nothing happens if the donor is in another shard.
+    pub(super) fn renew(&mut self, now_ms: u64, donor: SegmentId, receiver: Address) {
+        let id = DonationId { pg: receiver.pg, donor, receiver: receiver.segment };
+        if let Some(donation) = self.donations.get_mut(&id) {
+            donation.expires_at_ms = now_ms + TIMEOUT_MS;
         }
     }
 

@@ -118,6 +118,13 @@ impl Receiver {
         Some(ImageProgress { source: sources.all().first()?.segment, at: target.at, next_page })
     }
 
+    /// The donors of an open transfer that have left no request unanswered.
+    pub(crate) fn responsive_donors(&self) -> Vec<SegmentId> {
+        let Some(transfer) = self.transfer.as_ref().filter(|t| t.is_open()) else { return Vec::new() };
+        let sources = transfer.sources.all().iter();
+        sources.filter(|source| source.unanswered == 0).map(|source| source.segment).collect()
+    }
+
     /// Takes a message that the segment has admitted.
     pub(crate) fn on_pages(&mut self, own: &OwnSegment, from: Origin, message: &Images) -> Disposition {
         let is_first = message.first_page.get() == own.pages.start;

@@ -141,6 +141,11 @@ impl SegmentCore {
         self.receiver.target().is_some()
     }
 
+    /// The donors of that transfer that have left no request unanswered.
+    pub(crate) fn responsive_donors(&self) -> Vec<SegmentId> {
+        self.receiver.responsive_donors()
+    }
+
     /// How far that transfer is.
     pub fn image_progress(&self) -> Option<ImageProgress> {
         self.receiver.progress()

@@ -280,3 +280,24 @@ fn a_pin_lasts_while_pages_are_requested_or_read() {
     assert_eq!(shard.0.next_deadline(), Some(15_000));
     play(&mut shard, vec![(15_000, TICK, "drop, wake")]);
 }
+
+#[test]
+fn a_neighbour_keeps_its_pin_while_the_receiver_waits_for_staging() {
+    let table = vec![
+        (0, requested(40, 0), "serve 0 at 40, pin 40"),
+        (0, sent(), "pin 40"),
+        (0, ended(), "pin 40"),
+        (0, Step::Pages(pages(3, 40, 0, Some(10))), "stage anew 0, ask@2 0..10 at 40, pin 40"),
+        (0, Step::Pages(pages(3, 40, 10, Some(20))), "stage 0, ask@2 0..20 at 40, pin 40"),
+        (0, Step::Pages(pages(3, 40, 20, Some(30))), "stage 0, ask@2 0..30 at 40, pin 40"),
+        (0, Step::Pages(pages(3, 40, 30, Some(40))), "stage 0, pin 40"),
+        (6_000, TICK, "pin 40"),
+        (60_000, TICK, "pin 40"),
+        (60_000, Step::Event(CatchUpEvent::PagesStaged(address())), "ask@2 0..40 at 40, pin 40"),
+        // Requests that never reach the donor do not keep it.
+        (62_000, TICK, "pages@9 from 40, pin 40"),
+        (64_000, TICK, "pages@9 from 40, pin 40"),
+        (68_000, TICK, "pages@9 from 40, drop, wake"),
+    ];
+    play(&mut embedded(), table);
+}
