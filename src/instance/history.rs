@@ -108,7 +108,7 @@ impl Recording {
         let message = if keeper.was_reader { "started as a reader" } else { "started as the writer" };
         let version = format!("version={}", crate::program::version());
         events::record(EventKind::Restart, EventLevel::Info, message, &version);
-        let _watcher = watcher::start(keeper.instance.clone(), Arc::downgrade(volume))
+        let _watcher = watcher::start(keeper.instance.clone(), Arc::clone(volume))
             .inspect_err(|error| tracing::warn!(%error, "the console will list no events of storage nodes or throttling"))
             .ok();
         let run = move || {

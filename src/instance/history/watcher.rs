@@ -9,7 +9,7 @@ use redoubt_session::cluster::{Member, Role};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -46,13 +46,13 @@ type Found = (EventKind, EventLevel, String, String);
 /// Watches from when there is a volume until the result is dropped.
 pub(super) fn start(
     instance: Weak<Instance>,
-    volume: Weak<OnceLock<Volume>>,
+    volume: Arc<OnceLock<Volume>>,
 ) -> io::Result<mpsc::Sender<()>> {
     let (stop, stopping) = mpsc::channel();
     let run = move || {
         let (mut watcher, begun) = (Watcher::default(), Instant::now());
         while stopping.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            let Some((instance, volume)) = instance.upgrade().zip(volume.upgrade()) else { return };
+            let Some(instance) = instance.upgrade() else { return };
             let Some(volume) = volume.get().filter(|volume| volume.ended().is_none()) else { continue };
             let status = WriterStatus::of(volume, &[], 0, None);
             let members = instance.cluster().map_or_else(Vec::new, |cluster| cluster.status().members);

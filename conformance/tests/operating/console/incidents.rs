@@ -95,6 +95,15 @@ fn one_address_follows_the_writer_and_lists_its_failovers() {
 }
 
 #[test]
+fn a_server_without_a_router_or_metrics_lists_a_dead_node() {
+    let dir = scratch_dir("events").join("data");
+    let console = Console::start_at_writer(&dir, &["--processes", "-crestart_after_crash=off"]);
+    members::signal(&dir, "node-3", "-KILL");
+    console.wait_for_event("repair, writer: storage node 3 is down");
+    console.server.stop();
+}
+
+#[test]
 fn the_writers_port_is_checked() {
     let (dir, port) = (scratch_dir("events").join("data"), unused_ports(2));
     let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 1);
