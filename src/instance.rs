@@ -9,7 +9,7 @@ pub(crate) mod damage;
 pub(crate) mod events;
 pub(crate) mod group_commit;
 pub(crate) mod health;
-mod history;
+pub(crate) mod history;
 mod metadata_watch;
 pub(crate) mod metrics;
 pub(crate) mod node;

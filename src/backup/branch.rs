@@ -2,8 +2,8 @@
 //! slots and subscriptions that the history has branched (`docs/decisions/0066-branches.md`).
 
 use crate::error::{Context, Result};
-use crate::instance::rehearsal;
 use crate::instance::server::open_engine;
+use crate::instance::{history, rehearsal};
 use redoubt_access::Engine;
 use redoubt_archive::{Archive, Kind};
 use redoubt_buffer::Register;
@@ -13,6 +13,7 @@ use redoubt_session::Instance;
 use redoubt_session::settings::Settings;
 use redoubt_version::PostgresVersion;
 use std::path::Path;
+use std::sync::Arc;
 
 /// What became of the history that a volume was taken from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,10 +74,11 @@ pub(crate) fn open(volume: &Volume, source: Source) -> Result<()> {
 }
 
 /// For a writer, before anything is replicated: marks slots and subscriptions if it is the first on a branch.
-pub(crate) fn mark_if_new(engine: &Engine, instance: &Instance) -> Result<()> {
+pub(crate) fn mark_if_new(engine: &Arc<Engine>, instance: &Instance) -> Result<()> {
     if engine.space().register(Register::NewBranch) != 0 {
         engine.txns().branch_slots()?;
         instance.branch_subscriptions()?;
+        history::note_new_branch(engine);
         engine.space().set_register(Register::NewBranch, 0)?;
     }
     Ok(())

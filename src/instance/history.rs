@@ -63,8 +63,25 @@ struct Keeper {
     is_failing: bool,
     /// It has started as a reader.
     was_reader: bool,
+    /// It has looked how the previous writer ended. A save that is tried again must not report that twice.
+    has_checked_previous: bool,
     /// The volume names it as the last writer.
     is_on_record: bool,
+}
+
+/// For the first writer of a volume that was copied or taken back. The writer that the volume names has not crashed: it was
+/// running at that point.
+pub(crate) fn note_new_branch(engine: &Arc<Engine>) {
+    let message = "first start after a clone, a restore, a backtrack or a standby's promotion";
+    events::record(EventKind::Backup, EventLevel::Info, message, "");
+    let log = EventLog::new(Arc::default(), Box::new(VolumePages::new(engine, EVENTS_NODE)));
+    let outcome = log.last_writer().and_then(|last| match last {
+        Some(last) if !last.has_stopped => log.set_last_writer(&LastWriter { has_stopped: true, ..last }),
+        _ => Ok(()),
+    });
+    if let Err(error) = outcome {
+        tracing::warn!(error = error.message(), "the console may list a crash that did not happen");
+    }
 }
 
 impl Recording {
@@ -96,6 +113,7 @@ impl Recording {
             saved: None,
             is_failing: false,
             was_reader: false,
+            has_checked_previous: false,
             is_on_record: false,
         };
         Ok(Self { history, keeper })
@@ -178,16 +196,15 @@ impl Keeper {
     /// Returns whether it has written anything. A writer that crashes cannot say so; the next one does.
     fn save_events(&mut self, is_last: bool) -> PgResult<bool> {
         let (log, is_first) = (&self.history.events, !self.is_on_record);
-        if is_first && let Some(before) = log.last_writer()?.filter(|before| !before.has_stopped) {
+        let previous = if self.has_checked_previous { None } else { log.last_writer()? };
+        self.has_checked_previous = true;
+        if let Some(before) = previous.filter(|before| !before.has_stopped) {
             let is_failover = self.was_reader || before.instance != self.name;
             events::record(
                 if is_failover { EventKind::Failover } else { EventKind::Restart },
                 EventLevel::Warning,
                 "the previous writer ended without a clean stop",
-                &format!(
-                    "\"{}\" crashed, hung or was cut off, or this volume is a restored copy",
-                    before.instance
-                ),
+                &format!("\"{}\" crashed, hung or was cut off", before.instance),
             );
         }
         if is_first || is_last {

@@ -67,6 +67,24 @@ fn events_outlive_a_stop_and_a_crash() {
 }
 
 #[test]
+fn a_clone_of_a_running_server_lists_no_crash() {
+    let home = scratch_dir("events");
+    let original = Console::start_at_writer(&home.join("data"), &["--copies=1", "-carchive_mode=on"]);
+    original.wait_for_event("backup, writer: a base backup is done");
+    let dir = home.join("clone");
+    assert_has(&ctl(&original.server, &format!("clone {}", dir.display())), "cloned at");
+
+    let clone = Console::start_at_writer(&dir, &[]);
+    // The keeper has had its first round once a statement shows.
+    clone.server.psql("SELECT 1 AS shown");
+    clone.statement("SELECT $1 AS shown", 1);
+    let events = clone.events().join("\n");
+    assert_has(&events, "backup, writer: first start after a clone");
+    assert_eq!(events.matches("started as the writer").count(), 2, "{events}");
+    assert!(!events.contains(UNCLEAN), "{events}");
+}
+
+#[test]
 fn one_address_follows_the_writer_and_lists_its_failovers() {
     let dir = scratch_dir("events").join("data");
     let console = Console::start_at_writer(&dir, &["--processes", "--copies=1", "--readers=1"]);
