@@ -96,6 +96,15 @@ impl Address {
                 )
                 .into());
             }
+            let readers = start.readers.max(settings.int(Parameter::MaxReaders) as u16);
+            let first = web::console_address(settings)?.map_or(0, |own| own.port());
+            let end = first.saturating_add(readers);
+            if (first..=end).contains(&console.port()) {
+                return Err(format!(
+                    "redoubt.writer_console_port: ports {first} to {end} are the instances' consoles"
+                )
+                .into());
+            }
             addresses.push(Self::bind_http(WRITER_CONSOLE, &[console.ip()], console.port())?);
         }
         Ok(addresses)

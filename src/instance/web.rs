@@ -37,7 +37,8 @@ pub(crate) fn writer_console(settings: &Settings) -> Result<Option<SocketAddr>> 
     Ok(Some(SocketAddr::new(own.ip(), port)))
 }
 
-fn console_address(settings: &Settings) -> Result<Option<SocketAddr>> {
+/// The console of the first instance.
+pub(crate) fn console_address(settings: &Settings) -> Result<Option<SocketAddr>> {
     let text = settings.text(Parameter::ConsoleAddress);
     if text.is_empty() {
         return Ok(None);

@@ -44,10 +44,7 @@ struct Watcher {
 type Found = (EventKind, EventLevel, String, String);
 
 /// Watches from when there is a volume until the result is dropped.
-pub(super) fn start(
-    instance: Weak<Instance>,
-    volume: Arc<OnceLock<Volume>>,
-) -> io::Result<mpsc::Sender<()>> {
+pub(super) fn start(instance: Weak<Instance>, volume: Arc<OnceLock<Volume>>) -> io::Result<mpsc::Sender<()>> {
     let (stop, stopping) = mpsc::channel();
     let run = move || {
         let (mut watcher, begun) = (Watcher::default(), Instant::now());

@@ -123,12 +123,14 @@ fn a_server_without_a_router_or_metrics_lists_a_dead_node() {
 
 #[test]
 fn the_writers_port_is_checked() {
-    let (dir, port) = (scratch_dir("events").join("data"), unused_ports(2));
-    let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 1);
-    let writers = format!("-credoubt.writer_console_port={}", port + 1);
+    let (dir, port) = (scratch_dir("events").join("data"), unused_ports(20));
+    let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
+    let writers = format!("-credoubt.writer_console_port={}", port + 18);
     let refusal = |arguments: &[&str]| Server::start_that_fails(&dir, port, arguments).stderr;
     assert_has(&refusal(&[&writers]), "redoubt.writer_console_port needs redoubt.console_address");
     assert_has(&refusal(&[&writers, &own]), "redoubt.writer_console_port needs a port of its own");
+    let readers = format!("-credoubt.writer_console_port={}", port + 19);
+    assert_has(&refusal(&[&readers, &own, "--processes", "--readers=1"]), "are the instances' consoles");
 }
 
 #[test]
