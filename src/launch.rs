@@ -14,7 +14,7 @@ use crate::datadir::directory::Mode;
 use crate::datadir::joining::{Joining, Part};
 use crate::datadir::options::Start;
 use crate::datadir::staging;
-use crate::datadir::topology::Topology;
+use crate::datadir::topology::{DataDirectory, Topology};
 use crate::error::Result;
 use crate::signals;
 use redoubt_quic::MemberName;
@@ -26,7 +26,8 @@ pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) 
     staging::refuse_start(&start.directory)?;
     owner::run(start, |start| {
         waiting::for_metadata(joining, &start.directory, Part::Instance)?;
-        match (Topology::to_start(&start.directory, start.mode)?, only) {
+        let directory = DataDirectory::to_start(&start.directory, start.mode)?;
+        match (directory.topology(), only) {
             (Topology::Machine(_), _) if start.mode == Mode::Processes => {
                 Err("a directory that has joined a cluster is started without --processes".into())
             }
@@ -37,7 +38,7 @@ pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) 
             _ if start.readers == 0 && !start.endpoint.is_empty() => {
                 Err("--endpoint needs --readers or --join".into())
             }
-            (Topology::Standby(_, machine), _) => standby::run(start, machine.is_some(), admin::SERVICES),
+            (Topology::Standby(..), _) => standby::run(start, &directory, admin::SERVICES),
             (Topology::Embedded, _) => writer::run_embedded(start),
             (Topology::Processes, None) => processes::run(start, false),
             (Topology::Processes, Some(MemberName::Writer)) => writer::run(start, true, false),

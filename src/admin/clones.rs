@@ -1,7 +1,7 @@
 //! Detaching a running clone from its origin.
 
 use crate::admin::status::Status;
-use crate::backup::cloning::{LOOK, State, StateStore, wish_detached};
+use crate::backup::cloning::{LOOK, State, StateStore};
 use crate::cluster::Awake;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
@@ -15,9 +15,9 @@ pub(crate) fn detach(dir: &Path) -> Result<()> {
         return Err("a standby is detached by redoubt ctl promote".into());
     }
     let _awake = Awake::keep(dir, None)?;
-    let store = StateStore::of(dir)?;
+    let store = StateStore::of(dir, directory.machine())?;
     if store.get()? != State::Detached {
-        wish_detached(dir)?;
+        store.request_detach()?;
     }
     loop {
         match store.get()? {

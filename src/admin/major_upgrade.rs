@@ -64,12 +64,11 @@ pub(crate) fn run(
             return Ok(outcome);
         }
     }
-    let (mode, is_archiving_off) =
-        (cluster.directory.topology().mode(), cluster.settings.text(Parameter::ArchiveMode) == "off");
-    let check_room = |is_archived| offline::check_room(dir, mode, CATALOG_BYTES, is_archived);
+    let is_archiving_off = cluster.settings.text(Parameter::ArchiveMode) == "off";
+    let check_room = |is_archived| offline::check_room(&cluster.directory, CATALOG_BYTES, is_archived);
     let check = || check_room(!is_archiving_off && has_archive(place, false)?);
     let work = |stop: Stop| {
-        offline::with_volume(dir, mode, None, &cluster.settings, |volume| {
+        offline::with_volume(&cluster.directory, None, &cluster.settings, |volume| {
             let is_archived = !location::is_left(volume)? && has_archive(place, is_archiving_off)?;
             check_room(is_archived)?;
             directory::upgrade(dir)?;
@@ -103,7 +102,7 @@ fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
 }
 
 fn copy_of_stopped(cluster: &Maintenance) -> Result<CatalogCopy> {
-    let (dir, mode) = (cluster.directory.path(), cluster.directory.topology().mode());
+    let dir = cluster.directory.path();
     if cluster.running.is_some() || cluster.directory.member().is_some() {
         return Err(Error::Unavailable("no writer runs in this directory; check where it runs".into()));
     }
@@ -112,7 +111,7 @@ fn copy_of_stopped(cluster: &Maintenance) -> Result<CatalogCopy> {
             "reading this directory would convert it to the present format; start it once first".into()
         );
     }
-    offline::with_volume(dir, mode, None, &cluster.settings, |volume| {
+    offline::with_volume(&cluster.directory, None, &cluster.settings, |volume| {
         volume.inherit(&cloning::opener(dir))?;
         let engine = open_engine(volume, &Settings::default())?;
         redoubt_catalog::postgres_version(&engine)?.ok_or("the cluster has no catalogs yet")?.make_current();

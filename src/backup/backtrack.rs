@@ -7,7 +7,7 @@ use crate::backup::branch::{self, Source};
 use crate::backup::reservation::{Purpose, Reservation};
 use crate::backup::restore::{self, AsOf, RecoveryTarget};
 use crate::backup::{archiving, cloning, offline};
-use crate::datadir::directory::{self, Mode};
+use crate::datadir::directory;
 use crate::datadir::room;
 use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Error, Result};
@@ -35,16 +35,16 @@ pub(crate) struct Backtracked {
 pub(crate) fn run(
     place: &str,
     target: &RecoveryTarget,
-    mode: Mode,
+    data: &DataDirectory,
     settings: &Settings,
     stop: Stop,
 ) -> Result<Backtracked> {
-    let dir = Path::new(place);
-    offline::with_volume(dir, mode, None, settings, |volume| {
+    let dir = data.path();
+    offline::with_volume(data, None, settings, |volume| {
         directory::upgrade(dir)?;
         volume.inherit(&cloning::opener(dir))?;
         let archiver = archiving::resume(volume, dir)?;
-        let report = go(place, target, mode, volume, &archiver);
+        let report = go(place, target, data, volume, &archiver);
         let _absent = std::fs::remove_dir_all(dir.join(SCRATCH));
         archiver.stop_after_command(stop);
         report
@@ -53,8 +53,7 @@ pub(crate) fn run(
 
 /// Reads all that a backtrack would need now, and looks for room, while the cluster runs or waits for an interrupted one.
 pub(crate) fn rehearse(place: &str, target: &RecoveryTarget, directory: &DataDirectory) -> Result<()> {
-    let (dir, mode, machine) =
-        (directory.path(), directory.topology().mode(), directory.topology().machine());
+    let (dir, machine) = (directory.path(), directory.machine());
     let reservation = machine.map(|machine| Reservation::read(&machine.store()?)).transpose()?;
     let is_resumed = reservation.is_some_and(|found| found.purpose == Some(Purpose::Backtrack));
     // Under one name, so that each attempt clears away what a killed one has left.
@@ -64,7 +63,7 @@ pub(crate) fn rehearse(place: &str, target: &RecoveryTarget, directory: &DataDir
     if matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) {
         return Err("another backtrack or upgrade is under way".into());
     }
-    let rehearsed = read(place, target, mode, None, &scratch, is_resumed).map(drop);
+    let rehearsed = read(place, target, directory, None, &scratch, is_resumed).map(drop);
     let _in_vain = std::fs::remove_dir_all(&folder);
     rehearsed
 }
@@ -74,7 +73,7 @@ pub(crate) fn rehearse(place: &str, target: &RecoveryTarget, directory: &DataDir
 fn read(
     place: &str,
     target: &RecoveryTarget,
-    mode: Mode,
+    data: &DataDirectory,
     end: Option<Lsn>,
     scratch: &Path,
     is_resumed: bool,
@@ -98,7 +97,7 @@ fn read(
     })?;
     restore::check(&backtrack.past.manifest(), &backtrack.past.page(PageId::new(0))?)?;
     if !is_resumed {
-        offline::check_room(Path::new(place), mode, backtrack.packed_bytes()?, true)?;
+        offline::check_room(data, backtrack.packed_bytes()?, true)?;
     }
     Ok(backtrack)
 }
@@ -106,7 +105,7 @@ fn read(
 fn go(
     place: &str,
     target: &RecoveryTarget,
-    mode: Mode,
+    data: &DataDirectory,
     volume: &Volume,
     archiver: &Archiver,
 ) -> Result<Backtracked> {
@@ -115,7 +114,7 @@ fn go(
     let mut meanwhile = volume.read_page(control, present)?;
     let (interrupted, touched_pages) = (backtrack_origin(&meanwhile)?, pages_in_use(&meanwhile));
     let scratch = Path::new(place).join(SCRATCH);
-    let backtrack = read(place, target, mode, Some(volume.vdl()), &scratch, interrupted.is_some())?;
+    let backtrack = read(place, target, data, Some(volume.vdl()), &scratch, interrupted.is_some())?;
     let mut afterwards = backtrack.past.page(control)?;
     let origin = interrupted.unwrap_or(present);
     tracing::info!("backtracking from LSN {}", Position(origin));

@@ -12,6 +12,7 @@ use crate::datadir::config;
 use crate::datadir::copies;
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::joining::{Joining, Machine};
+use crate::datadir::topology::DataDirectory;
 use crate::datadir::{room, shared_config};
 use crate::error::{Error, Result};
 use crate::progress;
@@ -63,8 +64,8 @@ pub(crate) enum StateStore {
 }
 
 impl StateStore {
-    pub(crate) fn of(dir: &Path) -> Result<Self> {
-        Machine::read(dir)?
+    pub(crate) fn of(dir: &Path, machine: Option<&Machine>) -> Result<Self> {
+        machine
             .map_or(Ok(Self::Directory(dir.into())), |machine| machine.store().map(Self::Metadata))
     }
 
@@ -79,6 +80,11 @@ impl StateStore {
                 Err(_) => State::Detached,
             },
         })
+    }
+
+    /// Has the cluster's writers detach it, until one has finished.
+    pub(crate) fn request_detach(&self) -> Result<()> {
+        self.set(&State::Detaching { error: None })
     }
 
     fn set(&self, state: &State) -> Result<()> {
@@ -123,14 +129,14 @@ pub(crate) fn run(
     reading: Reading,
 ) -> Result<AsOf> {
     let source = CatalogSource::SavedListing;
-    restore::make_directory(from, source, target, directory, mode, joining, |archive, plan, dir, mode| {
+    restore::make_directory(from, source, target, directory, mode, joining, |archive, plan, dir| {
         copies::choose(dir, copies)?;
-        let origin = begin(archive, plan, reading, dir, room::of_new_volume(dir, mode, 0)?)?;
-        if !shared_config::is_declared(dir)? {
+        let origin = begin(archive, plan, reading, dir, room::of_new_volume(dir, 0)?)?;
+        if !shared_config::is_declared(dir.path())? {
             // Its first base backup would take the space that it has saved.
-            config::alter_system(dir, &SystemChange::Set("archive_mode", "off"))?;
+            config::alter_system(dir.path(), &SystemChange::Set("archive_mode", "off"))?;
         }
-        finish(archive, target, &origin, dir, mode, State::Attached, Source::MayHaveGoneOn)
+        finish(archive, target, &origin, dir, State::Attached, Source::MayHaveGoneOn)
     })
 }
 
@@ -139,15 +145,14 @@ pub(crate) fn restore_on_demand(
     archive: &Archive,
     plan: &Plan,
     target: &RecoveryTarget,
-    dir: &Path,
-    mode: Mode,
+    dir: &DataDirectory,
 ) -> Result<AsOf> {
     let base_bytes = archive.base_bytes(plan);
-    let fetched_bytes = if Machine::read(dir)?.is_some() { 0 } else { copied_bytes(archive, plan, dir) };
-    let later_bytes = fetched_bytes + room::of_new_volume(dir, mode, base_bytes)?;
+    let fetched_bytes = if dir.machine().is_some() { 0 } else { copied_bytes(archive, plan, dir.path()) };
+    let later_bytes = fetched_bytes + room::of_new_volume(dir, base_bytes)?;
     let origin = begin(archive, plan, Reading::OnDemand, dir, later_bytes)?;
     let source = Source::at(archive, origin.lsn());
-    finish(archive, target, &origin, dir, mode, State::Detaching { error: None }, source)
+    finish(archive, target, &origin, dir, State::Detaching { error: None }, source)
 }
 
 /// Makes the volume over a new origin, and has the archive keep what that needs. `dir` is still to be moved up.
@@ -155,22 +160,21 @@ fn finish(
     archive: &Archive,
     target: &RecoveryTarget,
     origin: &Origin,
-    dir: &Path,
-    mode: Mode,
+    dir: &DataDirectory,
     state: State,
     source: Source,
 ) -> Result<AsOf> {
-    if let Some(machine) = Machine::read(dir)? {
+    if let Some(machine) = dir.machine() {
         let is_snapshot = matches!(target, RecoveryTarget::Snapshot(_));
-        machines::make_volume(archive, is_snapshot, origin, dir, &machine, state, source)?;
+        machines::make_volume(archive, is_snapshot, origin, dir, machine, state, source)?;
     } else {
-        make_volume(origin, dir, mode, &Settings::default(), source)?;
+        make_volume(origin, dir, &Settings::default(), source)?;
         if state != State::Attached {
-            wish_detached(dir)?;
+            StateStore::Directory(dir.path().into()).request_detach()?;
         }
     }
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let home = std::path::absolute(dir.parent().unwrap_or(dir))?;
+    let home = std::path::absolute(dir.path().parent().unwrap_or(dir.path()))?;
     origin.confirm_hold(archive, &format!("{}:{}", host.trim(), home.display()))?;
     Ok(describe(origin))
 }
@@ -190,12 +194,13 @@ pub(crate) fn begin(
     archive: &Archive,
     plan: &Plan,
     reading: Reading,
-    dir: &Path,
+    data: &DataDirectory,
     other_bytes: u64,
 ) -> Result<Origin> {
+    let dir = data.path();
     let copied_bytes = if reading == Reading::OnDemand { 0 } else { copied_bytes(archive, plan, dir) };
     room::check(&[(dir, copied_bytes + other_bytes)])?;
-    restore::write_files(dir, &archive.files(plan)?)?;
+    restore::write_files(data, &archive.files(plan)?)?;
     let origin = progress::show("reading", |progress| {
         let create = if reading == Reading::Verified { Origin::create_verified } else { Origin::create };
         let plan = plan.clone().on_demand(reading == Reading::OnDemand);
@@ -209,17 +214,16 @@ pub(crate) fn begin(
 /// Makes the volume over an origin that is saved.
 pub(crate) fn make_volume(
     origin: &Origin,
-    dir: &Path,
-    mode: Mode,
+    dir: &DataDirectory,
     settings: &Settings,
     source: Source,
 ) -> Result<()> {
     let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
     let page_count = pages_in_use(&origin.page(PageId::new(0))?);
-    offline::with_volume(dir, mode, Some(new), settings, |volume| {
+    offline::with_volume(dir, Some(new), settings, |volume| {
         origin.bequeath(volume, page_count)?;
         progress::step("volume-filled");
-        volume.inherit(&opener(dir))?;
+        volume.inherit(&opener(dir.path()))?;
         branch::open(volume, source)
     })
 }
@@ -232,15 +236,10 @@ pub(crate) fn opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn Inherited>, Stri
     }
 }
 
-/// Has this directory's writers detach it, until one has finished.
-pub(crate) fn wish_detached(dir: &Path) -> Result<()> {
-    StateStore::of(dir)?.set(&State::Detaching { error: None })
-}
-
 /// For a writer: completes or watches its origin, and detaches its volume when that is wished.
 pub(crate) fn attend(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<()> {
     let (volume, pool, origin, store) =
-        (volume.clone(), pool.clone(), dir.join(ORIGIN), StateStore::of(dir)?);
+        (volume.clone(), pool.clone(), dir.join(ORIGIN), StateStore::of(dir, Machine::read(dir)?.as_ref())?);
     let attend = move || {
         let mut check_at = Instant::now();
         while volume.ended().is_none() {

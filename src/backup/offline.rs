@@ -2,8 +2,8 @@
 
 use crate::backup::{archiving, cloning, location};
 use crate::datadir::directory::{self, Found, Mode};
-use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
+use crate::datadir::topology::DataDirectory;
 use crate::datadir::{copies, encryption, room, settings};
 use crate::error::Result;
 use crate::instance::node;
@@ -26,8 +26,7 @@ pub(crate) struct NewVolume {
 
 /// Opens or makes the volume, lets `work` have it, and stops the nodes.
 pub(crate) fn with_volume<T>(
-    dir: &Path,
-    mode: Mode,
+    data: &DataDirectory,
     new: Option<NewVolume>,
     settings: &Settings,
     work: impl FnOnce(&Volume) -> Result<T>,
@@ -38,11 +37,12 @@ pub(crate) fn with_volume<T>(
     };
     let (segment_pages, base_lsn) =
         (new.map(|new| new.segment_pages), new.map_or(Lsn::ZERO, |new| new.base_lsn));
-    if mode == Mode::Embedded {
+    let dir = data.path();
+    if data.mode() == Mode::Embedded {
         let options = settings::embedded_options(segment_pages, settings, &settings::device(settings)?)?;
         let mut options = EmbeddedOptions {
             base_lsn,
-            copies: copies::chosen(dir)?,
+            copies: copies::chosen(dir, None)?,
             on_failure: OnFailure::FailVolume,
             ..options
         };
@@ -53,12 +53,12 @@ pub(crate) fn with_volume<T>(
         cluster.shutdown()?;
         return Ok(done);
     }
-    let has_joined = Machine::read(dir)?.is_some();
+    let has_joined = data.machine().is_some();
     let _locks =
         if has_joined { None } else { Some((DirectoryLock::acquire(dir)?, directory::lock_members(dir)?)) };
     let (cluster, found) = match new {
         Some(_) if !has_joined => (Cluster::make(dir)?, Found::Unfinished),
-        _ => (Cluster::read(dir)?, Found::Cluster),
+        _ => (data.current_cluster()?, Found::Cluster),
     };
     let nodes = cluster
         .nodes
@@ -74,10 +74,11 @@ pub(crate) fn with_volume<T>(
 }
 
 /// Refuses unless there is room to write pages that compress to `packed_bytes`, and perhaps to archive them.
-pub(crate) fn check_room(dir: &Path, mode: Mode, packed_bytes: u64, is_archived: bool) -> Result<()> {
+pub(crate) fn check_room(data: &DataDirectory, packed_bytes: u64, is_archived: bool) -> Result<()> {
+    let dir = data.path();
     let folder = location::last_folder(dir).filter(|_| is_archived);
     let archive = folder.map(|folder| Location::parse(&folder, dir)).transpose()?;
-    let mut needs = vec![(dir, room::of_pages(dir, mode, packed_bytes)?)];
+    let mut needs = vec![(dir, room::of_pages(data, packed_bytes)?)];
     // Once in its log, and once in its head.
     needs.extend(archive.as_ref().and_then(Location::directory).map(|folder| (folder, 2 * packed_bytes)));
     room::check(&needs)
@@ -85,7 +86,7 @@ pub(crate) fn check_room(dir: &Path, mode: Mode, packed_bytes: u64, is_archived:
 
 /// For a cluster that was stopped during a pause, when it had no writer to tell its standbys.
 pub(crate) fn archive_clean_stop(dir: &Path, settings: &Settings) -> Result<()> {
-    with_volume(dir, Mode::Processes, None, settings, |volume| {
+    with_volume(&DataDirectory::to_start(dir, Mode::Processes)?, None, settings, |volume| {
         volume.inherit(&cloning::opener(dir))?;
         let is_done = archiving::resume(volume, dir)?.stop(Stop::Final);
         if is_done { Ok(()) } else { Err("its store did not answer in time".into()) }

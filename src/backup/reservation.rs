@@ -4,17 +4,15 @@
 use crate::backup::cloning::machines::SharedOrigin;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::update_json;
-use crate::datadir::directory::Mode;
-use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::datadir::registry::Registry;
+use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
 use redoubt_archive::Position;
 use redoubt_client::{MetadataStore, Placement, Volume};
 use redoubt_page::Lsn;
 use redoubt_session::settings::Settings;
 use serde::{Deserialize, Serialize};
-use std::path::Path;
 use std::time::Duration;
 
 const KEY: &str = "reservation";
@@ -136,8 +134,8 @@ pub(crate) fn refuse_if_reserved(cluster: &Cluster) -> Result<()> {
 }
 
 /// For a command that writes all pages. It would take those of an interrupted clone for the first of its own, and skip others.
-pub(crate) fn refuse_if_begun_as_clone(dir: &Path) -> Result<()> {
-    match Machine::read(dir)?.map(|machine| Reservation::read(&machine.store()?)).transpose()? {
+pub(crate) fn refuse_if_begun_as_clone(dir: &DataDirectory) -> Result<()> {
+    match dir.machine().map(|machine| Reservation::read(&machine.store()?)).transpose()? {
         Some(Reservation { origin: Some(_), .. }) => {
             Err("a clone or a restore with --on-demand has begun in this cluster; repeat that, or make a new cluster".into())
         }
@@ -148,12 +146,12 @@ pub(crate) fn refuse_if_begun_as_clone(dir: &Path) -> Result<()> {
 /// Has `fill` write the volume that was reserved for the instance in `dir`, and frees it. It can be repeated for the same
 /// moment of the same `archive`.
 pub(crate) fn fill_cluster(
-    dir: &Path,
+    dir: &DataDirectory,
     archive: &str,
     new: NewVolume,
     fill: impl FnOnce(&Volume) -> Result<()>,
 ) -> Result<()> {
-    let (cluster, source) = (Cluster::read(dir)?, (archive.to_owned(), new.base_lsn.get()));
+    let (cluster, source) = (dir.current_cluster()?, (archive.to_owned(), new.base_lsn.get()));
     let metadata = cluster.metadata()?;
     if let Some(nodes) = Registry::read(&*metadata)?.awaited_nodes() {
         tracing::info!("waiting for {nodes}");
@@ -183,7 +181,6 @@ pub(crate) fn fill_cluster(
     let segment_pages = Registry::read(&*metadata)?.segment_pages.unwrap_or(new.segment_pages);
     offline::with_volume(
         dir,
-        Mode::Processes,
         Some(NewVolume { segment_pages, ..new }),
         &Settings::default(),
         fill,

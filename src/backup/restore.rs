@@ -8,8 +8,8 @@ use crate::backup::reservation::{self, Purpose, Reservation};
 use crate::datadir::directory::{self, Mode};
 use crate::datadir::join_token::Token;
 use crate::datadir::joining::{Joining, Machine, Part};
-use crate::datadir::members::Cluster;
 use crate::datadir::staging::{self, DOWNLOADS, Staging};
+use crate::datadir::topology::DataDirectory;
 use crate::datadir::{room, shared_config};
 use crate::error::{Class, Context, Result};
 use crate::progress;
@@ -94,7 +94,7 @@ pub(crate) fn make_directory<T>(
     dir: &Path,
     mode: Mode,
     joining: Option<&Joining>,
-    make: impl FnOnce(&Archive, &Plan, &Path, Mode) -> Result<T>,
+    make: impl FnOnce(&Archive, &Plan, &DataDirectory) -> Result<T>,
 ) -> Result<T> {
     staging::check_empty(dir)?;
     let (mut archive, plan) = target.plan(from, source)?;
@@ -106,9 +106,9 @@ pub(crate) fn make_directory<T>(
     }
     make_whole(dir, mode, joining, |unfinished| {
         if joining.is_some() {
-            Reservation::note_target(&*Cluster::read(unfinished)?.metadata()?, &target.to_string())?;
+            Reservation::note_target(&unfinished.metadata()?, &target.to_string())?;
         }
-        make(&archive, &plan, unfinished, mode)
+        make(&archive, &plan, unfinished)
     })
 }
 
@@ -183,12 +183,12 @@ pub(crate) fn make_whole<T>(
     dir: &Path,
     mode: Mode,
     joining: Option<&Joining>,
-    fill: impl FnOnce(&Path) -> Result<T>,
+    fill: impl FnOnce(&DataDirectory) -> Result<T>,
 ) -> Result<T> {
     let failed = format!("could not make directory \"{}\"", dir.display());
     let staging = Staging::lock(dir).context(&failed)?;
     let folder = staging.begin()?;
-    let report = begin(&folder, joining).and_then(|()| fill(&folder)).and_then(|report| match joining {
+    let report = begin(&folder, mode, joining).and_then(|unfinished| fill(&unfinished)).and_then(|report| match joining {
         Some(_) => Ok(report),
         None => directory::finish(&folder, mode).context(&failed).map(|()| report),
     });
@@ -208,19 +208,24 @@ fn metadata_of(joining: &Joining) -> Result<Box<dyn redoubt_client::MetadataStor
     Ok(Box::new(Token::resolve(joining.join.as_deref().unwrap_or(""))?.store()?))
 }
 
-fn begin(dir: &Path, joining: Option<&Joining>) -> Result<()> {
-    let Some(joining) = joining else { return directory::begin(dir).map(drop) };
+fn begin(dir: &Path, mode: Mode, joining: Option<&Joining>) -> Result<DataDirectory> {
+    let Some(joining) = joining else {
+        drop(directory::begin(dir)?);
+        return DataDirectory::to_start(dir, mode);
+    };
     joining.enter(dir, Part::Instance)?;
-    Reservation::take(&*Cluster::read(dir)?.metadata()?, Purpose::Restore).map(drop)
+    let joined = DataDirectory::to_start(dir, mode)?;
+    Reservation::take(&joined.metadata()?, Purpose::Restore)?;
+    Ok(joined)
 }
 
 /// Fills a data directory, and says of which moment it is.
-pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &Path, mode: Mode) -> Result<AsOf> {
+pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &DataDirectory) -> Result<AsOf> {
     write_files(dir, &archive.files(plan)?)?;
     // The pages take at least as much while they are put together. What the volume takes is known only afterwards.
-    room::check(&[(dir, archive.base_bytes(plan) + room::of_new_volume(dir, mode, 0)?)])?;
-    let past = read(archive, plan, dir)?;
-    room::check_new_volume(dir, mode, past.packed_bytes()?)?;
+    room::check(&[(dir.path(), archive.base_bytes(plan) + room::of_new_volume(dir, 0)?)])?;
+    let past = read(archive, plan, dir.path())?;
+    room::check_new_volume(dir, past.packed_bytes()?)?;
     progress::step("pages-read");
     let new = NewVolume { segment_pages: past.manifest.segment_pages, base_lsn: past.lsn };
     let fill = |volume: &redoubt_client::Volume| {
@@ -228,9 +233,9 @@ pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &Path, mode: Mode) -> Re
         progress::step("volume-filled");
         branch::open(volume, Source::at(archive, past.lsn))
     };
-    match Machine::read(dir)? {
+    match dir.machine() {
         Some(_) => reservation::fill_cluster(dir, &archive.location().absolute().to_string(), new, fill)?,
-        None => offline::with_volume(dir, mode, Some(new), &Settings::default(), fill)?,
+        None => offline::with_volume(dir, Some(new), &Settings::default(), fill)?,
     }
     Ok(AsOf::new(past.lsn, past.last_commit))
 }
@@ -260,11 +265,12 @@ pub(crate) fn commit_time(record: &RecordRef<'_>) -> Option<(PageKind, Time)> {
     Some((kinds::TRANSACTION_STATUS, Time(time_us.saturating_add(ENGINE_EPOCH.0))))
 }
 
-pub(crate) fn write_files(dir: &Path, files: &Files) -> Result<()> {
+pub(crate) fn write_files(data: &DataDirectory, files: &Files) -> Result<()> {
+    let dir = data.path();
     if shared_config::is_declared(dir)? {
         return Ok(());
     }
     let mut known = files.iter().filter(|(name, _)| archiving::FILES.contains(&name.as_str()));
     known.try_for_each(|(name, text)| directory::write_durably(&dir.join(name), text))?;
-    Machine::read(dir)?.map_or(Ok(()), |_| shared_config::publish_unchecked(dir))
+    data.machine().map_or(Ok(()), |_| shared_config::publish_unchecked(dir))
 }

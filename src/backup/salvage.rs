@@ -8,6 +8,7 @@ use crate::backup::cloning::ORIGIN;
 use crate::backup::offline::{self, NewVolume};
 use crate::backup::restore::{self, AsOf};
 use crate::datadir::directory::{self, Mode};
+use crate::datadir::topology::DataDirectory;
 use crate::datadir::{copies, encryption, room, staging};
 use crate::error::{Context, Error, Result};
 use crate::progress;
@@ -73,7 +74,7 @@ pub(crate) fn run(
         let read =
             |name: &str| Some((name.to_owned(), fs::read_to_string(sources.first()?.join(name)).ok()?));
         restore::write_files(dir, &FILES.into_iter().filter_map(read).collect())?;
-        write_volume(&salvage, pages_in_use(&control), dir, mode)
+        write_volume(&salvage, pages_in_use(&control), dir)
     })
 }
 
@@ -106,10 +107,10 @@ fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Remai
     Ok(shards)
 }
 
-fn write_volume(salvage: &Salvage<Files>, page_count: u64, dir: &Path, mode: Mode) -> Result<Report> {
+fn write_volume(salvage: &Salvage<Files>, page_count: u64, dir: &DataDirectory) -> Result<Report> {
     let sample =
         |at| Ok(block_on(salvage.page(PageId::new(at))).unwrap_or_else(|| Page::absent(PageId::new(at))));
-    room::check_new_volume(dir, mode, packed_bytes(page_count, sample)?)?;
+    room::check_new_volume(dir, packed_bytes(page_count, sample)?)?;
     let (point, last_page) = (salvage.point, PageId::new(page_count.saturating_sub(1)));
     let describe = |pg: PgId| GroupReport {
         pg: pg.get(),
@@ -133,7 +134,7 @@ fn write_volume(salvage: &Salvage<Files>, page_count: u64, dir: &Path, mode: Mod
         segment_pages: salvage.geometry.segment_pages(),
         base_lsn: point.max(salvage.known_durable),
     };
-    offline::with_volume(dir, mode, Some(new), &Settings::default(), |volume| {
+    offline::with_volume(dir, Some(new), &Settings::default(), |volume| {
         progress::show("writing", |progress| fill_volume(volume, page_count, page, progress))?;
         volume.reserve_pages(last_page)?;
         progress::step("volume-filled");

@@ -172,12 +172,12 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         &directory,
         super::mode(processes),
         joining.as_ref(),
-        |archive, plan, dir, mode| {
+        |archive, plan, dir| {
             copies::choose(dir, copies)?;
             match on_demand {
-                true => cloning::restore_on_demand(archive, plan, &target, dir, mode),
+                true => cloning::restore_on_demand(archive, plan, &target, dir),
                 false => {
-                    reservation::refuse_if_begun_as_clone(dir).and_then(|()| make(archive, plan, dir, mode))
+                    reservation::refuse_if_begun_as_clone(dir).and_then(|()| make(archive, plan, dir))
                 }
             }
         },

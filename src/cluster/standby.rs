@@ -14,7 +14,7 @@ use crate::datadir::last_start::LastStart;
 use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
 use crate::datadir::requests::{self, Call};
-use crate::datadir::topology::PRIMARY_FILE;
+use crate::datadir::topology::{DataDirectory, PRIMARY_FILE};
 use crate::error::{Context, Error, Result};
 use crate::instance::server::{Front, Services};
 use crate::{program, progress, signals};
@@ -74,8 +74,8 @@ pub(crate) struct Promoted {
 }
 
 /// Fills an empty directory, and says of which moment it is.
-pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &Path, _: Mode) -> Result<AsOf> {
-    let origin = cloning::begin(archive, plan, cloning::Reading::Verified, dir, 0)?;
+pub(crate) fn make(archive: &Archive, plan: &Plan, data: &DataDirectory) -> Result<AsOf> {
+    let (origin, dir) = (cloning::begin(archive, plan, cloning::Reading::Verified, data, 0)?, data.path());
     check_branch(dir, archive.location())?;
     directory::write_durably(&dir.join(PRIMARY_FILE), &format!("{}\n", archive.location().absolute()))?;
     Ok(cloning::describe(&origin))
@@ -128,9 +128,8 @@ fn ask<A: serde::de::DeserializeOwned>(dir: &Path, request: &Request) -> Result<
 }
 
 /// Follows and serves until it is told to stop, or is promoted.
-pub(crate) fn run(start: &Start, has_joined: bool, services: Services) -> Result<()> {
-    let dir = &start.directory;
-    let mode = if has_joined { Mode::Processes } else { start.mode };
+pub(crate) fn run(start: &Start, data: &DataDirectory, services: Services) -> Result<()> {
+    let (dir, mode) = (&start.directory, data.mode());
     // One without a name would refuse the settings that are for the router that it will have.
     let name = if mode == Mode::Processes { "instance-1" } else { "" };
     let sessions = restart::inherit(dir)?;
@@ -146,7 +145,7 @@ pub(crate) fn run(start: &Start, has_joined: bool, services: Services) -> Result
     let is_backtracking = |control: &Page| matches!(backtrack_origin(control), Ok(Some(_)));
     let mirror = Mirror::open(origin.clone(), source.clone(), is_backtracking)?;
     let following =
-        Following::start(dir, mode, origin, mirror, source, settings.int(Parameter::Port) as u16)?;
+        Following::start(data, origin, mirror, source, settings.int(Parameter::Port) as u16)?;
     let is_upgraded = Arc::new(AtomicBool::new(false));
     let (asked, upgrade) = (following.clone(), is_upgraded.clone());
     requests::serve(dir, SOCKET, move |request, call| match request {
@@ -189,7 +188,7 @@ pub(crate) fn run(start: &Start, has_joined: bool, services: Services) -> Result
         End::Restart => save(),
         End::Promote { stopped_at, is_verified, call } => {
             let report =
-                become_primary(&following, stopped_at, is_verified, dir, mode, has_joined, &settings);
+                become_primary(&following, stopped_at, is_verified, &settings);
             if let Err(error) = &report {
                 tracing::error!(%error, "the promotion has failed");
             }
@@ -206,12 +205,10 @@ fn become_primary(
     following: &Following,
     stopped_at: Option<Time>,
     is_verified: bool,
-    dir: &Path,
-    mode: Mode,
-    has_joined: bool,
     settings: &Settings,
 ) -> Result<Promoted> {
-    let origin = &following.origin;
+    let (origin, data) = (&following.origin, &following.read_directory()?);
+    let (dir, mode, has_joined) = (data.path(), data.mode(), data.machine().is_some());
     progress::step("promotion-sessions-ended");
     following.catch_up()?;
     restore::check(&origin.manifest(), &origin.page(PageId::new(0))?)?;
@@ -222,15 +219,15 @@ fn become_primary(
         // Other machines cannot read this one's origin, so the nodes get all pages first.
         let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
         let page_count = redoubt_buffer::pages_in_use(&origin.page(PageId::new(0))?);
-        reservation::fill_cluster(dir, &following.source.to_string(), new, |volume| {
+        reservation::fill_cluster(data, &following.source.to_string(), new, |volume| {
             origin.fill(volume, page_count, &mut |_, _| ())?;
             progress::step("volume-filled");
             branch::open(volume, source)
         })?;
     } else {
         remove_volume(dir, mode)?;
-        let made = cloning::make_volume(origin, dir, mode, settings, source)
-            .and_then(|()| cloning::wish_detached(dir));
+        let made = cloning::make_volume(origin, data, settings, source)
+            .and_then(|()| cloning::StateStore::Directory(dir.into()).request_detach());
         // The standby goes on, and may need the room.
         made.inspect_err(|_| drop(remove_volume(dir, mode)))?;
     }

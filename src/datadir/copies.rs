@@ -3,6 +3,7 @@
 
 use crate::datadir::directory;
 use crate::datadir::joining::Machine;
+use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
 use redoubt_protocol::Copies;
 use std::path::Path;
@@ -15,19 +16,19 @@ pub(crate) fn parse(text: &str) -> Result<Copies> {
 }
 
 /// For a directory that is being made.
-pub(crate) fn choose(dir: &Path, copies: Option<Copies>) -> Result<()> {
-    match Machine::read(dir)? {
+pub(crate) fn choose(dir: &DataDirectory, copies: Option<Copies>) -> Result<()> {
+    match dir.machine() {
         Some(_) => check(dir, copies),
         None => Ok(directory::write_durably(
-            &dir.join(FILE),
+            &dir.path().join(FILE),
             &format!("{}\n", copies.unwrap_or_default().count()),
         )?),
     }
 }
 
 /// What was chosen. Earlier releases had no choice.
-pub(crate) fn chosen(dir: &Path) -> Result<Copies> {
-    if let Some(machine) = Machine::read(dir)? {
+pub(crate) fn chosen(dir: &Path, machine: Option<&Machine>) -> Result<Copies> {
+    if let Some(machine) = machine {
         return Ok(machine.registry(&machine.store()?)?.copies());
     }
     match fs::read_to_string(dir.join(FILE)) {
@@ -37,8 +38,8 @@ pub(crate) fn chosen(dir: &Path) -> Result<Copies> {
 }
 
 /// Refuses another number than was chosen.
-pub(crate) fn check(dir: &Path, wanted: Option<Copies>) -> Result<()> {
-    match wanted.map(|_| chosen(dir)).transpose()? {
+pub(crate) fn check(dir: &DataDirectory, wanted: Option<Copies>) -> Result<()> {
+    match wanted.map(|_| chosen(dir.path(), dir.machine())).transpose()? {
         Some(made) if wanted != Some(made) => Err(format!(
             "the cluster was made with --copies {}; restore or clone it to change that",
             made.count()

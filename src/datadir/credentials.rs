@@ -2,8 +2,7 @@
 //! read for each use, so that a revocation holds at once on all instances. While the store is down, logins are checked
 //! against this member's copy.
 
-use crate::datadir::metadata;
-use crate::datadir::topology::Topology;
+use crate::datadir::topology::DataDirectory;
 use crate::error::{Error, Result};
 use redoubt_client::{MetadataError, MetadataStore, MirroredMetadata};
 use redoubt_data_api::AccessKey;
@@ -88,8 +87,7 @@ impl Credentials {
         if let Some(store) = self.store.get() {
             return Ok(store);
         }
-        Topology::of(&self.directory)?;
-        let store = metadata::open(&self.directory)?;
+        let store = DataDirectory::read(&self.directory)?.metadata()?;
         Ok(self.store.get_or_init(|| Arc::new(store)))
     }
 

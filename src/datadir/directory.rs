@@ -21,6 +21,7 @@
 
 use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
+use crate::datadir::topology::DataDirectory;
 use crate::datadir::{copies, encryption, room};
 use crate::error::{Context, Error, Result};
 use crate::progress;
@@ -214,11 +215,12 @@ pub(crate) fn begin_for(start: &Start, mode: Mode) -> Result<DirectoryLock> {
             &[DEFAULT_CONFIGURATION, ARCHIVE_LINE].concat(),
         )?;
     }
-    copies::choose(&start.directory, start.copies)?;
+    let directory = DataDirectory::to_start(&start.directory, mode)?;
+    copies::choose(&directory, start.copies)?;
     if mode == Mode::Processes {
         Cluster::remove_members(&start.directory)?;
     }
-    room::check_new_volume(&start.directory, mode, 0)?;
+    room::check_new_volume(&directory, 0)?;
     progress::step("directory-configured");
     Ok(lock)
 }

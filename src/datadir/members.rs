@@ -75,7 +75,7 @@ impl Cluster {
     pub fn make(directory: &Path) -> Result<Self> {
         let cluster = Self {
             directory: directory.to_path_buf(),
-            nodes: nodes_for(copies::chosen(directory)?),
+            nodes: nodes_for(copies::chosen(directory, None)?),
             machine: None,
         };
         Self::remove_members(directory)?;

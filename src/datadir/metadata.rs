@@ -21,7 +21,12 @@ const CHECK_LASTS: Duration = Duration::from_millis(500);
 
 /// The store of the cluster that a directory belongs to, in any topology.
 pub(crate) fn open(dir: &Path) -> Result<MirroredMetadata> {
-    match Machine::read(dir)? {
+    of(dir, Machine::read(dir)?.as_ref())
+}
+
+/// The same for a caller that knows whether the directory has joined a cluster on several machines.
+pub(super) fn of(dir: &Path, machine: Option<&Machine>) -> Result<MirroredMetadata> {
+    match machine {
         Some(machine) => machine.store(),
         None => with_copy(dir, files(&dir.join(STORE_FOLDER))?),
     }

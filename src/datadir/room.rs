@@ -3,7 +3,7 @@
 
 use crate::datadir::copies;
 use crate::datadir::directory::Mode;
-use crate::datadir::joining::Machine;
+use crate::datadir::topology::DataDirectory;
 use crate::error::Result;
 use redoubt_node::ShardOptions;
 use std::os::unix::fs::MetadataExt;
@@ -36,27 +36,27 @@ pub(crate) fn is_same_disk(one: &Path, other: &Path) -> bool {
 }
 
 /// What the nodes in a directory take for a new volume, whose pages compress to `packed_bytes`.
-pub(crate) fn of_new_volume(dir: &Path, mode: Mode, packed_bytes: u64) -> Result<u64> {
-    of_nodes(dir, mode, packed_bytes, u64::MAX)
+pub(crate) fn of_new_volume(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
+    of_nodes(dir, packed_bytes, u64::MAX)
 }
 
 /// What they take when such pages are written to the volume that they have.
-pub(crate) fn of_pages(dir: &Path, mode: Mode, packed_bytes: u64) -> Result<u64> {
-    of_nodes(dir, mode, packed_bytes, packed_bytes)
+pub(crate) fn of_pages(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
+    of_nodes(dir, packed_bytes, packed_bytes)
 }
 
 /// [`check`] for a new volume alone.
-pub(crate) fn check_new_volume(dir: &Path, mode: Mode, packed_bytes: u64) -> Result<()> {
-    check(&[(dir, of_new_volume(dir, mode, packed_bytes)?)])
+pub(crate) fn check_new_volume(dir: &DataDirectory, packed_bytes: u64) -> Result<()> {
+    check(&[(dir.path(), of_new_volume(dir, packed_bytes)?)])
 }
 
 /// On several machines the nodes are elsewhere.
-fn of_nodes(dir: &Path, mode: Mode, packed_bytes: u64, logged_bytes: u64) -> Result<u64> {
-    if Machine::read(dir)?.is_some() {
+fn of_nodes(dir: &DataDirectory, packed_bytes: u64, logged_bytes: u64) -> Result<u64> {
+    if dir.machine().is_some() {
         return Ok(0);
     }
-    let copies = copies::chosen(dir)?;
-    let logs = if mode == Mode::Processes { copies.count() as u64 } else { 1 };
+    let copies = copies::chosen(dir.path(), None)?;
+    let logs = if dir.mode() == Mode::Processes { copies.count() as u64 } else { 1 };
     let most_bytes = logs * LOG_FILES * ShardOptions::default().chunk_bytes as u64;
     Ok(packed_bytes * copies.zones() as u64
         + logged_bytes.saturating_mul(copies.count() as u64).min(most_bytes))

@@ -3,7 +3,7 @@
 use crate::datadir::config::{self, Assignment};
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::options::Start;
-use crate::datadir::topology::Topology;
+use crate::datadir::topology::{DataDirectory, Topology};
 use crate::datadir::{cgroup, credentials, encryption, permissions, shared_config};
 use crate::error::{Context, Result};
 use redoubt_archive::Location;
@@ -32,7 +32,7 @@ pub(crate) fn load(start: &Start, found: &Found) -> Result<(Settings, Rules)> {
         .into());
     }
     if *found == Found::Cluster {
-        super::copies::check(&start.directory, start.copies)?;
+        super::copies::check(&DataDirectory::to_start(&start.directory, start.mode)?, start.copies)?;
         encryption::cipher_of(&start.directory)?;
         permissions::protect(&start.directory);
     }

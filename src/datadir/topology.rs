@@ -3,8 +3,10 @@
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
+use crate::datadir::metadata;
 use crate::datadir::registry::Registry;
 use crate::error::{Error, Result};
+use redoubt_client::MirroredMetadata;
 use redoubt_quic::MemberName;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -26,7 +28,7 @@ pub(crate) enum Topology {
     Standby(Mode, Option<Machine>),
 }
 
-/// A directory that holds a cluster. A command reads it once and passes it on, so that all its steps see the same members.
+/// A cluster's directory. A command reads it once and passes it on, so that all its steps see the same members.
 pub(crate) struct DataDirectory {
     path: PathBuf,
     topology: Topology,
@@ -40,12 +42,32 @@ impl DataDirectory {
         Ok(Self { path: path.into(), topology: Topology::of(path)?, cluster: OnceLock::new() })
     }
 
+    /// As [`Topology::to_start`]: the directory may be unfinished.
+    pub(crate) fn to_start(path: &Path, mode: Mode) -> Result<Self> {
+        Ok(Self { path: path.into(), topology: Topology::to_start(path, mode)?, cluster: OnceLock::new() })
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     pub(crate) fn topology(&self) -> &Topology {
         &self.topology
+    }
+
+    /// How its files are laid out.
+    pub(crate) fn mode(&self) -> Mode {
+        if self.machine().is_some() { Mode::Processes } else { self.topology.mode() }
+    }
+
+    /// As [`Topology::machine`], so also for a standby.
+    pub(crate) fn machine(&self) -> Option<&Machine> {
+        self.topology.machine()
+    }
+
+    /// The cluster's metadata store.
+    pub(crate) fn metadata(&self) -> Result<MirroredMetadata> {
+        metadata::of(&self.path, self.machine())
     }
 
     pub(crate) fn is_standby(&self) -> bool {
@@ -70,8 +92,13 @@ impl DataDirectory {
         if let Some(cluster) = self.cluster.get() {
             return Ok(cluster);
         }
-        let cluster = Cluster::of(&self.path, self.topology.machine().cloned())?;
+        let cluster = self.current_cluster()?;
         Ok(self.cluster.get_or_init(|| cluster))
+    }
+
+    /// The same, with the nodes that have joined since.
+    pub(crate) fn current_cluster(&self) -> Result<Cluster> {
+        Cluster::of(&self.path, self.machine().cloned())
     }
 
     /// On several machines, the instances that have joined, whether they run or not. Elsewhere instances do not register.

@@ -45,7 +45,7 @@ pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -
         let _stopped = directory::lock(dir, &volume)?;
         directory::upgrade(dir)?;
     } else {
-        options.copies = copies::chosen(dir)?;
+        options.copies = copies::chosen(dir, None)?;
     }
     options.shard.cipher = encryption::cipher_of(dir)?;
     let open = if *found == Found::Cluster { EmbeddedCluster::open } else { EmbeddedCluster::create };
@@ -161,7 +161,7 @@ impl Nodes {
                     segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
                     allocation_limit: LSN_ALLOCATION_LIMIT,
                     base_lsn,
-                    copies: copies::chosen(&cluster.directory)?,
+                    copies: copies::chosen(&cluster.directory, cluster.machine.as_ref())?,
                     has_tails: settings.bool(Parameter::TailSegments),
                     nodes: nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
                 };

@@ -9,6 +9,7 @@ use crate::backup::{archiving, restore};
 use crate::datadir::joining::Machine;
 use crate::datadir::members::Cluster;
 use crate::datadir::shared_config;
+use crate::datadir::topology::DataDirectory;
 use crate::error::{Context, Result};
 use crate::progress;
 use redoubt_archive::{Archive, CatalogSource, Held, Kind, Origin, Target};
@@ -40,18 +41,19 @@ pub(super) fn make_volume(
     archive: &Archive,
     is_snapshot: bool,
     origin: &Origin,
-    dir: &Path,
+    data: &DataDirectory,
     machine: &Machine,
     state: State,
     source: Source,
 ) -> Result<()> {
+    let dir = data.path();
     if !shared_config::is_declared(dir)? {
         shared_config::publish_unchecked(dir)?;
     }
     let (place, lsn) = (archive.location().absolute().to_string(), origin.lsn());
     let (name, metadata) = (format!("{SNAPSHOT_PREFIX}{:016x}", machine.cluster), machine.store()?);
     let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: lsn };
-    reservation::fill_cluster(dir, &place, new, |volume| {
+    reservation::fill_cluster(data, &place, new, |volume| {
         let held = origin.publish(&dir.join(ORIGIN), &name)?;
         let snapshot = (!is_snapshot && held.is_none()).then(|| name.clone());
         let shared = SharedOrigin { archive: place.clone(), snapshot, held, lsn: lsn.get(), state };

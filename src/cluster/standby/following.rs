@@ -5,8 +5,8 @@ use crate::backup::archiving::ENGINE_EPOCH;
 use crate::backup::reservation::Reservation;
 use crate::backup::{cloning, restore};
 use crate::datadir::directory::{self, Mode};
-use crate::datadir::joining::Machine;
 use crate::datadir::requests::Call;
+use crate::datadir::topology::DataDirectory;
 use crate::datadir::{metadata, room};
 use crate::error::{Context, Error, Result};
 use crate::instance::rehearsal;
@@ -17,7 +17,7 @@ use redoubt_buffer::backtrack_origin;
 use redoubt_page::{Lsn, PageId};
 use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Receiver, Role, cpu_percent, now_us};
 use std::cell::Cell;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak, mpsc};
 use std::thread;
@@ -93,15 +93,14 @@ fn engine_us(time: Time) -> i64 {
 
 impl Following {
     pub(super) fn start(
-        directory: &Path,
-        mode: Mode,
+        directory: &DataDirectory,
         origin: Arc<Origin>,
         mirror: Mirror,
         source: Location,
         port: u16,
     ) -> Result<Arc<Self>> {
         let mut promoting_at = None;
-        if let Some(machine) = Machine::read(directory)? {
+        if let Some(machine) = directory.machine() {
             let store = machine.store()?;
             promoting_at = Reservation::read(&store)?.begun_at(&store)?.filter(|lsn| *lsn == origin.lsn());
         }
@@ -122,8 +121,8 @@ impl Following {
             origin,
             mirror,
             source,
-            directory: directory.into(),
-            mode,
+            directory: directory.path().into(),
+            mode: directory.mode(),
             promoting_at,
             state: Mutex::new(state),
             changed: Condvar::new(),
@@ -230,17 +229,23 @@ impl Following {
         }
     }
 
+    /// For a promotion. The metadata store's address may have been corrected since the start.
+    pub(super) fn read_directory(&self) -> Result<DataDirectory> {
+        DataDirectory::to_start(&self.directory, self.mode)
+    }
+
     /// Before any session is ended.
     fn check_promotion(&self, is_emergency: bool) -> Result<()> {
         if self.origin.lsn() > self.mirror.replayable_end() {
             return Err("the standby has half of a backtrack; finish or undo that on the primary, or restore its archive".into());
         }
         rehearsal::run().context("the standby is not stopped")?;
+        let data = self.read_directory()?;
         // No estimate stands in the way of an emergency. What an interrupted attempt has left makes room for the next.
         if !is_emergency && !directory::has_volume(&self.directory) {
-            room::check_new_volume(&self.directory, self.mode, 0)?;
+            room::check_new_volume(&data, 0)?;
         }
-        if let Some(machine) = Machine::read(&self.directory)? {
+        if let Some(machine) = data.machine() {
             metadata::check_writable(&machine.connect()?)?;
         }
         if !is_emergency {
