@@ -205,12 +205,17 @@ impl Members<'_> {
             for (member, status) in self.reap() {
                 match member {
                     Owned::Instance(_) if wanted.is_some() && status.success() => self.was_ready = true,
-                    // Until there has been a writer no other member is started, so nothing could ever serve.
                     Owned::Writer | Owned::Instance(_) if status.success() && !self.was_ready => {
-                        tracing::info!(
-                            "{member} was stopped while the cluster was starting; stopping the cluster"
-                        );
-                        return Ok(());
+                        // Without a volume, no other instance could serve.
+                        if directory::examine(&self.start.directory, Mode::Processes)? != Found::Cluster {
+                            tracing::info!(
+                                "{member} was stopped while the cluster was being made; stopping the cluster"
+                            );
+                            return Ok(());
+                        }
+                        // It may have been ready between two polls, so this counts as any later stop.
+                        self.was_ready = true;
+                        self.on_ended(member, status)?;
                     }
                     _ => self.on_ended(member, status)?,
                 }

@@ -107,7 +107,7 @@ fn a_stop_during_the_start_succeeds() {
 }
 
 #[test]
-fn a_supervisor_stops_with_a_writer_that_is_still_starting() {
+fn a_supervisor_stops_with_a_writer_that_is_still_making_the_cluster() {
     for (arguments, writer) in
         [(&["--processes"][..], "writer"), (&["--processes", "--readers=1"][..], "instance-1")]
     {
@@ -118,4 +118,26 @@ fn a_supervisor_stops_with_a_writer_that_is_still_starting() {
         });
         assert_eq!(server.child.wait().expect("it ends").code(), Some(0), "{writer}");
     }
+}
+
+#[test]
+fn a_supervisor_outlasts_a_writer_that_it_never_saw_ready() {
+    let mut server = Starting::new(&["--processes"]);
+    server.signal("-STOP");
+    members::wait_until_stopped(&server.child.id().to_string());
+    fs::remove_file(&server.waiting).expect("removed");
+    server.wait_until("the writer serves", |server| !server.work_mem().is_empty());
+    let writer = members::pid(&server.dir, "writer");
+    members::signal(&server.dir, "writer", "-TERM");
+    let is_zombie = || fs::read_to_string(format!("/proc/{writer}/stat")).is_ok_and(|stat| stat.contains(") Z "));
+    server.wait_until("the writer ends", |_| is_zombie());
+    server.signal("-CONT");
+    server.wait_until("the supervisor notices", |server| Server::log(&server.dir).contains("writer has ended"));
+
+    members::kill_9(&server.dir, "node-1");
+    server.wait_until("the node is restarted", |server| {
+        Server::log(&server.dir).matches("node-1: ").count() >= 2
+    });
+    server.signal("-TERM");
+    assert_eq!(server.child.wait().expect("it ends").code(), Some(0));
 }
