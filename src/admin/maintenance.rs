@@ -32,8 +32,7 @@ pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[Strin
         backups::flush(place);
         backtrack::rehearse(place, target, &cluster.directory)
     };
-    let run =
-        |stop| backtrack::run(place, target, &cluster.directory, &cluster.settings, stop);
+    let run = |stop| backtrack::run(place, target, &cluster.directory, &cluster.settings, stop);
     let done = cluster.while_stopped(Purpose::Backtrack, check, run)?;
     branch::check_files(dir).map(|()| done)
 }

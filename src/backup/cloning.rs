@@ -65,8 +65,7 @@ pub(crate) enum StateStore {
 
 impl StateStore {
     pub(crate) fn of(dir: &Path, machine: Option<&Machine>) -> Result<Self> {
-        machine
-            .map_or(Ok(Self::Directory(dir.into())), |machine| machine.store().map(Self::Metadata))
+        machine.map_or(Ok(Self::Directory(dir.into())), |machine| machine.store().map(Self::Metadata))
     }
 
     pub(crate) fn get(&self) -> Result<State> {

@@ -179,11 +179,6 @@ pub(crate) fn fill_cluster(
         return Ok(());
     }
     let segment_pages = Registry::read(&*metadata)?.segment_pages.unwrap_or(new.segment_pages);
-    offline::with_volume(
-        dir,
-        Some(NewVolume { segment_pages, ..new }),
-        &Settings::default(),
-        fill,
-    )?;
+    offline::with_volume(dir, Some(NewVolume { segment_pages, ..new }), &Settings::default(), fill)?;
     reservation.release(&*metadata)
 }

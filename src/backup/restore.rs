@@ -188,10 +188,13 @@ pub(crate) fn make_whole<T>(
     let failed = format!("could not make directory \"{}\"", dir.display());
     let staging = Staging::lock(dir).context(&failed)?;
     let folder = staging.begin()?;
-    let report = begin(&folder, mode, joining).and_then(|unfinished| fill(&unfinished)).and_then(|report| match joining {
-        Some(_) => Ok(report),
-        None => directory::finish(&folder, mode).context(&failed).map(|()| report),
-    });
+    let report =
+        begin(&folder, mode, joining).and_then(|unfinished| fill(&unfinished)).and_then(
+            |report| match joining {
+                Some(_) => Ok(report),
+                None => directory::finish(&folder, mode).context(&failed).map(|()| report),
+            },
+        );
     let downloads = dir.join(DOWNLOADS);
     if report.as_ref().is_err_and(|error| error.class() == Class::Unavailable) && downloads.exists() {
         tracing::info!("what was fetched stays in \"{}\"; repeat the command to go on", dir.display());

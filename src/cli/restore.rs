@@ -176,9 +176,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             copies::choose(dir, copies)?;
             match on_demand {
                 true => cloning::restore_on_demand(archive, plan, &target, dir),
-                false => {
-                    reservation::refuse_if_begun_as_clone(dir).and_then(|()| make(archive, plan, dir))
-                }
+                false => reservation::refuse_if_begun_as_clone(dir).and_then(|()| make(archive, plan, dir)),
             }
         },
     )?;

@@ -144,8 +144,7 @@ pub(crate) fn run(start: &Start, data: &DataDirectory, services: Services) -> Re
     let origin = Arc::new(Origin::open(&folder)?);
     let is_backtracking = |control: &Page| matches!(backtrack_origin(control), Ok(Some(_)));
     let mirror = Mirror::open(origin.clone(), source.clone(), is_backtracking)?;
-    let following =
-        Following::start(data, origin, mirror, source, settings.int(Parameter::Port) as u16)?;
+    let following = Following::start(data, origin, mirror, source, settings.int(Parameter::Port) as u16)?;
     let is_upgraded = Arc::new(AtomicBool::new(false));
     let (asked, upgrade) = (following.clone(), is_upgraded.clone());
     requests::serve(dir, SOCKET, move |request, call| match request {
@@ -187,8 +186,7 @@ pub(crate) fn run(start: &Start, data: &DataDirectory, services: Services) -> Re
         }
         End::Restart => save(),
         End::Promote { stopped_at, is_verified, call } => {
-            let report =
-                become_primary(&following, stopped_at, is_verified, &settings);
+            let report = become_primary(&following, stopped_at, is_verified, &settings);
             if let Err(error) = &report {
                 tracing::error!(%error, "the promotion has failed");
             }

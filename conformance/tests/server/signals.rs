@@ -129,10 +129,12 @@ fn a_supervisor_outlasts_a_writer_that_it_never_saw_ready() {
     server.wait_until("the writer serves", |server| !server.work_mem().is_empty());
     let writer = members::pid(&server.dir, "writer");
     members::signal(&server.dir, "writer", "-TERM");
-    let is_zombie = || fs::read_to_string(format!("/proc/{writer}/stat")).is_ok_and(|stat| stat.contains(") Z "));
+    let is_zombie =
+        || fs::read_to_string(format!("/proc/{writer}/stat")).is_ok_and(|stat| stat.contains(") Z "));
     server.wait_until("the writer ends", |_| is_zombie());
     server.signal("-CONT");
-    server.wait_until("the supervisor notices", |server| Server::log(&server.dir).contains("writer has ended"));
+    server
+        .wait_until("the supervisor notices", |server| Server::log(&server.dir).contains("writer has ended"));
 
     members::kill_9(&server.dir, "node-1");
     server.wait_until("the node is restarted", |server| {

@@ -103,6 +103,11 @@ impl Pass<'_> {
         let command = [vec!["timeout", "15"], redoubt_command("ctl detach")].concat();
         match self.namespace.exec(writer, &command, None, COMMAND_LIMIT).await {
             Ok(_) => {
+                // The writer releases the hold only after the command has returned. By then its pod may have been restarted
+                // without access to the source's archive.
+                if self.record.spec.is_clone_on_demand() {
+                    self.release_origin().await?;
+                }
                 self.record.origin = None;
                 self.event("Detached", "the clone no longer needs its source").await;
             }
@@ -110,6 +115,17 @@ impl Pass<'_> {
             Err(error) => return Err(error),
         }
         Err(Error::Waiting("detaching the clone".into()))
+    }
+
+    /// Frees what the source's archive keeps for this clone.
+    pub(super) async fn release_origin(&self) -> Result {
+        let Some(task) = self.manifests().release_origin_task() else { return Ok(()) };
+        match self.namespace.run_task(&task).await {
+            // The source's archive may be gone, which must not block this Cluster for ever.
+            Err(Error::Refused(why)) => self.event("SnapshotLeft", &why).await,
+            outcome => drop(outcome?),
+        }
+        Ok(())
     }
 
     /// In the writer's pod the command checks before it stops anything. After an interruption there is no writer, until it is

@@ -53,13 +53,7 @@ impl Pass<'_> {
         for claim in self.facts.claims.values() {
             self.namespace.delete(claim).await?;
         }
-        if let Some(task) = self.manifests().release_origin_task() {
-            match self.namespace.run_task(&task).await {
-                // The source's archive may be gone, which must not keep this Cluster for ever.
-                Err(Error::Refused(why)) => self.event("SnapshotLeft", &why).await,
-                outcome => drop(outcome?),
-            }
-        }
+        self.release_origin().await?;
         let is_retained = |account: &ServiceAccount| {
             account.owner_references().is_empty()
                 && account.labels().get(CLUSTER) == Some(&self.cluster.name_any())

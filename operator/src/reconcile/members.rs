@@ -76,6 +76,7 @@ impl Pass<'_> {
             ("image", self.wanted_spec().image == self.record.spec.image),
             ("init", self.record.progress.is_initialized),
             ("import", has_no_import),
+            ("release-origin", self.record.origin.is_none()),
             ("cutover", self.record.spec.import().is_none_or(|import| !import.cutover)),
         ] {
             if let Some(pod) = self.facts.pods.get(&self.cluster.child(task)).filter(|_| is_finished) {
