@@ -113,3 +113,21 @@ fn copies_survive_a_crash() {
     server.psql("INSERT INTO other SELECT * FROM generate_series(1, 20000)");
     assert_eq!(server.psql("SELECT count(*), sum(i) FROM other"), "20000|200010000");
 }
+
+#[test]
+fn reset_all_keeps_what_the_role_may_not_set() {
+    let server = Server::start(&scratch_dir("databases-reset").join("data"));
+    server.psql(
+        "CREATE ROLE visitor LOGIN; ALTER ROLE visitor SET log_statement = ddl;
+         GRANT SET ON PARAMETER session_replication_role TO visitor;
+         CREATE PROCEDURE confine() SECURITY DEFINER LANGUAGE sql AS 'SET temp_file_limit = 64'",
+    );
+    for reset in ["RESET ALL", "DISCARD ALL"] {
+        let mut psql = server.psql_command();
+        psql.args(["-Atq", "-Uvisitor", "-cCALL confine()", "-cSET session_replication_role = replica"]);
+        psql.args(["-c", reset, "-cSHOW temp_file_limit", "-cSHOW log_statement"]);
+        let output = psql.arg("-cSHOW session_replication_role").output().expect("psql runs");
+        assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "64kB\nddl\norigin\n", "{reset}");
+    }
+}

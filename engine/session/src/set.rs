@@ -49,6 +49,32 @@ impl Session {
         Ok(())
     }
 
+    /// Whether the current role may set a parameter even if that needs a privilege.
+    pub(crate) fn is_privileged_for(&self, name: &str) -> PgResult<bool> {
+        // Until a library is loaded its settings do nothing, and anybody may set them.
+        let is_unloaded = name.starts_with("auto_explain.")
+            && !self.state.has_loaded_auto_explain.get()
+            && !self.settings.borrow().preloads("auto_explain");
+        Ok(is_unloaded || self.tx().may_set_restricted(name)?)
+    }
+
+    /// RESET ALL. It keeps what the session could not reset by name, such as the auditing that a login trigger has turned on.
+    pub(crate) fn reset_all_settings(&self) -> PgResult<()> {
+        // Such a session could return to its login's role first.
+        let may_reset_any = self.facts.login_superuser && self.tx().owner_depth() == 0;
+        let changed = self.settings.borrow().changed_privileged();
+        let mut kept = Vec::new();
+        for parameter in changed {
+            if !may_reset_any && !self.is_privileged_for(parameter.definition().name)? {
+                kept.push(parameter);
+            }
+        }
+        let level = self.tx().setting_level();
+        self.settings.reset_all(level, &kept);
+        self.apply_timeouts();
+        Ok(())
+    }
+
     /// SET seed.
     pub(crate) fn seed_random(&self) {
         self.state.random.replace(Prng::from_double(self.settings.real(Parameter::Seed)));

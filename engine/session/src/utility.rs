@@ -350,9 +350,7 @@ impl Session {
         self.tx().check_outside("DISCARD ALL")?;
         self.close_cursor(None)?;
         self.tx().set_session_authorization(None, false)?;
-        let level = self.tx().setting_level();
-        self.settings.reset_all(level);
-        self.apply_timeouts();
+        self.reset_all_settings()?;
         self.deallocate(None)?;
         self.unlisten(None)?;
         self.discard_plans();
@@ -445,12 +443,7 @@ impl Session {
             SetAction::Default { name } | SetAction::Reset { name } => {
                 self.change_setting(name, None, set.local)
             }
-            SetAction::ResetAll => {
-                let level = self.tx().setting_level();
-                self.settings.reset_all(level);
-                self.apply_timeouts();
-                Ok(())
-            }
+            SetAction::ResetAll => self.reset_all_settings(),
             SetAction::Transaction(modes) => {
                 if !self.block.is_atomic() && self.state.call_depth.get() == 0 {
                     let message = "SET TRANSACTION can only be used in transaction blocks";
@@ -515,11 +508,7 @@ impl Session {
             }
             _ => {}
         }
-        // Until a library is loaded its settings do nothing, and anybody may set them.
-        let is_unloaded = name.starts_with("auto_explain.")
-            && !self.state.has_loaded_auto_explain.get()
-            && !self.settings.borrow().preloads("auto_explain");
-        let is_privileged = is_unloaded || self.tx().may_set_restricted(name)?;
+        let is_privileged = self.is_privileged_for(name)?;
         let text = text.map(|text| self.tx().canonical_setting(parameter, text)).transpose()?;
         self.settings.set(name, text.as_deref(), local, self.tx().setting_level(), is_privileged)?;
         self.check_access_mode(self.settings.bool(Parameter::TransactionReadOnly))?;

@@ -286,8 +286,8 @@ impl Settings {
         }
     }
 
-    /// RESET ALL: every parameter that a session can set gets its reset value and source, whatever the current role may set.
-    pub fn reset_all(&mut self, level: u32) {
+    /// RESET ALL: every parameter that a session can set gets its reset value and source, except for those `kept`.
+    pub fn reset_all(&mut self, level: u32, kept: &[Parameter]) {
         for (name, value) in &mut self.custom {
             let previous =
                 Some(std::mem::replace(value, self.custom_reset.get(name).cloned().unwrap_or(UNSET)));
@@ -298,6 +298,7 @@ impl Settings {
             if !parameter.is(Flag::NoResetAll)
                 && self.values[index] != self.reset[index]
                 && matches!(parameter.definition().context, Context::User | Context::Superuser)
+                && !kept.contains(parameter)
             {
                 let previous = std::mem::replace(&mut self.values[index], self.reset[index].clone());
                 let target = Target::Known(*parameter);
@@ -532,7 +533,7 @@ mod tests {
         settings.end_level(2, true);
         settings.end_level(1, false);
         assert_eq!(work_mem(&settings), "3MB");
-        settings.reset_all(0);
+        settings.reset_all(0, &[]);
         settings.end_level(0, true);
         assert_eq!(work_mem(&settings), "4MB");
     }

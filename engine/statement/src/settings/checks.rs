@@ -14,6 +14,15 @@ const MAX_STACK_KB: i64 = 7680;
 const MAX_SCRAM_ITERATIONS: i64 = 1_000_000;
 
 impl Settings {
+    /// The parameters that the session has set and that need a privilege.
+    pub fn changed_privileged(&self) -> Vec<Parameter> {
+        let is_changed = |parameter: &Parameter| {
+            parameter.definition().context == Context::Superuser
+                && self.values[*parameter as usize] != self.reset[*parameter as usize]
+        };
+        super::table::ALL.iter().copied().filter(is_changed).collect()
+    }
+
     /// Checks a value, with the hooks of the parameters whose text has a structure.
     pub fn check(&self, parameter: Parameter, text: &str) -> PgResult<Value> {
         self.check_as(parameter, parameter.definition(), text)

@@ -127,8 +127,8 @@ impl SessionSettings {
     }
 
     /// [`Settings::reset_all`].
-    pub fn reset_all(&self, level: u32) {
-        self.0.borrow_mut().reset_all(level);
+    pub fn reset_all(&self, level: u32, kept: &[Parameter]) {
+        self.0.borrow_mut().reset_all(level, kept);
     }
 
     /// [`Settings::end_level`].

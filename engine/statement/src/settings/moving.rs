@@ -267,7 +267,7 @@ mod tests {
         assert_eq!(row(&new, "lock_timeout"), "0, 0, default");
         assert_eq!(new.real(Parameter::by_name("random_page_cost").expect("known")), 1.23456789);
         assert_eq!(new.take_reports(), [("DateStyle", "German, DMY".to_owned())]);
-        new.reset_all(0);
+        new.reset_all(0, &[]);
         assert_eq!(
             ["my.a", "my.named", "my.later"].map(|name| new.show(name).ok()),
             [Some("1".to_owned()), Some(String::new()), None]
