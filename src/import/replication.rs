@@ -168,7 +168,10 @@ impl Import<'_> {
             serde_json::from_str(&present).context(SETTING)?
         };
         all.remove(&self.journal.slot());
-        all.extend(is_wanted.then(|| (self.journal.slot(), self.environment.for_loading())));
+        let mut settings = self.environment.for_loading();
+        // The source sends money in this notation, whatever the target's database has.
+        settings.insert("lc_monetary".into(), "C".into());
+        all.extend(is_wanted.then(|| (self.journal.slot(), settings)));
         let value =
             if all.is_empty() { "DEFAULT".into() } else { quote_literal(&serde_json::to_string(&all)?) };
         self.target.run(&format!("ALTER DATABASE {} SET {SETTING} TO {value}", quoted(&database)))

@@ -79,6 +79,18 @@ fn users_code_runs_under_the_databases_settings() {
 }
 
 #[test]
+fn money_keeps_its_units_under_the_targets_locale() {
+    let (servers, mut old, mut new) = Servers::start();
+    // There, "$2.50" means 250 pesos.
+    new.run("ALTER DATABASE postgres SET lc_monetary = 'es_AR.UTF-8'");
+    old.run("CREATE TABLE price (id int PRIMARY KEY, amount money); INSERT INTO price VALUES (1, '1.50')");
+    servers.succeeds(&[], &[]);
+    old.run("INSERT INTO price VALUES (2, '2.50')");
+    wait("the change arrives", || new.run("SELECT count(*) FROM price") == "2");
+    new.check("SELECT sum(amount) FROM price", "$4.00");
+}
+
+#[test]
 fn definitions_keep_their_operators_and_functions() {
     let (servers, mut old, mut new) = Servers::start();
     old.run(

@@ -11,13 +11,14 @@ use redoubt_statement::temporary::SCHEMA_OWNER;
 use std::sync::Arc;
 
 /// These override what has been set for the server, a database or the role.
-const SETTINGS: [(&str, &str); 9] = [
+const SETTINGS: [(&str, &str); 10] = [
     ("default_transaction_read_only", "off"),
     ("default_transaction_isolation", "read committed"),
     ("array_nulls", "on"),
     ("redoubt.strict", "off"),
     ("xmloption", "content"),
     ("IntervalStyle", "postgres"),
+    ("lc_monetary", "C"),
     ("statement_timeout", "0"),
     ("transaction_timeout", "0"),
     // Only a prepared transaction can be in the way, and nobody can end it before the server has started.
