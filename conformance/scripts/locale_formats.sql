@@ -16,7 +16,7 @@ BEGIN
   RETURN NEXT concat_ws('|', number, to_number(number, 'L9G999G999D99'), to_char(12.5::float8, '9G999D9'), to_char(1234, '9G999'),
     to_char(1234.5, '9,999.9'), to_char(0.5, 'FM0D99S'));
   amount := (-1234567.891)::money;
-  RETURN NEXT concat_ws('|', amount, amount::money::numeric, 5::money, 0.05::money, '12'::money::numeric);
+  RETURN NEXT concat_ws('|', amount, amount::money::numeric, 5::money, 0.05::money, '12'::text::money::numeric);
 END $$;
 SELECT locale, formats(locale) FROM unnest('{de_DE,fr_FR,ja_JP,ru_RU,de_CH,pt_BR,en_IN,nl_NL}'::text[]) locale;
 SET lc_time = 'de_DE.UTF-8';
