@@ -1,15 +1,17 @@
 //! The log's files and formats, and its entries about lock waits, temporary files and samples of statements.
 
 use super::{ask, begin, start, wait_until};
-use redoubt_conformance::Server;
 use redoubt_conformance::raw_client::RawClient;
+use redoubt_conformance::{Server, scratch_dir, unused_port};
 use serde_json::Value;
+use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
 const JSON: [&str; 3] = ["-clogging_collector=on", "-clog_destination=jsonlog", "-clog_filename=server.log"];
 
 fn read(server: &Server, name: &str) -> String {
-    std::fs::read_to_string(server.dir.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+    fs::read_to_string(server.dir.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
 /// The whole entries of `server.json` whose messages contain a text.
@@ -39,7 +41,7 @@ fn each_format_has_its_files() {
     assert_eq!(error["statement"], "SELECT 'ä,\"\n', missing");
     assert!(entries(&server, "connection received").iter().any(|entry| entry["pid"] == error["pid"]));
     wait_until("the server's own event", || !entries(&server, "ready to accept").is_empty());
-    let mode = std::fs::metadata(server.dir.join("log/server.csv")).expect("it exists").permissions().mode();
+    let mode = fs::metadata(server.dir.join("log/server.csv")).expect("it exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o640);
 
     let columns = Vec::from_iter((1..=26).map(|number| format!("c{number} text"))).join(", ");
@@ -52,7 +54,14 @@ fn each_format_has_its_files() {
         server.psql("SELECT c2, c4, c8, c12, c20, c21, c24 FROM log WHERE c13 = '42703'"),
         format!("postgres|{pid}|SELECT|ERROR|SELECT 'ä,\"\n', missing|16|client backend")
     );
+}
 
+#[test]
+fn files_are_rotated_and_a_failed_rotation_is_repeated() {
+    let server = start("log-rotation", &[JSON[0], "-clog_destination=stderr,csvlog"]);
+    let client = &mut RawClient::session(server.port);
+    let current = |client: &mut RawClient| ask(client, "SELECT pg_current_logfile('csvlog')");
+    let mut names = vec![current(client)];
     assert_eq!(ask(client, "ALTER SYSTEM SET log_destination = syslog"), "0A000");
     assert_eq!(ask(client, "ALTER SYSTEM SET log_destination = paper"), "22023");
     for change in ["log_filename = '%Y-%H%M%S%.6f'", "log_rotation_size = 1"] {
@@ -60,15 +69,63 @@ fn each_format_has_its_files() {
     }
     ask(client, "SELECT pg_reload_conf()");
     wait_until("the reload", || ask(client, "SHOW log_rotation_size") == "1kB");
-    let mut names = vec!["log/server.csv".to_string()];
     for sql in ["", "SELECT pg_rotate_logfile()", "SELECT repeat('x', 2000)::int"] {
         ask(client, sql);
-        let name = ask(client, "SELECT pg_current_logfile('csvlog')");
+        let name = current(client);
         assert!(name.ends_with(".csv") && !names.contains(&name), "{sql}: {name}");
         names.push(name);
     }
     assert!(read(&server, "current_logfiles").contains("\ncsvlog log/2"));
     assert_eq!(ask(client, "SELECT count(*) >= 4 FROM pg_ls_logdir() WHERE name ~ 'csv$'"), "t");
+
+    let obstacle = server.dir.join("moved");
+    fs::write(&obstacle, "").expect("it is writable");
+    ask(client, "ALTER SYSTEM SET log_directory = moved");
+    ask(client, "SELECT pg_reload_conf()");
+    wait_until("the reload", || ask(client, "SHOW log_directory") == "moved");
+    assert_eq!(ask(client, "SELECT 1 / 0"), "22012");
+    assert!(read(&server, &current(client)).contains("division by zero"));
+    fs::remove_file(&obstacle).expect("it exists");
+    wait_until("the next attempt", || current(client).starts_with("moved/"));
+    assert_eq!(Server::log(&server.dir).matches("could not open log file").count(), 1);
+}
+
+/// A limit on the size of files, which only a sparse log file reaches, stands for a full disk.
+#[test]
+fn an_entry_that_does_not_fit_goes_whole_to_standard_error() {
+    const MAX_BYTES: u64 = 1 << 36;
+    let (dir, port) = (scratch_dir("log-full").join("data"), unused_port());
+    let plain = Server::command(&dir, port, &JSON);
+    let mut limited = Command::new("sh");
+    limited.args(["-c", &format!("trap '' XFSZ; exec prlimit --fsize={MAX_BYTES} \"$@\""), "sh"]);
+    limited.arg(plain.get_program()).args(plain.get_args());
+    let server = Server::start_by(limited, &dir, port);
+    wait_until("the server's own event", || !entries(&server, "ready to accept").is_empty());
+    let client = &mut RawClient::session(port);
+    let file = fs::OpenOptions::new().write(true).open(dir.join("log/server.json")).expect("it exists");
+    file.set_len(MAX_BYTES - 10).expect("files may be sparse");
+    let answer = ask(client, "SELECT 1 / 0");
+    let bytes = file.metadata().expect("it is open").len();
+    file.set_len(0).expect("it is writable");
+    assert_eq!((&*answer, bytes), ("22012", MAX_BYTES - 10));
+    assert!(Server::log(&dir).contains("ERROR:  division by zero"));
+    ask(client, "SELECT 1 / 0");
+    assert_eq!(entries(&server, "division by zero").len(), 1);
+}
+
+#[test]
+fn a_cancel_is_not_lost_while_a_text_is_parsed_for_the_log() {
+    let server = start("log-cancel", &[]);
+    let [mut client, mut other] = [(); 2].map(|()| RawClient::session(server.port));
+    let pid = ask(&mut client, "SELECT pg_backend_pid()");
+    let cancel =
+        format!("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = {pid} AND state = 'active'");
+    for level in ["ddl", "all"] {
+        ask(&mut client, &format!("SET log_statement = '{level}'"));
+        begin(&mut client, &format!("SELECT pg_sleep(60) AS executed{}", ";SELECT 1".repeat(100_000)));
+        wait_until("the statement", || ask(&mut other, &cancel) == "t");
+        assert_eq!(super::gist(&client.until_ready()), "57014", "{level}");
+    }
 }
 
 /// What the holder does, what the waiter does, and the context of its wait.

@@ -42,8 +42,8 @@ struct Collector {
     files: [Option<LogFile>; 3],
     /// When the period of `log_rotation_age` began in which the files were opened.
     period_us: Option<i64>,
-    /// A file could not be opened. The old ones stay in use until the next reload or `pg_rotate_logfile`.
-    is_stuck: bool,
+    /// When to try again, if a file could not be opened. The old ones stay in use meanwhile.
+    retry_us: Option<i64>,
 }
 
 struct LogFile {
@@ -51,6 +51,30 @@ struct LogFile {
     /// Relative to the data directory, unless `log_directory` is absolute.
     path: PathBuf,
     bytes: u64,
+}
+
+impl LogFile {
+    /// Appends all of an entry or none of it. A part, as a full disk leaves it, would make the later entries unreadable.
+    fn append(&mut self, entry: &[u8]) -> bool {
+        let mut written = 0;
+        while written < entry.len() {
+            match self.file.write(&entry[written..]) {
+                Ok(count @ 1..) => written += count,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                _ => {
+                    if written > 0
+                        && let Ok(metadata) = self.file.metadata()
+                    {
+                        // A device cannot be cut.
+                        let _cut = self.file.set_len(metadata.len().saturating_sub(written as u64));
+                    }
+                    return false;
+                }
+            }
+        }
+        self.bytes += written as u64;
+        true
+    }
 }
 
 impl Instance {
@@ -66,7 +90,7 @@ impl Instance {
         }
         let period_us = period_us(&settings, started_us);
         let mut collector =
-            Collector { settings, started_us, files: Default::default(), period_us, is_stuck: false };
+            Collector { settings, started_us, files: Default::default(), period_us, retry_us: None };
         collector.open(&Format::ALL, started_us, false)?;
         let directory = collector.settings.text(Parameter::LogDirectory).to_string();
         tracing::info!(directory, "sessions log to files from now on");
@@ -79,9 +103,7 @@ impl Instance {
 pub(super) fn append(format: Format, text: &str) -> bool {
     with_collector(|collector| {
         collector.rotate_if_due(format);
-        let Some(log) = &mut collector.files[format as usize] else { return false };
-        log.bytes += text.len() as u64;
-        log.file.write_all(text.as_bytes()).is_ok()
+        collector.files[format as usize].as_mut().is_some_and(|log| log.append(text.as_bytes()))
     })
     .unwrap_or(false)
 }
@@ -117,7 +139,7 @@ pub(crate) fn adopt(settings: &Arc<Settings>) {
         }
         let has_changed = |format: &Format| {
             has_moved
-                || collector.is_stuck
+                || collector.retry_us.is_some()
                 || format.is_wanted(settings) != collector.files[*format as usize].is_some()
         };
         let formats = Vec::from_iter(Format::ALL.into_iter().filter(has_changed));
@@ -183,10 +205,14 @@ fn open_file(settings: &Settings, path: &Path, truncates: bool) -> io::Result<Lo
 
 impl Collector {
     fn rotate_if_due(&mut self, format: Format) {
-        if self.is_stuck {
+        let now_us = timestamp::now_us();
+        if let Some(retry_us) = self.retry_us {
+            if now_us >= retry_us {
+                self.period_us = period_us(&self.settings, now_us);
+                self.reopen(&Format::ALL, now_us, false);
+            }
             return;
         }
-        let now_us = timestamp::now_us();
         let most_bytes = self.settings.int(Parameter::LogRotationSize) as u64 * 1024;
         if let Some(period_us) = period_us(&self.settings, now_us).filter(|new| Some(*new) > self.period_us) {
             self.period_us = Some(period_us);
@@ -201,13 +227,12 @@ impl Collector {
 
     fn reopen(&mut self, formats: &[Format], at_us: i64, may_truncate: bool) {
         let opened = self.open(formats, at_us, may_truncate);
-        self.is_stuck = opened.is_err();
-        if let Err(error) = opened {
-            let _written = writeln!(
-                io::stderr(),
-                "{}; log files are not rotated until the next reload",
-                error.message()
-            );
+        let was_failing = self.retry_us.is_some();
+        self.retry_us = opened.is_err().then(|| timestamp::now_us() + SECOND_US);
+        if let Err(error) = opened
+            && !was_failing
+        {
+            let _written = writeln!(io::stderr(), "{}; the old files stay in use", error.message());
         }
     }
 

@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
 
 const STATEMENTS: u8 = 1;
 const TEMPORARY_FILES: u8 = 2;
+/// A longer text is not searched for an EXECUTE: its parser would take a cancel that is meant for the statement.
+const MAX_SEARCHED_BYTES: usize = 64 << 10;
 
 /// The name and the parameters of a statement of the extended protocol.
 type Bound = (String, Option<String>);
@@ -56,7 +58,7 @@ impl Session {
         bound: Option<&Bound>,
         run: impl FnOnce(&mut Session) -> PgResult<()>,
     ) -> PgResult<()> {
-        let is_logged = self.may_log_statements() && self.log_start(text, bound);
+        let is_logged = self.may_log_statements() && self.log_start(text, bound)?;
         run(self)?;
         if self.subject.statements.wanted.load(Relaxed) != 0 {
             self.log_temporary_files();
@@ -130,15 +132,15 @@ impl Session {
 
     /// Logs a statement before it runs, and says whether it has.
     #[cold]
-    fn log_start(&self, text: &str, bound: Option<&Bound>) -> bool {
+    fn log_start(&self, text: &str, bound: Option<&Bound>) -> PgResult<bool> {
         self.sample_transaction();
-        let is_logged = self.logs_text(text);
+        let is_logged = self.logs_text(text)?;
         if is_logged {
             let idle = if self.is_between_transactions() { "idle" } else { "idle in transaction" };
             let report = self.with_text("", text, bound);
             self.subject.in_phase(bound.is_none().then_some(idle), || self.notice_in(&report, ""));
         }
-        is_logged
+        Ok(is_logged)
     }
 
     fn log_step(&self, phase: &'static str, with_text: impl FnOnce(&str) -> PgError) {
@@ -178,6 +180,9 @@ impl Session {
 
     /// The PREPARE of the first EXECUTE in a text.
     fn executed_definition(&self, text: &str) -> Option<String> {
+        if text.len() > MAX_SEARCHED_BYTES {
+            return None;
+        }
         text.as_bytes().windows("execute".len()).find(|word| word.eq_ignore_ascii_case(b"execute"))?;
         redoubt_sql::parse(text).ok()?.iter().find_map(|statement| {
             let StatementKind::Utility(utility) = &statement.kind else { return None };
@@ -186,14 +191,19 @@ impl Session {
         })
     }
 
-    fn logs_text(&self, text: &str) -> bool {
+    fn logs_text(&self, text: &str) -> PgResult<bool> {
         let level = match &*self.settings.text(Parameter::LogStatement) {
-            "none" => return false,
-            "all" => return true,
+            "none" => return Ok(false),
+            "all" => return Ok(true),
             "ddl" => Logged::Ddl,
             _ => Logged::Mod,
         };
-        redoubt_sql::parse(text).iter().flatten().any(|statement| self.logged_from(statement) <= level)
+        match redoubt_sql::parse(text) {
+            Ok(statements) => Ok(statements.iter().any(|statement| self.logged_from(statement) <= level)),
+            // A cancel or a lack of memory may not come again, and the statement would then run without being logged.
+            Err(error) if matches!(error.code().as_str().get(..2), Some("53" | "57")) => Err(error),
+            Err(_) => Ok(false),
+        }
     }
 
     fn logged_from(&self, statement: &Statement) -> Logged {
