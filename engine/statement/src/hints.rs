@@ -182,6 +182,7 @@ fn hint_table(scope: &StatementScope<'_>) -> PgResult<Option<Arc<Relation>>> {
     let catalog = scope.catalog();
     let Some(schema) = catalog.namespace_by_name("hint_plan")? else { return Ok(None) };
     let Some(table) = catalog.relation_by_name(schema.oid, "hints")? else { return Ok(None) };
-    let is_installed = catalog.scan::<PgExtension>()?.iter().any(|row| &*row.extname == EXTENSION);
+    let is_ours = |row: &PgExtension| &*row.extname == EXTENSION && row.extnamespace == schema.oid;
+    let is_installed = catalog.scan::<PgExtension>()?.iter().any(is_ours);
     Ok(is_installed.then_some(table))
 }
