@@ -5,8 +5,8 @@ DO $$
 DECLARE
     extension name;
 BEGIN
-    -- pg_cron and pgaudit need a setting at the start, and take no values. The others are PostgreSQL's alone.
-    FOR extension IN SELECT name FROM pg_available_extensions WHERE name !~ '^(pg_cron|pgaudit|postgis[-_]|address_)' ORDER BY 1 LOOP
+    -- pg_cron, pgaudit and pg_hint_plan take no values. The others are PostgreSQL's alone.
+    FOR extension IN SELECT name FROM pg_available_extensions WHERE name !~ '^(pg_cron|pgaudit|pg_hint_plan|postgis[-_]|address_)' ORDER BY 1 LOOP
         EXECUTE format('CREATE EXTENSION IF NOT EXISTS %I CASCADE', extension);
     END LOOP;
 END $$;

@@ -19,6 +19,7 @@ mod foreign_tables;
 mod fuzz;
 mod gin_batches;
 mod glibc_orders;
+mod hints;
 mod index_methods;
 mod isolation;
 mod leniencies;

@@ -1,0 +1,347 @@
+//! `pg_hint_plan`: each kind of hint changes the plan as it says, and no row.
+
+use redoubt_conformance::raw_client::{Message, RawClient};
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+
+const TABLES: &str = "
+    CREATE TABLE a (id int PRIMARY KEY, v int, w int);
+    CREATE TABLE b (id int PRIMARY KEY, v int, w int);
+    CREATE TABLE c (id int PRIMARY KEY, v int, w int);
+    INSERT INTO a SELECT g, g % 50, g FROM generate_series(1, 2000) g;
+    INSERT INTO b SELECT * FROM a WHERE id <= 1000;
+    INSERT INTO c SELECT * FROM a WHERE id <= 100;
+    CREATE INDEX a_v ON a (v);
+    CREATE TABLE p (id int, v int) PARTITION BY HASH (v);
+    CREATE TABLE p0 PARTITION OF p FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+    CREATE TABLE p1 PARTITION OF p FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+    INSERT INTO p SELECT id, v FROM a;
+    CREATE INDEX p_id ON p (id);
+    ANALYZE a, b, c, p";
+const BY_KEY: &str = "SELECT * FROM a WHERE id = 1";
+const TWO: &str = "SELECT * FROM a JOIN b ON a.id = b.id";
+const THREE: &str = "SELECT * FROM a JOIN b ON a.id = b.id JOIN c ON c.id = b.id";
+const REPORTING: &str = "SET pg_hint_plan.debug_print = on; SET pg_hint_plan.message_level = notice";
+
+struct Session {
+    client: RawClient,
+    server: Server,
+}
+
+impl Session {
+    fn start(name: &str) -> Session {
+        let mut session = Session::without_extension(name, &[]);
+        session.rows("CREATE EXTENSION pg_hint_plan");
+        session
+    }
+
+    fn without_extension(name: &str, arguments: &[&str]) -> Session {
+        let (dir, port) = (scratch_dir(&format!("hints-{name}")).join("data"), unused_port());
+        let server = Server::start_with(&dir, port, arguments);
+        server.psql(TABLES);
+        Session { client: RawClient::session(port), server }
+    }
+
+    fn answer(&mut self, sql: &str) -> Vec<Message> {
+        let answer = self.client.query(sql);
+        assert_eq!(answer.iter().find(|message| message.kind == b'E').map(Message::error), None, "{sql}");
+        answer
+    }
+
+    fn rows(&mut self, sql: &str) -> Vec<String> {
+        rows_of(&self.answer(sql))
+    }
+
+    fn plan(&mut self, sql: &str) -> String {
+        self.rows(sql).join("\n")
+    }
+
+    /// The message and the detail of each notice.
+    fn notices(&mut self, sql: &str) -> String {
+        let answer = self.answer(sql);
+        let notices = answer.iter().filter(|message| message.kind == b'N');
+        Vec::from_iter(notices.flat_map(|notice| notice.field(b'M').into_iter().chain(notice.field(b'D')))).join("\n")
+    }
+
+    /// Checks that hints give a plan with these texts in this order, and leave the rows as they are. Returns the plan.
+    fn check(&mut self, hints: &str, query: &str, expected: &[&str]) -> String {
+        let plan = self.plan(&format!("/*+ {hints} */ EXPLAIN {query}"));
+        let mut rest = plan.as_str();
+        for text in expected {
+            rest = rest.split_once(text).unwrap_or_else(|| panic!("{hints}: no {text} in\n{plan}")).1;
+        }
+        let [hinted, plain] = [format!("/*+ {hints} */ {query}"), query.into()].map(|sql| {
+            let mut rows = self.rows(&sql);
+            rows.sort();
+            rows
+        });
+        assert_eq!(hinted, plain, "{hints} {query}");
+        plan
+    }
+
+    /// Checks that a hint changes nothing, and is reported as not used.
+    fn check_unused(&mut self, hint: &str, query: &str) {
+        let report = self.notices(&format!("BEGIN; {}; /*+ {hint} */ {query}; ROLLBACK", REPORTING.replace("SET", "SET LOCAL")));
+        assert!(report.contains(&format!("not used hint:\n{hint}\n")), "{report}");
+        self.check(hint, query, &[]);
+    }
+
+    /// Whether statements that look up a key of `a` read the whole table instead.
+    fn scans_whole(&mut self, sql: &str) -> bool {
+        let scans = "SELECT pg_stat_get_xact_numscans('a'::regclass)";
+        self.rows("BEGIN");
+        let before = self.rows(scans);
+        self.rows(sql);
+        let after = self.rows(scans);
+        self.rows("COMMIT");
+        before != after
+    }
+
+    /// The rows of a statement that is sent by Parse, Bind and Execute, without a name.
+    fn extended(&mut self, sql: &str) -> Vec<String> {
+        self.client.send(b'P', &[b"\0".as_slice(), sql.as_bytes(), b"\0\0\0".as_slice()].concat());
+        self.client.send(b'B', &[0; 8]);
+        self.client.send(b'E', &[0; 5]);
+        self.client.send(b'S', &[]);
+        rows_of(&self.client.until_ready())
+    }
+}
+
+fn rows_of(answer: &[Message]) -> Vec<String> {
+    let text = |row: &Message| {
+        let values = row.values().into_iter().map(|value| String::from_utf8_lossy(value.unwrap_or(b"NULL")));
+        Vec::from_iter(values).join("|")
+    };
+    answer.iter().filter(|message| message.kind == b'D').map(text).collect()
+}
+
+#[test]
+fn scan_hints_choose_the_method_and_the_index() {
+    let mut session = Session::start("scans");
+    let (both, covered) = ("SELECT * FROM a WHERE id = 1 AND v = 1", "SELECT id FROM a WHERE id = 1");
+    session.check("SeqScan(a)", BY_KEY, &["Seq Scan on a"]);
+    session.check("SeqScan(x)", "SELECT * FROM a x WHERE id = 1", &["Seq Scan on a x"]);
+    session.check("BitmapScan(a)", BY_KEY, &["Bitmap Index Scan on a_pkey"]);
+    session.check("NoIndexScan(a)", covered, &["Bitmap Heap Scan"]);
+    session.check("IndexScan(a)", covered, &["Index Scan using a_pkey"]);
+    session.check("NoIndexOnlyScan(a)", covered, &["Index Scan using a_pkey"]);
+    session.check("IndexOnlyScan(a)", "SELECT v FROM a WHERE v > 0", &["Index Only Scan using a_v"]);
+    session.check("IndexScan(a a_v)", both, &["Index Scan using a_v"]);
+    session.check("IndexScanRegexp(a _v$)", both, &["Index Scan using a_v"]);
+    session.check("BitmapScanRegexp(a nothing _v$)", both, &["Bitmap Index Scan on a_v"]);
+    session.check("DisableIndex(a a_pkey)", both, &["a_v"]);
+    session.check("NoSeqScan(a)", "SELECT * FROM a WHERE v > 0", &["a_v"]);
+    session.check("TidScan(a)", "SELECT * FROM a WHERE ctid < '(99,0)' AND id = 1", &["Tid Range Scan"]);
+    session.check("NoTidScan(a)", "SELECT * FROM a WHERE ctid = '(0,1)'", &["Seq Scan"]);
+    assert!(!session.check("NoBitmapScan(a)", "SELECT * FROM a WHERE v = 1", &[]).contains("Bitmap"));
+    session.check("IndexScan(p p_id)", "SELECT * FROM p WHERE id > 0", &["using p0_id_idx", "using p1_id_idx"]);
+    session.check("BitmapScan(b) NestLoop(a b)", TWO, &["Nested Loop", "Bitmap Heap Scan on b"]);
+    for hint in ["SeqScan(A)", "TidScan(a)", "IndexScan(a a_v)", "IndexScan(a missing)"] {
+        session.check_unused(hint, BY_KEY);
+        session.check(hint, BY_KEY, &["Index Scan using a_pkey"]);
+    }
+    session.rows("SET enable_indexscan = off");
+    session.check("IndexScan(a)", BY_KEY, &["Index Scan using a_pkey on a  (cost=0."]);
+}
+
+#[test]
+fn join_hints_choose_the_method() {
+    let mut session = Session::start("joins");
+    for (hint, node) in [("NestLoop", "Nested Loop"), ("MergeJoin", "Merge Join"), ("HashJoin", "Hash Join")] {
+        assert!(session.check(&format!("{hint}(b a)"), TWO, &[]).starts_with(node), "{hint}");
+        assert!(session.check(&format!("{hint}(a b c)"), THREE, &[]).starts_with(node), "{hint}");
+        assert!(!session.check(&format!("No{hint}(a b)"), TWO, &[]).starts_with(node), "{hint}");
+    }
+    session.check("MergeJoin(a ANY_subquery)", "SELECT * FROM a WHERE id IN (SELECT v FROM b ORDER BY id LIMIT 9)", &["Merge"]);
+    session.check_unused("NestLoop(b c)", "SELECT * FROM b FULL JOIN c ON b.id = c.v");
+    session.check_unused("HashJoin(a c)", TWO);
+}
+
+#[test]
+fn memoize_hints_allow_or_forbid_a_cache() {
+    let mut session = Session::start("memoize");
+    let [repeated, distinct] = ["v", "w"].map(|key| format!("SELECT * FROM a JOIN b ON b.id = a.{key}"));
+    let looped = "NestLoop(a b) Leading((a b))";
+    session.check(looped, &repeated, &["Memoize"]);
+    assert!(!session.check(&format!("{looped} NoMemoize(a b)"), &repeated, &[]).contains("Memoize"));
+    assert!(!session.check(looped, &distinct, &[]).contains("Memoize"));
+    session.check(&format!("{looped} Memoize(a b)"), &distinct, &["Memoize"]);
+}
+
+#[test]
+fn leading_chooses_the_order_and_the_sides() {
+    let mut session = Session::start("leading");
+    session.check("Leading(((a b) c))", THREE, &[" on a ", " on b ", " on c "]);
+    session.check("Leading((c (b a)))", THREE, &[" on c ", " on b ", " on a "]);
+    session.check("Leading((b (a c)))", THREE, &[" on b ", " on a ", " on c "]);
+    // A join hint counts only where its join is made.
+    session.check("Leading(a c b) MergeJoin(a c) HashJoin(a b c)", THREE, &["Hash Join", "Merge Join"]);
+    session.check("Leading((c a))", "SELECT * FROM a LEFT JOIN c ON c.id = a.id", &["Right Join", " on c ", " on a "]);
+    session.check_unused("Leading(a b c)", "SELECT * FROM a LEFT JOIN (b JOIN c ON c.id = b.v) ON b.id = a.id");
+    session.check_unused("Leading(a c b)", "SELECT * FROM a FULL JOIN b ON a.id = b.w JOIN c ON c.id = coalesce(a.v, 1)");
+    session.rows("SET join_collapse_limit = 1");
+    session.check("Leading(((c a) b))", THREE, &[" on c ", " on a ", " on b "]);
+}
+
+#[test]
+fn rows_corrects_the_estimate_of_a_join() {
+    let mut session = Session::start("rows");
+    for (correction, rows) in [("#7", 7), ("+10", 1010), ("-10", 990), ("*2.5", 2500), ("-1e9", 1)] {
+        let plan = session.check(&format!("Rows(a b {correction})"), TWO, &[]);
+        assert!(plan.lines().next().unwrap().contains(&format!(" rows={rows} ")), "{plan}");
+    }
+    for order in ["a b c", "b c a"] {
+        let [plain, corrected] = ["", "Rows(a b *10)"].map(|rows| {
+            let plan = session.check(&format!("{rows} Leading({order})"), THREE, &[]);
+            plan.split(' ').find_map(|word| word.strip_prefix("rows=")).unwrap().parse::<u64>().unwrap()
+        });
+        assert_eq!(corrected, 10 * plain, "{order}");
+    }
+}
+
+#[test]
+fn set_changes_settings_of_the_planner_for_one_statement() {
+    let mut session = Session::start("set");
+    session.check("Set(enable_indexscan off) Set(enable_bitmapscan off)", BY_KEY, &["Seq Scan"]);
+    assert!(session.client.query("/*+ Set(enable_indexscan off) */ SELECT 1 / 0").iter().any(|message| message.kind == b'E'));
+    assert_eq!(session.rows("/*+ Set(enable_indexscan off) */ SELECT current_setting('enable_indexscan')"), ["on"]);
+    for hint in ["Set(TimeZone Japan)", "Set(search_path pg_catalog)", "Set(role pg_monitor)"] {
+        session.check_unused(hint, "SELECT timestamptz 'epoch', current_user FROM a WHERE id = 1");
+    }
+    assert!(session.notices("/*+ Set(work_mem much) */ SELECT 1").contains("invalid value for parameter \"work_mem\""));
+}
+
+#[test]
+fn set_and_parallel_choose_the_executor() {
+    let mut session = Session::start("executor");
+    let sum = "SELECT sum(v) FROM a";
+    for hint in ["Set(redoubt.executor datafusion)", "Parallel(a 2 hard)"] {
+        session.check(hint, sum, &["DataFusion"]);
+        session.check_unused(hint, "SELECT * FROM a WHERE id = 1 FOR UPDATE");
+    }
+    assert!(!session.check("Parallel(a 2 soft)", sum, &[]).contains("DataFusion"));
+    session.rows("SET redoubt.executor = datafusion");
+    for hint in ["Set(redoubt.executor row)", "Parallel(a 0)"] {
+        assert!(!session.check(hint, sum, &[]).contains("DataFusion"), "{hint}");
+    }
+}
+
+#[test]
+fn the_report_sorts_hints_by_what_has_become_of_them() {
+    let mut session = Session::start("report");
+    let wrong = "/*+ SeqScan(a) Full(a) */ SELECT * FROM a";
+    let message = "pg_hint_plan: hint syntax error at or near \"Full(a)\"";
+    assert_eq!(session.notices(wrong), format!("{message}\nUnrecognized hint keyword \"Full\"."));
+    let twice = "/*+ HashJoin(a b) */ SELECT FROM a, (SELECT FROM c a) s, b WHERE false";
+    assert!(session.notices(twice).ends_with("Relation name \"a\" is ambiguous."));
+    session.rows("SET pg_hint_plan.parse_messages = error");
+    assert!(session.client.query(wrong).iter().any(|answer| answer.kind == b'E' && answer.error().contains(message)));
+    session.rows(&format!("SET pg_hint_plan.parse_messages = debug1; {REPORTING}"));
+    // The third run of a text would come from the plan cache.
+    for _ in 0..4 {
+        assert_eq!(
+            session.notices(&format!("/*+ IndexScan(a) SeqScan(z) Rows(a) seqscan( a ) */ {BY_KEY}")),
+            "pg_hint_plan:\nused hint:\nSeqScan(a)\nnot used hint:\nSeqScan(z)\nduplication hint:\nIndexScan(a)\nerror hint:\nRows(a)\n"
+        );
+    }
+}
+
+#[test]
+fn hints_reach_prepared_statements_views_and_routines() {
+    let mut session = Session::start("places");
+    session.rows(&format!("CREATE VIEW one AS {BY_KEY}; PREPARE q(int) AS SELECT /*+ SeqScan(a) */ * FROM a WHERE id = $1"));
+    session.rows("CREATE FUNCTION f() RETURNS SETOF a LANGUAGE sql AS 'SELECT /*+ SeqScan(a) */ * FROM a WHERE id = 1'");
+    for sql in [
+        "/*+ SeqScan(a) */ TABLE one",
+        "SELECT * FROM f()",
+        "UPDATE /*+ SeqScan(a) */ a SET w = 1 WHERE id = 1",
+        "DECLARE k CURSOR FOR SELECT /*+ SeqScan(a) */ * FROM a WHERE id = 1; FETCH ALL k",
+        "DO $$ DECLARE n int; BEGIN SELECT /*+ SeqScan(a) */ w INTO n FROM a WHERE id = 1; END $$",
+        "DO $$ BEGIN PERFORM /*+ SeqScan(a) */ FROM a WHERE id = 1; END $$",
+        "DO $$ BEGIN EXECUTE '/*+ SeqScan(a) */ SELECT FROM a WHERE id = 1'; END $$",
+        "DO $$ DECLARE r a; BEGIN FOR r IN SELECT /*+ SeqScan(a) */ * FROM a WHERE id = 1 LOOP END LOOP; END $$",
+    ] {
+        assert!(session.scans_whole(sql), "{sql}");
+    }
+    // Custom plans, the generic plan, and cached texts that differ only in their hints.
+    for id in 1..8 {
+        assert!(session.scans_whole(&format!("EXECUTE q({id})")));
+        for (hint, is_whole) in [("", false), ("/*+ SeqScan(a) */", true), ("/*+ BitmapScan(a) */", false)] {
+            let query = format!("{hint} SELECT * FROM a WHERE id = {id}");
+            assert_eq!(session.scans_whole(&query), is_whole, "{query}");
+            assert_eq!(session.scans_whole(&format!("{query}; SELECT 1")), is_whole, "{query}");
+        }
+    }
+    assert!(session.extended(&format!("EXPLAIN /*+ SeqScan(a) */ {BY_KEY}"))[0].starts_with("Seq Scan"));
+}
+
+#[test]
+fn hints_count_once_they_are_turned_on() {
+    let mut session = Session::without_extension("loading", &[]);
+    let (hinted, late) = (format!("/*+ SeqScan(a) */ {BY_KEY}"), format!("{BY_KEY} /*+ SeqScan(a) */"));
+    for _ in 0..3 {
+        assert!(!session.scans_whole(&hinted));
+    }
+    assert_eq!(session.notices("/*+ Full(a) */ SELECT 1"), "");
+    session.rows("LOAD 'pg_hint_plan'");
+    assert!(session.scans_whole(&hinted) && !session.scans_whole(&late));
+    session.rows("SET pg_hint_plan.hints_anywhere = on");
+    assert!(session.scans_whole(&late));
+    session.rows("SET pg_hint_plan.enable_hint = off");
+    assert!(!session.scans_whole(&hinted));
+    session.rows("ALTER ROLE postgres SET session_preload_libraries = pg_hint_plan");
+    assert!(session.server.psql(&format!("EXPLAIN {hinted}")).starts_with("Seq Scan"));
+}
+
+#[test]
+fn the_hint_table_finds_statements_by_their_text() {
+    let mut session = Session::start("table");
+    let add = "INSERT INTO hint_plan.hints (norm_query_string, application_name, hints) VALUES";
+    session.rows(&format!(
+        "{add} ('SELECT * FROM a WHERE id = ?;', '', 'SeqScan(a)'), ('SELECT * FROM a WHERE id = ?;', 'app', 'BitmapScan(a)'),
+               ('SELECT w FROM a WHERE id = $1 AND v > ?', '', 'SeqScan(a)');
+         CREATE ROLE reader; GRANT SELECT ON a TO reader"
+    ));
+    assert!(!session.scans_whole(BY_KEY));
+    session.rows("SET pg_hint_plan.enable_hint_table = on; SET ROLE reader");
+    for _ in 0..3 {
+        assert!(session.scans_whole(BY_KEY));
+    }
+    session.check("IndexScan(a)", BY_KEY, &["Seq Scan"]);
+    assert!(session.extended(&format!("EXPLAIN {BY_KEY}"))[0].starts_with("Seq Scan"));
+    assert!(session.scans_whole("PREPARE q(int) AS SELECT w FROM a WHERE id = $1 AND v > 0; EXECUTE q(1)"));
+    assert!(session.scans_whole(&format!("DO $$ BEGIN EXECUTE '{BY_KEY}'; END $$")));
+    session.rows("SET application_name = app");
+    session.check("", BY_KEY, &["Bitmap Heap Scan"]);
+    session.server.psql("DELETE FROM hint_plan.hints");
+    session.check("", BY_KEY, &["Index Scan using a_pkey"]);
+    session.rows("RESET application_name");
+    assert!(!session.scans_whole(BY_KEY));
+}
+
+#[test]
+fn on_18_the_hint_table_has_query_identifiers() {
+    let mut session = Session::without_extension("table-18", &["--postgres-version", "18"]);
+    session.rows("CREATE EXTENSION pg_hint_plan; SET compute_query_id = on; SET pg_hint_plan.enable_hint_table = on");
+    assert!(session.scans_whole(&format!("{BY_KEY} /*+ SeqScan(a) */")));
+    let plan = session.plan(&format!("EXPLAIN VERBOSE {BY_KEY}"));
+    let identifier = plan.lines().find_map(|line| line.strip_prefix("Query Identifier: ")).expect(&plan);
+    session.rows(&format!(
+        "INSERT INTO hint_plan.hints (query_id, application_name, hints) VALUES ({identifier}, '', 'SeqScan(a)')"
+    ));
+    assert!(session.scans_whole("select * from a where id = 2"));
+    assert!(!session.scans_whole("SELECT w FROM a WHERE id = 2"));
+}
+
+#[test]
+fn geqo_is_on_and_a_trailing_escape_is_an_index_probe() {
+    let mut session = Session::without_extension("defaults", &[]);
+    session.rows("SET geqo = off");
+    session.rows("DISCARD ALL");
+    assert_eq!(session.rows("SHOW geqo"), ["on"]);
+    session.rows(
+        "CREATE TABLE folder AS SELECT 'docs' || id AS path FROM a; INSERT INTO folder VALUES ('docs');
+         CREATE INDEX ON folder (path text_pattern_ops); ANALYZE folder; SET enable_seqscan = off",
+    );
+    assert_eq!(session.rows(r"SELECT count(*) FROM folder WHERE path LIKE 'docs\'"), ["0"]);
+    assert_eq!(session.rows(r"SELECT count(*) FROM pg_class WHERE relname LIKE 'fold\'"), ["0"]);
+}
