@@ -59,7 +59,8 @@ impl Session {
     fn notices(&mut self, sql: &str) -> String {
         let answer = self.answer(sql);
         let notices = answer.iter().filter(|message| message.kind == b'N');
-        Vec::from_iter(notices.flat_map(|notice| notice.field(b'M').into_iter().chain(notice.field(b'D')))).join("\n")
+        Vec::from_iter(notices.flat_map(|notice| notice.field(b'M').into_iter().chain(notice.field(b'D'))))
+            .join("\n")
     }
 
     /// Checks that hints give a plan with these texts in this order, and leave the rows as they are. Returns the plan.
@@ -80,7 +81,10 @@ impl Session {
 
     /// Checks that a hint changes nothing, and is reported as not used.
     fn check_unused(&mut self, hint: &str, query: &str) {
-        let report = self.notices(&format!("BEGIN; {}; /*+ {hint} */ {query}; ROLLBACK", REPORTING.replace("SET", "SET LOCAL")));
+        let report = self.notices(&format!(
+            "BEGIN; {}; /*+ {hint} */ {query}; ROLLBACK",
+            REPORTING.replace("SET", "SET LOCAL")
+        ));
         assert!(report.contains(&format!("not used hint:\n{hint}\n")), "{report}");
         self.check(hint, query, &[]);
     }
@@ -133,7 +137,11 @@ fn scan_hints_choose_the_method_and_the_index() {
     session.check("TidScan(a)", "SELECT * FROM a WHERE ctid < '(99,0)' AND id = 1", &["Tid Range Scan"]);
     session.check("NoTidScan(a)", "SELECT * FROM a WHERE ctid = '(0,1)'", &["Seq Scan"]);
     assert!(!session.check("NoBitmapScan(a)", "SELECT * FROM a WHERE v = 1", &[]).contains("Bitmap"));
-    session.check("IndexScan(p p_id)", "SELECT * FROM p WHERE id > 0", &["using p0_id_idx", "using p1_id_idx"]);
+    session.check(
+        "IndexScan(p p_id)",
+        "SELECT * FROM p WHERE id > 0",
+        &["using p0_id_idx", "using p1_id_idx"],
+    );
     session.check("BitmapScan(b) NestLoop(a b)", TWO, &["Nested Loop", "Bitmap Heap Scan on b"]);
     for hint in ["SeqScan(A)", "TidScan(a)", "IndexScan(a a_v)", "IndexScan(a missing)"] {
         session.check_unused(hint, BY_KEY);
@@ -146,12 +154,17 @@ fn scan_hints_choose_the_method_and_the_index() {
 #[test]
 fn join_hints_choose_the_method() {
     let mut session = Session::start("joins");
-    for (hint, node) in [("NestLoop", "Nested Loop"), ("MergeJoin", "Merge Join"), ("HashJoin", "Hash Join")] {
+    for (hint, node) in [("NestLoop", "Nested Loop"), ("MergeJoin", "Merge Join"), ("HashJoin", "Hash Join")]
+    {
         assert!(session.check(&format!("{hint}(b a)"), TWO, &[]).starts_with(node), "{hint}");
         assert!(session.check(&format!("{hint}(a b c)"), THREE, &[]).starts_with(node), "{hint}");
         assert!(!session.check(&format!("No{hint}(a b)"), TWO, &[]).starts_with(node), "{hint}");
     }
-    session.check("MergeJoin(a ANY_subquery)", "SELECT * FROM a WHERE id IN (SELECT v FROM b ORDER BY id LIMIT 9)", &["Merge"]);
+    session.check(
+        "MergeJoin(a ANY_subquery)",
+        "SELECT * FROM a WHERE id IN (SELECT v FROM b ORDER BY id LIMIT 9)",
+        &["Merge"],
+    );
     session.check_unused("NestLoop(b c)", "SELECT * FROM b FULL JOIN c ON b.id = c.v");
     session.check_unused("HashJoin(a c)", TWO);
 }
@@ -175,9 +188,17 @@ fn leading_chooses_the_order_and_the_sides() {
     session.check("Leading((b (a c)))", THREE, &[" on b ", " on a ", " on c "]);
     // A join hint counts only where its join is made.
     session.check("Leading(a c b) MergeJoin(a c) HashJoin(a b c)", THREE, &["Hash Join", "Merge Join"]);
-    session.check("Leading((c a))", "SELECT * FROM a LEFT JOIN c ON c.id = a.id", &["Right Join", " on c ", " on a "]);
-    session.check_unused("Leading(a b c)", "SELECT * FROM a LEFT JOIN (b JOIN c ON c.id = b.v) ON b.id = a.id");
-    session.check_unused("Leading(a c b)", "SELECT * FROM a FULL JOIN b ON a.id = b.w JOIN c ON c.id = coalesce(a.v, 1)");
+    session.check(
+        "Leading((c a))",
+        "SELECT * FROM a LEFT JOIN c ON c.id = a.id",
+        &["Right Join", " on c ", " on a "],
+    );
+    session
+        .check_unused("Leading(a b c)", "SELECT * FROM a LEFT JOIN (b JOIN c ON c.id = b.v) ON b.id = a.id");
+    session.check_unused(
+        "Leading(a c b)",
+        "SELECT * FROM a FULL JOIN b ON a.id = b.w JOIN c ON c.id = coalesce(a.v, 1)",
+    );
     session.rows("SET join_collapse_limit = 1");
     session.check("Leading(((c a) b))", THREE, &[" on c ", " on a ", " on b "]);
 }
@@ -202,12 +223,25 @@ fn rows_corrects_the_estimate_of_a_join() {
 fn set_changes_settings_of_the_planner_for_one_statement() {
     let mut session = Session::start("set");
     session.check("Set(enable_indexscan off) Set(enable_bitmapscan off)", BY_KEY, &["Seq Scan"]);
-    assert!(session.client.query("/*+ Set(enable_indexscan off) */ SELECT 1 / 0").iter().any(|message| message.kind == b'E'));
-    assert_eq!(session.rows("/*+ Set(enable_indexscan off) */ SELECT current_setting('enable_indexscan')"), ["on"]);
+    assert!(
+        session
+            .client
+            .query("/*+ Set(enable_indexscan off) */ SELECT 1 / 0")
+            .iter()
+            .any(|message| message.kind == b'E')
+    );
+    assert_eq!(
+        session.rows("/*+ Set(enable_indexscan off) */ SELECT current_setting('enable_indexscan')"),
+        ["on"]
+    );
     for hint in ["Set(TimeZone Japan)", "Set(search_path pg_catalog)", "Set(role pg_monitor)"] {
         session.check_unused(hint, "SELECT timestamptz 'epoch', current_user FROM a WHERE id = 1");
     }
-    assert!(session.notices("/*+ Set(work_mem much) */ SELECT 1").contains("invalid value for parameter \"work_mem\""));
+    assert!(
+        session
+            .notices("/*+ Set(work_mem much) */ SELECT 1")
+            .contains("invalid value for parameter \"work_mem\"")
+    );
 }
 
 #[test]
@@ -234,7 +268,13 @@ fn the_report_sorts_hints_by_what_has_become_of_them() {
     let twice = "/*+ HashJoin(a b) */ SELECT FROM a, (SELECT FROM c a) s, b WHERE false";
     assert!(session.notices(twice).ends_with("Relation name \"a\" is ambiguous."));
     session.rows("SET pg_hint_plan.parse_messages = error");
-    assert!(session.client.query(wrong).iter().any(|answer| answer.kind == b'E' && answer.error().contains(message)));
+    assert!(
+        session
+            .client
+            .query(wrong)
+            .iter()
+            .any(|answer| answer.kind == b'E' && answer.error().contains(message))
+    );
     session.rows(&format!("SET pg_hint_plan.parse_messages = debug1; {REPORTING}"));
     // The third run of a text would come from the plan cache.
     for _ in 0..4 {
@@ -248,7 +288,9 @@ fn the_report_sorts_hints_by_what_has_become_of_them() {
 #[test]
 fn hints_reach_prepared_statements_views_and_routines() {
     let mut session = Session::start("places");
-    session.rows(&format!("CREATE VIEW one AS {BY_KEY}; PREPARE q(int) AS SELECT /*+ SeqScan(a) */ * FROM a WHERE id = $1"));
+    session.rows(&format!(
+        "CREATE VIEW one AS {BY_KEY}; PREPARE q(int) AS SELECT /*+ SeqScan(a) */ * FROM a WHERE id = $1"
+    ));
     session.rows("CREATE FUNCTION f() RETURNS SETOF a LANGUAGE sql AS 'SELECT /*+ SeqScan(a) */ * FROM a WHERE id = 1'");
     for sql in [
         "/*+ SeqScan(a) */ TABLE one",
@@ -321,7 +363,9 @@ fn the_hint_table_finds_statements_by_their_text() {
 #[test]
 fn on_18_the_hint_table_has_query_identifiers() {
     let mut session = Session::without_extension("table-18", &["--postgres-version", "18"]);
-    session.rows("CREATE EXTENSION pg_hint_plan; SET compute_query_id = on; SET pg_hint_plan.enable_hint_table = on");
+    session.rows(
+        "CREATE EXTENSION pg_hint_plan; SET compute_query_id = on; SET pg_hint_plan.enable_hint_table = on",
+    );
     assert!(session.scans_whole(&format!("{BY_KEY} /*+ SeqScan(a) */")));
     let plan = session.plan(&format!("EXPLAIN VERBOSE {BY_KEY}"));
     let identifier = plan.lines().find_map(|line| line.strip_prefix("Query Identifier: ")).expect(&plan);
