@@ -27,7 +27,7 @@ pub(crate) struct Arguments {
     /// Saves all copies, and replaces them by that of this storage node. Needs --page or --all.
     #[arg(long, value_name = "NODE", requires = "which")]
     keep: Option<u16>,
-    /// Saves all copies, and replaces them by an image that an earlier repair has saved. Needs --page.
+    /// Saves all copies, and replaces them by an image in saved_pages. Needs --page.
     #[arg(long, value_name = "FILE", requires = "pages", conflicts_with_all = ["keep", "all"])]
     restore: Option<String>,
     /// One JSON document instead of text.

@@ -12,7 +12,7 @@
 //! DIR/archive/          the archive, unless it is kept elsewhere
 //! DIR/archive_location  where it was last kept: a hint for ctl backup and restore
 //! DIR/damage.json       damage that was found and is not resolved (`damage`)
-//! DIR/saved_pages/      the images that ctl repair has replaced (`saved_pages`)
+//! DIR/saved_pages/      images of pages whose copies have differed (`saved_pages`)
 //! DIR/last_start.json   the options of the last start, for the status (`last_start`)
 //! DIR/volume/           embedded: the cluster's metadata and the nodes' files (storage)
 //! ```

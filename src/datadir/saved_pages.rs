@@ -1,9 +1,10 @@
-//! `DIR/saved_pages/`: the images that `ctl repair` has replaced. Each file is a sealed page, encrypted if the directory is.
+//! `DIR/saved_pages/`: images of pages whose copies differ, or that `ctl repair` has replaced.
+//! Each file is a sealed page, encrypted if the directory is.
 
 use crate::datadir::encryption;
 use crate::error::{Context, Result};
 use redoubt_crypto::{Cipher, TRAILER_BYTES};
-use redoubt_page::{Page, PageId, page_checksum};
+use redoubt_page::{Page, PageId};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -20,10 +21,20 @@ impl SavedPages {
         Ok(Self { directory: directory.into(), cipher: encryption::cipher_of(directory)? })
     }
 
-    /// Stores a node's image durably. The name that is returned tells page, node, LSN and digest.
+    /// Stores a node's image durably, unless it is there already. Returns the file's name.
     pub(crate) fn save(&self, node: u16, image: &Page) -> Result<String> {
-        let (id, lsn, digest) = (image.page_id(), image.lsn().get(), page_checksum(image.bytes()));
-        let name = format!("page-{}-node-{node}-{lsn:X}-{digest:08x}", id.get());
+        // Names are not encrypted, so they have no digest of the contents.
+        let (id, lsn) = (image.page_id(), image.lsn().get());
+        let stem = format!("page-{}-node-{node}-{lsn:X}", id.get());
+        let (mut name, mut number) = (stem.clone(), 1);
+        while self.directory.join(FOLDER).join(&name).exists() {
+            if self.load(&name, id).is_ok_and(|saved| saved == *image) {
+                self.sync_folder().context(FOLDER)?;
+                return Ok(name);
+            }
+            number += 1;
+            name = format!("{stem}-{number}");
+        }
         let mut sealed = image.clone();
         sealed.seal(id);
         let mut bytes = sealed.bytes().to_vec();
@@ -58,8 +69,14 @@ impl SavedPages {
         fs::create_dir_all(&folder)?;
         let mut file = tempfile::NamedTempFile::new_in(&folder)?;
         file.write_all(bytes)?;
-        file.persist(folder.join(name))?.sync_all()?;
-        [&folder, &self.directory].into_iter().try_for_each(|folder| File::open(folder)?.sync_all())
+        file.as_file().sync_all()?;
+        file.persist(folder.join(name))?;
+        self.sync_folder()
+    }
+
+    fn sync_folder(&self) -> io::Result<()> {
+        File::open(self.directory.join(FOLDER))?.sync_all()?;
+        File::open(&self.directory)?.sync_all()
     }
 }
 
@@ -72,14 +89,18 @@ mod tests {
     fn an_image_comes_back_only_whole_and_for_its_page() -> Result<()> {
         let (id, dir) = (PageId::new(7), tempfile::tempdir()?);
         let image = Page::blank(id, Lsn::new(5));
-        for cipher in [None, Some(Cipher::random())] {
+        // The second round finds the damaged file of the first, and leaves it.
+        let rounds = [(None, "page-7-node-3-5"), (Some(Cipher::random()), "page-7-node-3-5-2")];
+        for (cipher, expected_name) in rounds {
             let folder = SavedPages { directory: dir.path().into(), cipher };
             let name = folder.save(3, &image)?;
+            assert_eq!(name, expected_name);
+            assert_eq!(folder.save(3, &image)?, name);
             assert_eq!(folder.load(&format!("data/{FOLDER}/{name}"), id)?, image);
             assert!(folder.load(&name, PageId::new(8)).is_err());
             let path = dir.path().join(FOLDER).join(&name);
             let mut bytes = fs::read(&path)?;
-            assert_eq!(bytes[1000..2000] == [0; 1000], cipher.is_none());
+            assert_eq!(bytes[1000..2000] == [0; 1000], folder.cipher.is_none());
             bytes[100] ^= 1;
             fs::write(&path, bytes)?;
             assert!(folder.load(&name, id).is_err() && folder.load("..", id).is_err());

@@ -158,10 +158,27 @@ impl Copies {
             covered.extend(found.uncompared.is_empty().then_some(pages));
             findings.add(found);
         }
-        if let Err(error) = record(&covered, &findings.differing_pages) {
+        if let Err(error) = self.record_findings(&covered, &findings) {
             tracing::warn!(%error, "the result of the comparison is not recorded for the status");
         }
         Ok(Progress { findings, next_page, volume_pages })
+    }
+
+    /// Updates the record of damage, and saves the copies of the differing pages that it lists.
+    fn record_findings(&self, covered: &[Range<u64>], findings: &Findings) -> Result<()> {
+        let differing = &findings.differing_pages;
+        let before = damage::differing_pages().pages;
+        record(covered, differing)?;
+        let listed = damage::differing_pages().pages;
+        if let Some(page) = before.difference(&listed).next() {
+            tracing::warn!(target: "event::repair", page, "the copies of a page no longer differ; saved_pages has what they were");
+        }
+        let pages = Vec::from_iter(differing.iter().copied().filter(|page| listed.contains(page)));
+        let slow = findings.slow_nodes().map(NodeId::new).collect();
+        if let Err(error) = self.save_distinct_copies(&page_ids(&pages)?, slow) {
+            tracing::warn!(%error, "the copies that differ could not be saved");
+        }
+        Ok(())
     }
 
     /// One round trip. Also returns the pages that it accounts for.

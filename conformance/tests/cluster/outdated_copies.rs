@@ -276,6 +276,28 @@ fn an_encrypted_embedded_server_repairs_only_what_it_is_told() {
     home.expect("check --copies", 0, ", 0 differ");
 }
 
+#[test]
+fn a_copy_that_coalescing_overwrites_can_be_restored() {
+    let home = Home::with_tables(true);
+    home.damage(0, &[("diverged", Fault::Altered)]);
+    let server = home.start_and_coalesce();
+    let document = home.json("repair", DAMAGED);
+    let diverged = evidence_of(&document, "diverged");
+    let (page, lsns) = (&diverged["page"], column(diverged, "lsn"));
+    home.expect("check --copies", DAMAGED, ", 1 differ");
+    assert_eq!(fs::read_dir(home.dir.join("saved_pages")).expect("listed").count(), 2);
+
+    server.psql("INSERT INTO diverged VALUES ('third')");
+    let server = home.restart_and_coalesce(server);
+    home.expect("check --copies", 0, ", 0 differ");
+    assert!(server.log_tail().contains("no longer differ"), "{}", server.log_tail());
+    for (node, expected) in [(0, "first"), (1, "first second")] {
+        let words = format!("repair --page {page} --restore page-{page}-node-{node}-{:X}", lsns[node]);
+        home.expect(&words, 0, "1 repaired");
+        assert_eq!(rows(&server, "diverged"), expected);
+    }
+}
+
 /// The damaged copies are the majority, and have the higher LSN.
 #[test]
 fn diverged_nodes_are_repaired_from_the_minority() {

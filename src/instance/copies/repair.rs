@@ -7,6 +7,7 @@ use redoubt_client::{ComparedPage, Comparison};
 use redoubt_page::{Lsn, Page, PageId};
 use redoubt_protocol::{Difference, NodeId, PageCopy};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// How often a repair begins again because a session has changed the page.
 const ATTEMPTS: usize = 5;
@@ -53,7 +54,7 @@ pub(crate) enum Choice {
     Node(u16),
     /// The node's, but only if the copies have not diverged and none is newer.
     NodeIfNewest(u16),
-    /// The name of a file that an earlier repair has saved.
+    /// The name of a file in `saved_pages`.
     Saved(String),
 }
 
@@ -106,11 +107,27 @@ impl Copies {
         outcomes
     }
 
+    /// Coalescing or catching up may overwrite one side of a difference before the operator has chosen.
+    pub(super) fn save_distinct_copies(&self, pages: &[PageId], mut slow: Vec<NodeId>) -> Result<()> {
+        if pages.is_empty() {
+            return Ok(());
+        }
+        let folder = SavedPages::of(&self.directory)?;
+        for id in pages {
+            let (comparison, mut seen) = (self.read_copies(*id, &mut slow)?, BTreeSet::new());
+            for (node, copy) in comparison.pages.iter().flat_map(|page| &page.copies) {
+                if copy.lsn > Lsn::ZERO && seen.insert((copy.lsn, copy.digest)) {
+                    folder.save(node.get(), image_of(copy)?)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Saves every copy, and then writes the chosen image through the log. Returns the names of the saved files.
     fn repair_page(&self, id: PageId, choice: &Choice, slow: &mut Vec<NodeId>) -> Result<Vec<String>> {
         let folder = SavedPages::of(&self.directory)?;
-        // No session can change a page that cannot be read.
-        let _pin = self.pool.pin(id).ok();
+        let pin = self.pool.pin(id).ok();
         for _ in 0..ATTEMPTS {
             let Comparison { at, pages, uncompared, .. } = self.read_copies(id, slow)?;
             if let Some((node, reason)) = uncompared.first_key_value() {
@@ -128,6 +145,8 @@ impl Copies {
             for (node, copy) in page.copies.iter().filter(|(_, copy)| copy.lsn > Lsn::ZERO) {
                 saved.push(folder.save(node.get(), image_of(copy)?)?);
             }
+            // A page that could not be read may have become readable, and been changed and evicted since.
+            let _pin = pin.clone().or_else(|| self.pool.pin(id).ok());
             if self.pool.replace_page(&image, at)? {
                 return Ok(saved);
             }

@@ -1,6 +1,6 @@
 //! Compares all copies in the background, once in `redoubt.scrub_days`, with one small request at a time.
 
-use super::{Copies, record};
+use super::Copies;
 use crate::error::Result;
 use redoubt_client::COMPARED_PAGES;
 use std::sync::Weak;
@@ -53,7 +53,7 @@ impl Scrub {
         let (findings, pages) = copies.compare_next(first, &[])?;
         let (took, next_page) = (begun.elapsed(), pages.end);
         self.is_round_complete &= findings.uncompared.is_empty();
-        record(findings.uncompared.is_empty().then_some(pages).as_slice(), &findings.differing_pages)?;
+        copies.record_findings(findings.uncompared.is_empty().then_some(pages).as_slice(), &findings)?;
         let pause = pause_after(took, self.period, volume_pages);
         if next_page < volume_pages {
             self.next_page = Some(next_page);
