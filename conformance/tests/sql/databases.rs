@@ -126,7 +126,7 @@ fn reset_all_keeps_what_the_role_may_not_set() {
         let mut psql = server.psql_command();
         psql.args(["-Atq", "-Uvisitor", "-cCALL confine()", "-cSET session_replication_role = replica"]);
         psql.args(["-c", reset, "-cSHOW temp_file_limit", "-cSHOW log_statement"]);
-        let output = psql.arg("-cSHOW session_replication_role").output().expect("psql runs");
+        let output = psql.args(["-c", "SHOW session_replication_role"]).output().expect("psql runs");
         assert_eq!(String::from_utf8_lossy(&output.stderr), "");
         assert_eq!(String::from_utf8_lossy(&output.stdout), "64kB\nddl\norigin\n", "{reset}");
     }
