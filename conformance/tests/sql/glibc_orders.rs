@@ -63,6 +63,7 @@ fn citext_jsonb_and_ranges_follow_the_database() {
     {
         server.psql(&format!("CREATE DATABASE {database} TEMPLATE template0 {locale}"));
         let setup = r#"CREATE EXTENSION citext; CREATE TYPE span AS RANGE (subtype = text);
+            CREATE TYPE bytes AS RANGE (subtype = text, subtype_opclass = text_pattern_ops);
             CREATE TABLE t (w text, c citext UNIQUE, j jsonb UNIQUE, s span UNIQUE);
             CREATE INDEX ON t (c citext_pattern_ops); CREATE INDEX ON t USING gist (s); CREATE INDEX ON t ((ARRAY[j]));
             INSERT INTO t SELECT w, w, to_jsonb(w), span(w, w || 'z') FROM unnest('{Zoe,émile,Eva,ann}'::text[]) w;
@@ -83,6 +84,7 @@ fn citext_jsonb_and_ranges_follow_the_database() {
         check("SELECT w FROM t ORDER BY c USING ~<~", "ann|Eva|Zoe|émile");
         check("SELECT w FROM t WHERE c ~>~ 'zz'", "émile");
         check("SELECT w FROM t WHERE s @> 'Émilea'::text", "émile");
+        check("SELECT w FROM t WHERE bytes('F', NULL) @> bytes(w, w, '[]') ORDER BY w", "ann|émile|Zoe");
         check("SELECT max(c), range_merge(range_agg(s)) FROM t", "Zoe|[ann,Zoez)");
         check("SELECT count(*) FROM t a JOIN t b USING (c) JOIN parts ON parts.j = b.j", "4");
         check("SELECT count(*) FROM parts WHERE j < '\"f\"'", "3");

@@ -1,7 +1,7 @@
 //! Collations, ready for use.
 
 use super::CatalogView;
-use crate::rows::{PgCollation, PgDatabase};
+use crate::rows::{PgCollation, PgDatabase, PgRange};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::collation::{self, Collation, Collator};
 use redoubt_functions::{Oid, builtin_type, quote_identifier, types};
@@ -97,12 +97,14 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Those of reading pages.
-    pub fn range_collator(&self, subtype: Oid, oid: Oid) -> PgResult<Option<&'static Collator>> {
-        match oid {
-            0 if self.base_type(subtype, -1)?.0 != types::JSONB => Ok(None),
+    pub fn range_collator(&self, range: &PgRange) -> PgResult<Option<&'static Collator>> {
+        let family = self.opclass_by_oid(range.rngsubopc)?.map_or(0, |class| class.opcfamily);
+        match range.rngcollation {
+            _ if self.is_pattern_family(family)? => Ok(None),
+            0 if self.base_type(range.rngsubtype, -1)?.0 != types::JSONB => Ok(None),
             // Up to format 6, a database could get such a type from its template, and compared it by code point.
             0 | collation::DEFAULT => Ok(self.collation(collation::DEFAULT)?.for_all_types()),
-            _ => Ok(self.collation(oid)?.collator.filter(|collator| collator.deterministic)),
+            oid => Ok(self.collation(oid)?.collator.filter(|collator| collator.deterministic)),
         }
     }
 

@@ -309,7 +309,7 @@ impl CatalogView<'_> {
         };
         let Some(row) = row else { return Ok(None) };
         Ok(Some(RangeType {
-            collator: self.range_collator(row.rngsubtype, row.rngcollation)?,
+            collator: self.range_collator(&row)?,
             oid: row.rngtypid,
             multirange: row.rngmultitypid,
             subtype: row.rngsubtype,

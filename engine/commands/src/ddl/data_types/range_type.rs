@@ -138,11 +138,7 @@ pub(crate) fn create_range(
         rngtypid: 0,
         rngsubtype: subtype,
         rngmultitypid: 0,
-        rngcollation: supported_collation(
-            scope,
-            info.oid,
-            range_collation(scope, definition.collation.as_ref(), info.collation)?,
-        )?,
+        rngcollation: range_collation(scope, definition.collation.as_ref(), info.collation)?,
         rngsubopc: range_class(scope, definition.class.as_ref(), subtype)?,
         rngcanonical: 0,
         rngsubdiff: match &definition.difference {
@@ -150,6 +146,7 @@ pub(crate) fn create_range(
             Some(name) => difference_function(scope, name, subtype)?,
         },
     };
+    check_collation(scope, &range)?;
     let new = NewRange {
         name: place.name.into(),
         namespace: place.namespace,
@@ -192,10 +189,11 @@ fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: O
 }
 
 /// Refuses a collation that the range would not follow.
-fn supported_collation(scope: &StatementScope<'_>, subtype: Oid, collation: Oid) -> PgResult<Oid> {
+fn check_collation(scope: &StatementScope<'_>, range: &PgRange) -> PgResult<()> {
     let catalog = scope.catalog();
-    if catalog.value_collator(subtype, collation)? == catalog.range_collator(subtype, collation)? {
-        return Ok(collation);
+    let family = catalog.opclass_by_oid(range.rngsubopc)?.map_or(0, |class| class.opcfamily);
+    if catalog.key_collator(family, range.rngsubtype, range.rngcollation)? == catalog.range_collator(range)? {
+        return Ok(());
     }
     Err(PgError::unsupported("a range type under this collation")
         .hint("Specify a deterministic COLLATION by name, such as \"C\"."))
