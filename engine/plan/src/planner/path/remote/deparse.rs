@@ -171,7 +171,7 @@ impl Deparser<'_> {
     /// Writes a value whose order matters. Two servers need not agree on the order of a language, but they do on that of "C".
     fn ordered(self, expr: &Expr, collation: Oid) -> Sent {
         // The strings inside `jsonb` compare by the database's collation.
-        require(expr.ty().type_oid != types::JSONB)?;
+        require(!matches!(expr.ty().type_oid, types::JSONB | types::JSONB_ARRAY))?;
         if matches!(expr, Expr::Var(var) if var.type_oid == types::BOOL && self.tables.contains(var.rt)) {
             return Deparser { returns_text: true, ..self }.expr(expr);
         }
