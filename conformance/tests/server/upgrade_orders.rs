@@ -48,6 +48,12 @@ fn in_a_directory_and_in_copies_of_its_databases() {
     ] {
         server.psql(sql);
     }
+    let mut psql = server.psql_command();
+    psql.args(["-qc", "SET redoubt.collation_version = 'glibc-2.28'"]);
+    assert!(
+        psql.args(["-c", "CREATE DATABASE chosen TEMPLATE unfilled"]).status().expect("psql runs").success()
+    );
+    assert_eq!(answer(&server, "chosen", IS_ICU), "f|f|f");
     let other = server.try_psql("CREATE DATABASE wrong TEMPLATE english COLLATION_VERSION 'glibc-2.28'");
     assert!(other.is_err_and(|error| error.contains("incompatible")));
     assert_old_orders(&server, "english");

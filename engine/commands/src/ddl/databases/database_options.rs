@@ -180,7 +180,7 @@ impl NewDatabaseOptions {
             &template.datlocale.clone().unwrap_or_default(),
             what,
         )?;
-        if is_empty && !has_order_of(&row, template)? {
+        if is_empty && (chosen_version(scope).is_some() || !has_order_of(&row, template)?) {
             let version = match chosen_version(scope) {
                 Some(Version::Icu) => Version::Icu,
                 _ if row.datlocprovider == 'i' => Version::IcuAllTypes,
