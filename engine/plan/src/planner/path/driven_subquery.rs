@@ -92,7 +92,8 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let places = self.builder.places_of(&unplanned.query);
-        let mut plans_left = MIN_PLANS + (whole / (COST_PER_PLAN * places.len().max(1) as f64)) as usize;
+        let affordable = (whole / (COST_PER_PLAN * places.len().max(1) as f64)) as usize;
+        let mut plans_left = affordable.saturating_add(MIN_PLANS);
         for outer in self.subquery_drivers(range) {
             let is_served = |path: &Rc<Path>| {
                 path.outer.is_subset_of(&outer) && path.total < MIN_COST && path.rows < FEW_ROWS
