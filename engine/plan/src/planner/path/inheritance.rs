@@ -329,6 +329,19 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
+    /// Whether one table of an item can be searched by index for other relations' rows, without a penalty.
+    pub(crate) fn has_enabled_driven_scan(&mut self, range: usize, member: usize) -> PgResult<bool> {
+        for outer in super::drivers::with_pairs(&self.drivers(range)) {
+            let tested = self.clauses_under(range, &outer)?;
+            let joins = self.clauses_of_member(&tested, range, member)?;
+            let (scan, by_index) = self.driven_scan(member, &joins, &outer)?;
+            if by_index && scan.startup < super::order::DISABLE_COST {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// The cheapest scan of one table that tests these conditions too, and whether an index helps with them.
     fn driven_scan(
         &mut self,

@@ -26,6 +26,8 @@ struct JoinOrder {
     hint: Arc<Hint>,
     joins: Vec<[RelSet; 2]>,
     is_directed: bool,
+    /// The tables of those joins that can be made only the other way round.
+    reversed: Vec<RelSet>,
 }
 
 struct RowsRule {
@@ -57,6 +59,15 @@ impl JoinMethods {
     }
 }
 
+impl JoinOrder {
+    /// Whether it asks for this join with the sides exchanged.
+    fn forbids(&self, outer: &RelSet, inner: &RelSet) -> bool {
+        self.is_directed
+            && self.joins.iter().any(|[first, second]| first == inner && second == outer)
+            && !self.reversed.contains(&outer.union(inner))
+    }
+}
+
 impl JoinHints {
     #[cold]
     fn restrict(&self, mut allowed: JoinMethods, outer: &RelSet, inner: &RelSet) -> JoinMethods {
@@ -71,8 +82,7 @@ impl JoinHints {
         if let Some(&HintKind::Memoize { is_allowed, .. }) = self.caches.get(&joined).map(|hint| &hint.kind) {
             allowed.memoize = Some(is_allowed);
         }
-        let mut directed = self.order.iter().filter(|order| order.is_directed).flat_map(|order| &order.joins);
-        if directed.any(|[first, second]| first == inner && second == outer) {
+        if self.order.as_ref().is_some_and(|order| order.forbids(outer, inner)) {
             (allowed.nested_loop, allowed.hash, allowed.merge) = (false, false, false);
         }
         allowed
@@ -94,6 +104,27 @@ impl JoinHints {
         rule.factor = Some(corrected / rows);
         rule.hint.note_use();
         corrected
+    }
+
+    /// Drops the methods and directions that the best path goes against. Says whether there were any.
+    fn drop_unfollowed(&mut self, best: &Path) -> bool {
+        let mut has_dropped = false;
+        for (method, join) in joins_in(best) {
+            let joined = join.outer.relids.union(&join.inner.relids);
+            if let Some(&HintKind::Join { methods, .. }) = self.methods.get(&joined).map(|hint| &hint.kind)
+                && !methods.contains(method)
+            {
+                self.methods.remove(&joined);
+                has_dropped = true;
+            }
+            if let Some(order) = &mut self.order
+                && order.forbids(&join.outer.relids, &join.inner.relids)
+            {
+                order.reversed.push(joined);
+                has_dropped = true;
+            }
+        }
+        has_dropped
     }
 
     /// Notes which hints a path follows.
@@ -165,16 +196,20 @@ impl LevelPlanner<'_, '_> {
     /// Joins the items of a statement with hints.
     #[cold]
     pub(crate) fn join_with_hints(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
-        let hints = self.resolve_join_hints();
-        let has_order = hints.order.is_some();
-        self.join_hints = Some(Box::new(hints));
-        let set = if has_order { self.join_in_order(items)? } else { self.join_list(items)? };
-        if let (Some(hints), Some(best)) =
-            (&self.join_hints, path::cheapest_fractional(&self.join_rels[&set].paths, self.fraction))
-        {
-            hints.note_uses(best);
+        self.join_hints = Some(Box::new(self.resolve_join_hints()));
+        let before = (self.join_rels.clone(), self.remote_rels.clone(), self.partitioned.clone());
+        loop {
+            let has_order = self.join_hints.as_ref().is_some_and(|hints| hints.order.is_some());
+            let set = if has_order { self.join_in_order(items)? } else { self.join_list(items)? };
+            let best = path::cheapest_fractional(&self.join_rels[&set].paths, self.fraction).cloned();
+            let (Some(hints), Some(best)) = (&mut self.join_hints, best) else { return Ok(set) };
+            if !hints.drop_unfollowed(&best) {
+                hints.note_uses(&best);
+                return Ok(set);
+            }
+            // With the penalty on all paths, their costs have not told the joins above it apart.
+            (self.join_rels, self.remote_rels, self.partitioned) = before.clone();
         }
-        Ok(set)
     }
 
     /// Joins that are legal one by one can leave no way to join the rest. The search then begins again without `Leading`.
@@ -228,7 +263,8 @@ impl LevelPlanner<'_, '_> {
             match &hint.kind {
                 HintKind::Leading { joins, is_directed, .. } => {
                     let joins = joins.iter().map(|[left, right]| [set_of(left), set_of(right)]).collect();
-                    found.order = Some(JoinOrder { hint: hint.clone(), joins, is_directed: *is_directed });
+                    let (hint, is_directed) = (hint.clone(), *is_directed);
+                    found.order = Some(JoinOrder { hint, joins, is_directed, reversed: Vec::new() });
                 }
                 HintKind::Rows { correction, .. } => {
                     let factor =

@@ -66,13 +66,18 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Vec<Rc<Path>>> {
         self.resolve_scan_hints(range)?;
         let paths = self.scan_paths(range, clauses)?;
-        // The scans of a tree's table under other relations' rows are made later.
-        let may_follow_later = self.builder.ranges[range].parent.is_some() && self.from.len() > 1;
-        let base = self.bases.get_mut(&range).expect("registered");
-        if base.note_hinted_scans(&paths) || may_follow_later || base.scan_rule.take().is_none() {
+        let base = &self.bases[&range];
+        if base.scan_rule.is_none() || base.note_hinted_scans(&paths) {
+            return Ok(paths);
+        }
+        // The scans of a tree's table under other relations' rows are not among these paths.
+        if let Some(parent) = self.builder.ranges[range].parent
+            && self.has_enabled_driven_scan(parent, range)?
+        {
             return Ok(paths);
         }
         // With the penalty on all paths, their costs would no longer tell them apart.
+        self.bases.get_mut(&range).expect("registered").scan_rule = None;
         self.scan_paths(range, clauses)
     }
 
