@@ -170,6 +170,26 @@ fn join_hints_choose_the_method() {
 }
 
 #[test]
+fn hints_that_cannot_be_followed_leave_the_plan_as_it_was() {
+    let mut session = Session::start("impossible");
+    let by_partition_key = "SELECT * FROM c JOIN p ON p.v = c.id";
+    for (hint, query) in [
+        ("IndexScan(p p_id)", by_partition_key),
+        ("IndexScan(p missing)", by_partition_key),
+        ("NestLoop(b c)", "SELECT * FROM b FULL JOIN c ON b.id = c.id JOIN a ON a.w = coalesce(b.w, 1)"),
+        (
+            "Leading((c b))",
+            "SELECT * FROM b LEFT JOIN c ON b.id > c.id + 990 JOIN a ON a.w = coalesce(c.w, b.w)",
+        ),
+    ] {
+        session.check_unused(hint, query);
+        let plan = session.check(hint, query, &[]);
+        assert!(plan.starts_with("Hash Join") && !plan.contains("cost=10000000"), "{hint}: {plan}");
+    }
+    session.check("BitmapScan(p)", "SELECT * FROM c JOIN p ON p.id = c.w", &["Bitmap Heap Scan on p0"]);
+}
+
+#[test]
 fn memoize_hints_allow_or_forbid_a_cache() {
     let mut session = Session::start("memoize");
     let [repeated, distinct] = ["v", "w"].map(|key| format!("SELECT * FROM a JOIN b ON b.id = a.{key}"));
@@ -234,6 +254,16 @@ fn set_changes_settings_of_the_planner_for_one_statement() {
         session.rows("/*+ Set(enable_indexscan off) */ SELECT current_setting('enable_indexscan')"),
         ["on"]
     );
+    let subquery = "SELECT c.id FROM c JOIN (SELECT id FROM a OFFSET 0) s USING (id) WHERE c.id = 1";
+    session.check("Set(cpu_tuple_cost 1e308)", subquery, &[]);
+    for (fraction, node) in [("0", "Nested Loop"), ("0.0001", "Nested Loop"), ("1", "Hash")] {
+        let cursor = "EXPLAIN DECLARE k CURSOR FOR SELECT * FROM a LEFT JOIN b ON a.w = b.id";
+        let hinted = session.plan(&format!("/*+ Set(cursor_tuple_fraction {fraction}) */ {cursor}"));
+        assert!(hinted.starts_with(node), "{fraction}: {hinted}");
+        let set = format!("SET cursor_tuple_fraction = {fraction}; {cursor}; RESET cursor_tuple_fraction");
+        assert_eq!(session.plan(&set), hinted);
+    }
+    session.check_unused("Set(redoubt.storage_pushdown off)", BY_KEY);
     for hint in ["Set(TimeZone Japan)", "Set(search_path pg_catalog)", "Set(role pg_monitor)"] {
         session.check_unused(hint, "SELECT timestamptz 'epoch', current_user FROM a WHERE id = 1");
     }
@@ -324,7 +354,9 @@ fn hints_count_once_they_are_turned_on() {
         assert!(!session.scans_whole(&hinted));
     }
     assert_eq!(session.notices("/*+ Full(a) */ SELECT 1"), "");
+    session.rows(&format!("PREPARE q AS {hinted}; EXECUTE q"));
     session.rows("LOAD 'pg_hint_plan'");
+    assert!(session.scans_whole("EXECUTE q"));
     assert!(session.scans_whole(&hinted) && !session.scans_whole(&late));
     session.rows("SET pg_hint_plan.hints_anywhere = on");
     assert!(session.scans_whole(&late));

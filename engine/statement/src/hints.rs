@@ -37,6 +37,13 @@ struct AppliedHints {
 }
 
 impl Transaction<'_> {
+    /// `LOAD 'pg_hint_plan'`. Plans that were made before have ignored their hints.
+    pub fn load_hint_plan(self) {
+        if !self.state.has_loaded_hint_plan.replace(true) {
+            self.settings.invalidate_plans();
+        }
+    }
+
     /// Plans a statement under its hints, if it has any.
     #[inline]
     pub(crate) fn with_hints(
@@ -173,6 +180,8 @@ fn only_steers_planning(parameter: Parameter) -> bool {
     match parameter {
         P::HintPlanDebugPrint | P::HintPlanMessageLevel | P::HintPlanParseMessages => true,
         P::SearchPath | P::PlanCacheMode => false,
+        // They are read when the statement runs.
+        P::StoragePushdown | P::MaxReadersPerQuery | P::MinParallelTableScanSize => false,
         _ => parameter.is(Flag::Explain) && parameter.definition().context == Context::User,
     }
 }

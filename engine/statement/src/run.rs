@@ -108,11 +108,11 @@ impl<'s> Transaction<'s> {
         )
     }
 
-    /// As [`Transaction::plan`], for a client that is expected to fetch this share of the rows; 0 is all of them.
+    /// As [`Transaction::plan`], for a client that is expected to fetch this share of the rows.
     pub fn plan_part(self, statement: &DmlStatement, params: &Params, fraction: f64) -> PgResult<Planned> {
         self.plan_locked(
             || StatementScope::current(self),
-            |scope| self.plan_part_under(scope, statement, params, fraction, Origin::Client),
+            |scope| self.plan_part_under(scope, statement, params, as_share(fraction), Origin::Client),
         )
     }
 
@@ -213,6 +213,11 @@ impl<'s> Transaction<'s> {
     ) -> PgResult<Planned> {
         let began = Instant::now();
         self.with_hints(scope, query.hints.take(), StatementText::Client, |hints| {
+            // Only a cursor has a fraction, and `Set` may have changed it.
+            let fraction = match hints {
+                Some(_) if fraction > 0.0 => as_share(self.settings.real(Parameter::CursorTupleFraction)),
+                _ => fraction,
+            };
             plan_inlined(&scope.env(), query, &|query, inlined| {
                 self.plan_for_best_executor(scope, (query, inlined, hints), params, fraction, began, &again)
             })
@@ -520,4 +525,10 @@ fn output_columns(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<Outpu
         });
     }
     Ok(columns)
+}
+
+/// `cursor_tuple_fraction` for the planner, which takes 0 for all rows and 1 for one row.
+fn as_share(fraction: f64) -> f64 {
+    const MARGIN: f64 = 1e-10;
+    fraction.clamp(MARGIN, 1.0 - MARGIN)
 }

@@ -85,7 +85,7 @@ pub struct StatementState {
     /// `LOAD 'auto_explain'` has run.
     pub has_loaded_auto_explain: Cell<bool>,
     /// `LOAD 'pg_hint_plan'` has run.
-    pub has_loaded_hint_plan: Cell<bool>,
+    pub(crate) has_loaded_hint_plan: Cell<bool>,
     /// Noted only while the hint table is in use.
     pub(crate) client_text: RefCell<Option<crate::hints::ClientText>>,
     /// Whether the session has loaded or compiled PL/pgSQL.

@@ -116,6 +116,11 @@ impl SessionSettings {
         self.0.borrow_mut().undo_since(changes)
     }
 
+    /// Makes every plan of the session out of date, as a new combination of settings does.
+    pub(crate) fn invalidate_plans(&self) {
+        self.0.borrow_mut().refresh_base();
+    }
+
     /// Forgets a custom parameter.
     pub(crate) fn remove_custom(&self, name: &str) {
         self.0.borrow_mut().custom.remove(name);

@@ -39,8 +39,7 @@ pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
         return Ok(());
     }
     if check_built_in(library, &["pg_hint_plan"]).is_ok() {
-        tx.state.has_loaded_hint_plan.set(true);
-        tx.state.discard_plans();
+        tx.load_hint_plan();
         return Ok(());
     }
     if check_built_in(library, &["plpgsql"]).is_ok() {
