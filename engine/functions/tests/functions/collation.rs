@@ -102,8 +102,32 @@ fn glibc_keys_are_those_of_their_versions() {
         let collator = glibc(locale, version);
         let mut keys = Vec::from_iter(words.iter().map(|word| collator.sort_key(word)));
         keys.sort();
-        let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-        let hash = keys.iter().flatten().fold(0xcbf2_9ce4_8422_2325, fnv);
+        let hash = fnv(keys.into_iter().flatten());
         assert_eq!(hash, expected, "{locale} {version:?}: see docs/decisions/0097-glibc-orders.md");
     }
+}
+
+/// Two letters can trade their keys and leave the set of keys as it was. Danish has upper case first, which depends on
+/// the standard library's letter case.
+#[test]
+fn glibc_orders_of_characters_are_those_of_their_versions() {
+    let mut characters = Vec::from_iter(('\u{1}'..'\u{20000}').map(String::from));
+    for (locale, version, expected) in [
+        ("en_US", Version::Glibc228, 12_200_575_288_060_818_145_u64),
+        ("en_US", Version::Glibc226, 14_911_332_821_599_350_357),
+        ("cs_CZ", Version::Glibc228, 18_359_567_578_427_874_929),
+        ("ja_JP", Version::Glibc228, 12_826_134_729_900_214_629),
+        ("zh_CN", Version::Glibc226, 1_145_177_041_698_168_573),
+        ("da_DK", Version::Glibc228, 9_883_240_436_130_506_323),
+        ("th_TH", Version::Glibc226, 13_204_580_932_500_110_427),
+    ] {
+        let collator = glibc(locale, version);
+        characters.sort_by_cached_key(|text| collator.sort_key(text));
+        let hash = fnv(characters.iter().flat_map(|text| text.bytes()));
+        assert_eq!(hash, expected, "{locale} {version:?}: see docs/decisions/0097-glibc-orders.md");
+    }
+}
+
+fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
+    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }
