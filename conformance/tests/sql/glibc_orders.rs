@@ -91,3 +91,33 @@ fn citext_jsonb_and_ranges_follow_the_database() {
     }
     server.assert_integrity();
 }
+
+/// The first field of each type has the database's order, and the second that of code points.
+#[test]
+fn fields_of_keys_and_range_bounds_keep_their_own_orders() {
+    let server = Server::start(&scratch_dir("glibc-fields").join("data"));
+    server.psql("CREATE DATABASE mixed TEMPLATE template0 LOCALE 'en_US.UTF-8'");
+    let setup = r#"CREATE EXTENSION citext; CREATE EXTENSION ltree;
+        CREATE TYPE named AS (j jsonb, gone int, n name); ALTER TYPE named DROP ATTRIBUTE gone;
+        CREATE TYPE plain AS (c citext, t text COLLATE "C"); CREATE TYPE tree AS (j jsonb, l ltree);
+        CREATE TYPE nested AS (inside plain[], j jsonb);
+        CREATE TYPE lists AS RANGE (subtype = jsonb[]); CREATE TYPE pairs AS RANGE (subtype = named);
+        CREATE TABLE t (w text, a named UNIQUE, b plain UNIQUE, c tree UNIQUE, d nested UNIQUE, r pairs UNIQUE, l lists);
+        CREATE INDEX ON t (l);
+        INSERT INTO t (w, a, b, c) SELECT x || y, (to_jsonb(x), y)::named, (x, y)::plain, (to_jsonb(x), y::ltree)::tree
+            FROM unnest('{Z,é}'::text[]) x, unnest('{a,B}'::text[]) y;
+        UPDATE t SET d = (ARRAY[b], '1')::nested, r = pairs(a, NULL), l = lists(ARRAY[(a).j], NULL);
+        CREATE TABLE parts (b plain) PARTITION BY RANGE (b);
+        CREATE TABLE early PARTITION OF parts FOR VALUES FROM (MINVALUE) TO ('(é,a)');
+        CREATE TABLE late PARTITION OF parts FOR VALUES FROM ('(é,a)') TO (MAXVALUE);
+        INSERT INTO parts SELECT b FROM t"#;
+    assert_eq!(answer(&server, "mixed", setup), "");
+    let check = |query: &str, expected: &str| check_in_all_plans(&server, "mixed", query, expected);
+    for key in ["a", "b", "c", "d", "r", "l, a"] {
+        check(&format!("SELECT w FROM t ORDER BY {key}"), "éB|éa|ZB|Za");
+    }
+    check("SELECT w FROM t WHERE b > '(é,B)'::plain ORDER BY b", "éa|ZB|Za");
+    check(r#"SELECT w FROM t WHERE r @> ('"é"', 'Z')::named"#, "éB");
+    assert_eq!(answer(&server, "mixed", "SELECT b FROM early"), "(é,B)");
+    server.assert_integrity();
+}

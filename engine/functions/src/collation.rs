@@ -213,7 +213,7 @@ pub(crate) fn check_deterministic(ctx: &CallContext<'_>, purpose: &str) -> PgRes
 /// How values compare: by their type's default operator class, under a collator.
 ///
 /// The methods that take an [`Env`] give each field of a row its own collation. The others use the one collator for
-/// all strings in the value.
+/// all strings in the value, or those that it has for [each field](Collator::of_fields).
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ValueOrder {
     /// The values' type.
@@ -407,8 +407,13 @@ impl ValueOrder {
             (Datum::Record(record), _) => {
                 let mut new = None;
                 let desc = env.map_or(Cow::Borrowed(&record.desc), |env| declared(env, record));
-                for (at, (attr, field)) in desc.attrs.iter().zip(&record.fields).enumerate() {
-                    let collator = if attr.dropped { None } else { of_field(attr.collation)? };
+                let fields = desc.attrs.iter().zip(&record.fields).enumerate();
+                for (live, (at, (attr, field))) in fields.filter(|(_, (attr, _))| !attr.dropped).enumerate() {
+                    let collator = if env.is_some() {
+                        of_field(attr.collation)?
+                    } else {
+                        self.collator.and_then(|collator| collator.of_field(live))
+                    };
                     let order = ValueOrder { type_oid: attr.type_oid, collator };
                     if let Cow::Owned(key) = order.replaced(env, field, of_field)? {
                         new.get_or_insert_with(|| RecordValue::clone(record)).fields[at] = key;

@@ -68,7 +68,7 @@ impl CatalogView<'_> {
     /// The collator of a column of an index or of a partition key, by its operator family, type and collation.
     ///
     /// # Errors
-    /// `0A000` for a composite type whose fields have different orders; those of reading pages.
+    /// Those of reading pages.
     pub fn key_collator(
         &self,
         family: Oid,
@@ -101,39 +101,59 @@ impl CatalogView<'_> {
         let family = self.opclass_by_oid(range.rngsubopc)?.map_or(0, |class| class.opcfamily);
         match range.rngcollation {
             _ if self.is_pattern_family(family)? => Ok(None),
-            0 if self.base_type(range.rngsubtype, -1)?.0 != types::JSONB => Ok(None),
             // Up to format 6, a database could get such a type from its template, and compared it by code point.
-            0 | collation::DEFAULT => Ok(self.collation(collation::DEFAULT)?.for_all_types()),
+            0 | collation::DEFAULT if self.collation(collation::DEFAULT)?.for_all_types().is_none() => Ok(None),
+            0 => Ok(self.value_collator(range.rngsubtype, 0)?.filter(|collator| collator.deterministic)),
             oid => Ok(self.collation(oid)?.collator.filter(|collator| collator.deterministic)),
         }
     }
 
-    /// The one collator of all strings in a value.
+    /// The collator of the strings in a value.
     ///
     /// # Errors
     /// As [`CatalogView::key_collator`].
     pub fn value_collator(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<&'static Collator>> {
-        let mixed =
-            || PgError::unsupported("a key of a composite type whose fields have different collations");
-        let agree = |known: &mut Option<Option<&'static Collator>>, collator| {
-            if *known.get_or_insert(collator) == collator { Ok(()) } else { Err(mixed()) }
+        let mut is_mixed = false;
+        let mut agree = |known: &mut Option<Option<&'static Collator>>, collator: Option<&'static Collator>| {
+            is_mixed |= *known.get_or_insert(collator) != collator;
         };
-        // A key knows no types, so its collator orders either all parts that are not text, or none of them.
+        // A key knows no types, so one collator orders either all parts that are not text, or none of them.
         let (mut of_text, mut of_others) = (None, None);
-        self.each_part(type_oid, collation, &mut |part| match part {
-            Part::Text(oid) => agree(&mut of_text, self.collation(oid)?.collator),
-            Part::Citext(oid) => {
-                agree(&mut of_text, self.collation(oid)?.collator)?;
-                agree(&mut of_others, self.collation(oid)?.for_all_types())
+        self.each_part(type_oid, collation, &mut |part| {
+            match part {
+                Part::Text(oid) => agree(&mut of_text, self.collation(oid)?.collator),
+                Part::Citext(oid) => {
+                    agree(&mut of_text, self.collation(oid)?.collator);
+                    agree(&mut of_others, self.collation(oid)?.for_all_types());
+                }
+                Part::Jsonb => agree(&mut of_others, self.collation(collation::DEFAULT)?.for_all_types()),
+                Part::Opaque => agree(&mut of_others, None),
             }
-            Part::Jsonb => agree(&mut of_others, self.collation(collation::DEFAULT)?.for_all_types()),
-            Part::Opaque => agree(&mut of_others, None),
+            Ok(())
         })?;
-        match of_others {
-            None => Ok(of_text.flatten()),
-            Some(None) => of_text.flatten().map(Collator::for_text_only).transpose(),
-            Some(collator) => agree(&mut of_text, collator).map(|()| collator),
+        let common = match of_others {
+            None => of_text.flatten(),
+            Some(None) => of_text.flatten().map(Collator::for_text_only).transpose()?,
+            Some(collator) => {
+                agree(&mut of_text, collator);
+                collator
+            }
+        };
+        if is_mixed { self.collator_by_field(type_oid) } else { Ok(common) }
+    }
+
+    /// The collator of a composite type, or of an array of one, that gives each field its own.
+    fn collator_by_field(&self, type_oid: Oid) -> PgResult<Option<&'static Collator>> {
+        let info = self.type_info_must(self.base_type(type_oid, -1)?.0)?;
+        if info.typtype != 'c' {
+            return self.collator_by_field(info.elem);
         }
+        let desc = self.composite_desc(info.oid)?;
+        let mut fields = Vec::new();
+        for attr in desc.attrs.iter().filter(|attr| !attr.dropped) {
+            fields.push(self.value_collator(attr.type_oid, attr.collation)?);
+        }
+        Ok(Collator::of_fields(fields))
     }
 
     /// The warning that stored keys of this type and collation are of another version than this program's.

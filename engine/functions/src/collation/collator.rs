@@ -49,6 +49,8 @@ impl Version {
 pub(super) enum Rules {
     Icu(Box<CollatorBorrowed<'static>>),
     Glibc(Language, OnceLock<&'static Table>),
+    /// For rows whose fields have different orders: those of the fields that are not dropped. It has no order of strings.
+    Fields(Box<[Option<&'static Collator>]>),
 }
 
 impl Rules {
@@ -89,6 +91,14 @@ impl PartialEq for Collator {
 impl Eq for Collator {}
 
 impl Collator {
+    /// The collator of a row's field, by its position among those that are not dropped.
+    pub(super) fn of_field(&'static self, at: usize) -> Option<&'static Collator> {
+        match &self.rules {
+            Rules::Fields(fields) => fields.get(at).copied().flatten(),
+            Rules::Icu(_) | Rules::Glibc(..) => Some(self),
+        }
+    }
+
     /// The order of two strings.
     pub fn compare(&self, a: &str, b: &str) -> Ordering {
         match &self.rules {
@@ -96,6 +106,7 @@ impl Collator {
                 rules.compare(a, b).then_with(|| if self.deterministic { a.cmp(b) } else { Ordering::Equal })
             }
             Rules::Glibc(language, cell) => table(*language, cell).compare(a, b),
+            Rules::Fields(_) => a.cmp(b),
         }
     }
 
@@ -104,6 +115,7 @@ impl Collator {
         let rules = match &self.rules {
             Rules::Icu(rules) => rules,
             Rules::Glibc(language, cell) => return table(*language, cell).sort_key(text),
+            Rules::Fields(_) => return text.as_bytes().to_vec(),
         };
         let mut key = Vec::with_capacity(2 * text.len() + 8);
         let Ok(()) = rules.write_sort_key_to(text, &mut key);
@@ -119,7 +131,7 @@ impl Collator {
         match (memchr::memrchr(0, key), &self.rules) {
             (Some(at), _) => str::from_utf8(&key[at + 1..]).ok().map(String::from),
             (None, Rules::Glibc(language, cell)) => table(*language, cell).read_key(key),
-            (None, Rules::Icu(_)) => None,
+            (None, Rules::Icu(_) | Rules::Fields(_)) => None,
         }
     }
 

@@ -16,6 +16,12 @@ const MAX_NAME_BYTES: usize = 156;
 /// Ends the name of a collator that leaves `citext` and `jsonb` alone, though its version does not.
 const TEXT_ONLY: &str = "@text";
 
+/// Ends the name of a collator of rows. Before it, each field has a letter, the length of its collator's name, a colon and
+/// that name. The letter is `d` for a deterministic collator, `n` for another, and `c` for the order of code points.
+const FIELDS: &str = "@fields";
+/// Limits the recursion in reading a damaged name.
+const MAX_ROWS_IN_NAME: usize = 1000;
+
 /// The collators of each locale. Each is a few references into the program's tables.
 static COLLATORS: LazyLock<RwLock<FxHashMap<String, Vec<&'static Collator>>>> =
     LazyLock::new(Default::default);
@@ -89,6 +95,9 @@ impl Collator {
     /// # Errors
     /// `22023` for any other name.
     pub fn named(name: &str, deterministic: bool) -> PgResult<&'static Collator> {
+        if let Some(list) = name.strip_suffix(FIELDS) {
+            return named_fields(list).and_then(Collator::of_fields).ok_or_else(|| illegal(name));
+        }
         if let Some(name) = name.strip_suffix(TEXT_ONLY) {
             let (locale, version) = split_name(name);
             return collator_for(locale, version, deterministic, false);
@@ -104,6 +113,50 @@ impl Collator {
     pub fn for_text_only(&self) -> PgResult<&'static Collator> {
         collator_for(&self.locale, self.version, self.deterministic, false)
     }
+
+    /// The collator of rows whose fields have these; none if all compare by code point.
+    pub fn of_fields(fields: Vec<Option<&'static Collator>>) -> Option<&'static Collator> {
+        if fields.iter().all(Option::is_none) {
+            return None;
+        }
+        let entry = |field: &Option<&'static Collator>| {
+            let letter = field.map_or('c', |collator| if collator.deterministic { 'd' } else { 'n' });
+            let name = field.map(Collator::name).unwrap_or_default();
+            format!("{letter}{}:{name}", name.len())
+        };
+        let mut name: String = fields.iter().map(entry).collect();
+        name.push_str(FIELDS);
+        let mut all = COLLATORS.write();
+        let known = all.entry(name.clone()).or_default();
+        if known.is_empty() {
+            let deterministic = fields.iter().flatten().all(|collator| collator.deterministic);
+            let collator: &'static Collator = Box::leak(Box::new(Collator {
+                rules: Rules::Fields(fields.into_boxed_slice()),
+                locale: name.into(),
+                version: Version::Icu,
+                deterministic,
+                orders_all_types: false,
+            }));
+            known.push(collator);
+        }
+        known.first().copied()
+    }
+}
+
+/// The collators that a name lists before [`FIELDS`].
+fn named_fields(mut list: &str) -> Option<Vec<Option<&'static Collator>>> {
+    if list.matches(FIELDS).count() > MAX_ROWS_IN_NAME {
+        return None;
+    }
+    let mut fields = Vec::new();
+    while !list.is_empty() {
+        let (letter, rest) = list.split_at_checked(1)?;
+        let (length, rest) = rest.split_once(':')?;
+        let (name, rest) = rest.split_at_checked(length.parse::<usize>().ok()?)?;
+        fields.push(if letter == "c" { None } else { Some(Collator::named(name, letter == "d").ok()?) });
+        list = rest;
+    }
+    Some(fields)
 }
 
 fn split_name(name: &str) -> (&str, Version) {
