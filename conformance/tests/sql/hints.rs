@@ -421,3 +421,25 @@ fn geqo_is_on_and_a_trailing_escape_is_an_index_probe() {
     assert_eq!(session.rows(r"SELECT count(*) FROM folder WHERE path LIKE 'docs\'"), ["0"]);
     assert_eq!(session.rows(r"SELECT count(*) FROM pg_class WHERE relname LIKE 'fold\'"), ["0"]);
 }
+
+/// Release 0.5.0 took them for custom settings.
+#[test]
+fn invalid_settings_stand_for_the_defaults() {
+    let mut session = Session::without_extension("settings", &["-c", "pg_hint_plan.enable_hint=maybe"]);
+    let show = |server: &Server, sql: &str| {
+        let output = server.psql_command().args(["-qAt", "-c", sql]).output().expect("psql runs");
+        String::from_utf8_lossy(&output.stdout).trim().to_string()
+    };
+    assert_eq!(show(&session.server, "SHOW pg_hint_plan.enable_hint"), "on");
+    for (value, shown) in [("0", "off"), ("1", "on"), ("2", "detailed"), ("3", "verbose"), ("yes", "on")] {
+        let sql = format!("SET pg_hint_plan.debug_print = {value}; SHOW pg_hint_plan.debug_print");
+        assert_eq!(show(&session.server, &sql), shown);
+    }
+    session.rows("SET redoubt.strict = off");
+    let warning = session.notices("ALTER ROLE postgres SET pg_hint_plan.message_level = loud");
+    assert!(warning.ends_with("The default is used."), "{warning}");
+    assert_eq!(show(&session.server, "SHOW pg_hint_plan.message_level"), "log");
+    session.rows("SET redoubt.strict = on");
+    let answer = session.client.query("SET pg_hint_plan.message_level = loud");
+    assert!(answer.iter().any(|message| message.kind == b'E'));
+}

@@ -2,11 +2,11 @@
 
 use crate::current_role::NONE;
 use crate::scope::StatementScope;
-use crate::settings::{BeforeCall, Kind, Parameter, invalid_value};
+use crate::settings::{BeforeCall, Kind, Parameter, hint_value, invalid_value};
 use crate::transaction::Transaction;
 use redoubt_catalog::ddl::truncate_name;
 use redoubt_catalog::regnames::split_name;
-use redoubt_error::{PgResult, code};
+use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::RegKind;
 use redoubt_version::Leniency;
 use std::borrow::Cow;
@@ -40,8 +40,22 @@ impl Transaction<'_> {
                     _ => Ok(text.into()),
                 }
             }
+            Some(parameter) if parameter.is_for_hints() => {
+                self.review_hint_setting(parameter, text).map(|()| Cow::Borrowed(text))
+            }
             _ => Ok(text.into()),
         }
+    }
+
+    /// Warns that an invalid value for one of `pg_hint_plan`'s parameters stands for the default.
+    fn review_hint_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
+        let Err(error) = hint_value(parameter, text) else { return Ok(()) };
+        if self.refuses(Leniency::InvalidHintSettings) {
+            return Err(error);
+        }
+        let warning = PgError::report(Severity::Warning, error.code(), error.message().to_string());
+        self.notice(warning.detail("The default is used."));
+        Ok(())
     }
 
     /// The qualified name of a text search configuration, if it exists.
@@ -71,6 +85,7 @@ impl Transaction<'_> {
                 );
                 Ok(())
             }
+            _ if parameter.is_for_hints() => self.review_hint_setting(parameter, text),
             _ => Ok(()),
         }
     }

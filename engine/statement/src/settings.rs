@@ -23,8 +23,8 @@ pub mod value;
 mod versions;
 
 pub use calls::BeforeCall;
-pub(crate) use checks::invalid_value;
 use checks::{check_context, unrecognized};
+pub(crate) use checks::{hint_value, invalid_value};
 pub use checks::{too_late_for_read_write, zone_by_name};
 pub use definition::{Context, Definition, Flag, Kind};
 pub use identifiers::split_identifiers;

@@ -75,6 +75,8 @@ leniencies! {
         LateTransactionModes,
         /// `fatal` and `panic` for `client_min_messages`.
         FatalClientMessages,
+        /// An invalid value for a setting of `pg_hint_plan`, in SET or for a role, a database or a function. The default is used.
+        InvalidHintSettings,
         /// A custom setting whose name does not consist of identifiers, or begins with `plpgsql.` once that language is loaded.
         CustomSettingNames,
         /// A `default_text_search_config` that does not exist, in SET or for a function.

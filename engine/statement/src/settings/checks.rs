@@ -35,11 +35,16 @@ impl Settings {
         text: &str,
     ) -> PgResult<Value> {
         match parameter {
+            // Up to release 0.5.0 they were custom settings, so files and catalogs may have any value for them.
+            _ if parameter.is_for_hints() => {
+                hint_value(parameter, text).or_else(|_| value::parse(definition, definition.default))
+            }
             Parameter::CreateroleSelfGrant => list_of(definition, text, &["set", "inherit"]),
             Parameter::LogDestination if text.to_ascii_lowercase().contains("syslog") => {
                 Err(PgError::unsupported(format!("setting log_destination to \"{text}\"")))
             }
-            Parameter::LogDestination => list_of(definition, text, &["stderr", "csvlog", "jsonlog"]),
+            Parameter::LogDestination => list_of(definition, text, &["stderr", "csvlog", "jsonlog"])
+                .or_else(|error| loosely(definition, text, &["stderr"]).ok_or(error)),
             Parameter::LogConnections if definition.kind == Kind::Text => {
                 let stages = ["receipt", "authentication", "authorization", "setup_durations", "all"];
                 value::parse(&Definition { kind: Kind::Bool, ..*definition }, text)
@@ -63,7 +68,8 @@ impl Settings {
                 Err(invalid_value(definition, text))
             }
             Parameter::LcMessages | Parameter::LcMonetary | Parameter::LcNumeric | Parameter::LcTime => {
-                locale(definition, text)
+                let earlier: &'static [&'static str] = &["C", "en_US.UTF-8", "", "POSIX", "C.UTF-8"];
+                locale(definition, text).or_else(|error| loosely(definition, text, earlier).ok_or(error))
             }
             Parameter::SearchPath => match split_identifiers(text) {
                 Some(_) => Ok(Value::Text(text.to_string())),
@@ -103,6 +109,21 @@ impl Settings {
             },
         }
     }
+}
+
+/// Checks a value of one of `pg_hint_plan`'s parameters.
+pub(crate) fn hint_value(parameter: Parameter, text: &str) -> PgResult<Value> {
+    let word = match (parameter, text) {
+        (Parameter::HintPlanDebugPrint, "2") => "detailed",
+        (Parameter::HintPlanDebugPrint, "3") => "verbose",
+        _ => text,
+    };
+    value::parse(parameter.definition(), word)
+}
+
+/// One of the values that release 0.5.0 had for a parameter. It ignored their case, hyphens and underscores.
+fn loosely(definition: &Definition, text: &str, words: &'static [&'static str]) -> Option<Value> {
+    value::parse(&Definition { kind: Kind::Only(&Kind::Text, words), ..*definition }, text).ok()
 }
 
 fn locale(definition: &Definition, text: &str) -> PgResult<Value> {

@@ -15,6 +15,11 @@ impl Parameter {
         self.definition().flags.contains(&flag)
     }
 
+    /// Whether it is one of `pg_hint_plan`'s.
+    pub(crate) fn is_for_hints(self) -> bool {
+        self.definition().name.starts_with("pg_hint_plan.")
+    }
+
     /// The library that defines it, if that must be preloaded.
     fn library(self) -> Option<&'static str> {
         self.definition().name.starts_with("pgaudit.").then_some("pgaudit")
