@@ -192,9 +192,13 @@ impl NewDatabaseOptions {
         row.datcollversion = self.version.as_deref().map(Arc::from).or(row.datcollversion);
         if !is_empty && row.collation()?.collator != template.collation()?.collator {
             let message = "new collation version is incompatible with that of the template database";
-            return Err(
-                PgError::new(code::INVALID_PARAMETER_VALUE, message).hint("Use template0 as template.")
-            );
+            // Release 0.5.0 took any version and kept the template's order. It had none of glibc's.
+            if row.collation()?.version().as_deref() != Some(Version::Icu.name()) {
+                let error = PgError::new(code::INVALID_PARAMETER_VALUE, message);
+                return Err(error.hint("Use template0 as template."));
+            }
+            scope.tx.warn(code::WARNING, format!("{message}, and is ignored"));
+            row.datcollversion.clone_from(&template.datcollversion);
         }
         Ok(row)
     }
