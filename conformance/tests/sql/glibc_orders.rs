@@ -119,7 +119,8 @@ fn fields_of_keys_and_range_bounds_keep_their_own_orders() {
     check("SELECT w FROM t WHERE b > '(é,B)'::plain ORDER BY b", "éa|ZB|Za");
     check(r#"SELECT w FROM t WHERE r @> ('"é"', 'Z')::named"#, "éB");
     assert_eq!(answer(&server, "mixed", "SELECT b FROM early"), "(é,B)");
-    let copy = answer(&server, "postgres", "CREATE DATABASE copied TEMPLATE mixed COLLATION_VERSION 'icu4x-2.4'");
+    let copy =
+        answer(&server, "postgres", "CREATE DATABASE copied TEMPLATE mixed COLLATION_VERSION 'icu4x-2.4'");
     assert!(copy.starts_with("WARNING"), "{copy}");
     check_in_all_plans(&server, "copied", "SELECT w FROM t ORDER BY a", "éB|éa|ZB|Za");
     server.assert_integrity();

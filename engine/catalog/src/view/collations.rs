@@ -102,7 +102,9 @@ impl CatalogView<'_> {
         match range.rngcollation {
             _ if self.is_pattern_family(family)? => Ok(None),
             // Up to format 6, a database could get such a type from its template, and compared it by code point.
-            0 | collation::DEFAULT if self.collation(collation::DEFAULT)?.for_all_types().is_none() => Ok(None),
+            0 | collation::DEFAULT if self.collation(collation::DEFAULT)?.for_all_types().is_none() => {
+                Ok(None)
+            }
             0 => Ok(self.value_collator(range.rngsubtype, 0)?.filter(|collator| collator.deterministic)),
             oid => Ok(self.collation(oid)?.collator.filter(|collator| collator.deterministic)),
         }
@@ -114,7 +116,8 @@ impl CatalogView<'_> {
     /// As [`CatalogView::key_collator`].
     pub fn value_collator(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<&'static Collator>> {
         let mut is_mixed = false;
-        let mut agree = |known: &mut Option<Option<&'static Collator>>, collator: Option<&'static Collator>| {
+        let mut agree = |known: &mut Option<Option<&'static Collator>>,
+                         collator: Option<&'static Collator>| {
             is_mixed |= *known.get_or_insert(collator) != collator;
         };
         // A key knows no types, so one collator orders either all parts that are not text, or none of them.

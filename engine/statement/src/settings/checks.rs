@@ -12,6 +12,8 @@ use std::sync::Arc;
 const MAX_STACK_KB: i64 = 7680;
 /// Making a verifier cannot be cancelled, so it must be short.
 const MAX_SCRAM_ITERATIONS: i64 = 1_000_000;
+/// The locales that release 0.5.0 accepted.
+const LOCALES: &[&str] = &["C", "en_US.UTF-8", "", "POSIX", "C.UTF-8"];
 
 impl Settings {
     /// The parameters that the session has set and that need a privilege.
@@ -40,11 +42,7 @@ impl Settings {
                 hint_value(parameter, text).or_else(|_| value::parse(definition, definition.default))
             }
             Parameter::CreateroleSelfGrant => list_of(definition, text, &["set", "inherit"]),
-            Parameter::LogDestination if text.to_ascii_lowercase().contains("syslog") => {
-                Err(PgError::unsupported(format!("setting log_destination to \"{text}\"")))
-            }
-            Parameter::LogDestination => list_of(definition, text, &["stderr", "csvlog", "jsonlog"])
-                .or_else(|error| loosely(definition, text, &["stderr"]).ok_or(error)),
+            Parameter::LogDestination => log_destination(definition, text),
             Parameter::LogConnections if definition.kind == Kind::Text => {
                 let stages = ["receipt", "authentication", "authorization", "setup_durations", "all"];
                 value::parse(&Definition { kind: Kind::Bool, ..*definition }, text)
@@ -68,8 +66,7 @@ impl Settings {
                 Err(invalid_value(definition, text))
             }
             Parameter::LcMessages | Parameter::LcMonetary | Parameter::LcNumeric | Parameter::LcTime => {
-                let earlier: &'static [&'static str] = &["C", "en_US.UTF-8", "", "POSIX", "C.UTF-8"];
-                locale(definition, text).or_else(|error| loosely(definition, text, earlier).ok_or(error))
+                locale(definition, text).or_else(|error| loosely(definition, text, LOCALES).ok_or(error))
             }
             Parameter::SearchPath => match split_identifiers(text) {
                 Some(_) => Ok(Value::Text(text.to_string())),
@@ -124,6 +121,14 @@ pub(crate) fn hint_value(parameter: Parameter, text: &str) -> PgResult<Value> {
 /// One of the values that release 0.5.0 had for a parameter. It ignored their case, hyphens and underscores.
 fn loosely(definition: &Definition, text: &str, words: &'static [&'static str]) -> Option<Value> {
     value::parse(&Definition { kind: Kind::Only(&Kind::Text, words), ..*definition }, text).ok()
+}
+
+fn log_destination(definition: &Definition, text: &str) -> PgResult<Value> {
+    if text.to_ascii_lowercase().contains("syslog") {
+        return Err(PgError::unsupported(format!("setting log_destination to \"{text}\"")));
+    }
+    list_of(definition, text, &["stderr", "csvlog", "jsonlog"])
+        .or_else(|error| loosely(definition, text, &["stderr"]).ok_or(error))
 }
 
 fn locale(definition: &Definition, text: &str) -> PgResult<Value> {
@@ -221,4 +226,20 @@ pub(super) fn check_context(parameter: Parameter, superuser: bool) -> PgResult<(
 /// The refusal to end READ ONLY in a transaction that has run a query.
 pub fn too_late_for_read_write() -> PgError {
     PgError::new(code::ACTIVE_SQL_TRANSACTION, "transaction read-write mode must be set before any query")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loose_spellings_of_release_0_5_0_are_accepted() {
+        let settings = Settings::default();
+        for (parameter, text, expected) in [
+            (Parameter::LcMessages, "enUS.UTF8", "en_US.UTF-8"),
+            (Parameter::LogDestination, "std_err", "stderr"),
+        ] {
+            assert_eq!(settings.check(parameter, text).expect(text), Value::Text(expected.to_string()));
+        }
+    }
 }
