@@ -31,7 +31,7 @@ fn start(name: &str, arguments: &[&str]) -> Server {
 /// An answer in short: the first value of each row, errors' codes, and `s` for a suspended portal.
 fn gist(answer: &[Message]) -> String {
     let word = |message: &Message| match message.kind {
-        b'D' => message.values()[0].map(|value| value.escape_ascii().to_string()),
+        b'D' => message.values().first()?.map(|value| value.escape_ascii().to_string()),
         b'E' => message.field(b'C'),
         b's' => Some("s".into()),
         _ => None,

@@ -89,7 +89,7 @@ fn values_survive_a_crash_a_dump_and_binary_copy() {
     let dumped = dump(&server);
     assert_eq!(
         dumped.matches("\nCREATE ").count() - dumped.matches("\nCREATE EXTENSION").count(),
-        5,
+        6,
         "{dumped}"
     );
     assert_eq!(dumped.matches("\nGRANT ").count(), 1, "{dumped}");

@@ -326,7 +326,7 @@ fn hints_reach_prepared_statements_views_and_routines() {
         "/*+ SeqScan(a) */ TABLE one",
         "SELECT * FROM f()",
         "UPDATE /*+ SeqScan(a) */ a SET w = 1 WHERE id = 1",
-        "DECLARE k CURSOR FOR SELECT /*+ SeqScan(a) */ * FROM a WHERE id = 1; FETCH ALL k",
+        "DECLARE k CURSOR FOR SELECT /*+ SeqScan(a) */ * FROM a WHERE id = 1; FETCH ALL k; CLOSE k",
         "DO $$ DECLARE n int; BEGIN SELECT /*+ SeqScan(a) */ w INTO n FROM a WHERE id = 1; END $$",
         "DO $$ BEGIN PERFORM /*+ SeqScan(a) */ FROM a WHERE id = 1; END $$",
         "DO $$ BEGIN EXECUTE '/*+ SeqScan(a) */ SELECT FROM a WHERE id = 1'; END $$",
