@@ -62,7 +62,7 @@ impl Batches {
     /// Returns nothing if the rows may as well be fetched one by one.
     fn for_loop(machine: &Machine<'_>, rows: &RowStream<'_>) -> PgResult<Option<Batches>> {
         let RowStream::Running(running) = rows else { return Ok(None) };
-        if !machine.atomic || running.statement.changes_rows() {
+        if !machine.prefetches || running.statement.changes_rows() {
             return Ok(None);
         }
         let plan = running.statement.plan();

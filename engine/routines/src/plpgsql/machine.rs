@@ -64,6 +64,8 @@ pub(super) struct Machine<'s> {
     pub scope: Option<Rc<StatementScope<'s>>>,
     /// It may not end transactions: a query waits for it.
     pub atomic: bool,
+    /// Its loops fetch rows in batches: it is atomic, or was called within a subtransaction.
+    pub prefetches: bool,
     /// The rows of a function that returns a set, once it has returned any.
     pub results: Option<Box<StoreWriter>>,
     /// What RETURN has given.
@@ -99,6 +101,7 @@ impl<'s> Machine<'s> {
     ) -> Self {
         let (activation, mut values) = function.activate();
         values[function.found].set(Datum::Bool(false));
+        let prefetches = atomic || caller.tx.subtransactions() > 0;
         Machine {
             caller,
             values,
@@ -116,6 +119,7 @@ impl<'s> Machine<'s> {
             callers,
             scope: None,
             atomic,
+            prefetches,
             results: None,
             returned: None,
             returned_untyped: 0,
