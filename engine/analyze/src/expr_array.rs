@@ -112,7 +112,7 @@ impl Analyzer<'_> {
                 ast::Indirection::Index(_) | ast::Indirection::Slice(..) => subscripts.push(step),
                 ast::Indirection::Star => {
                     return Err(PgError::new(
-                        code::SYNTAX_ERROR,
+                        code::FEATURE_NOT_SUPPORTED,
                         "row expansion via \"*\" is not supported here",
                     )
                     .at(Some(arg.location())));

@@ -17,7 +17,7 @@ impl Analyzer<'_> {
             .is_some_and(|entry| matches!(entry.kind, RteKind::Relation { relkind: 'r' | 'm' | 'p', .. }))
         {
             let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
-            return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).at(Some(position)));
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)));
         }
         let name = &raw.method.last().name;
         let in_catalog = self.schema_in(&raw.method)?.is_none_or(|schema| &*schema.name == "pg_catalog");

@@ -84,7 +84,7 @@ impl Analyzer<'_> {
             let (part, ty) = match first {
                 ast::Indirection::Star => {
                     let message = "row expansion via \"*\" is not supported here";
-                    return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(position)));
+                    return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(position)));
                 }
                 ast::Indirection::Field(field) => self.stored_field(container, field, path, position)?,
                 _ => {

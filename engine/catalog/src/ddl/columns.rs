@@ -131,7 +131,7 @@ impl Ddl<'_> {
         if info.collation != 0 && matches!(column.collation, 0 | redoubt_functions::collation::INDETERMINATE)
         {
             return Err(PgError::new(
-                code::INVALID_TABLE_DEFINITION,
+                code::INDETERMINATE_COLLATION,
                 format!(
                     "no collation was derived for column \"{}\" with collatable type {}",
                     column.name,

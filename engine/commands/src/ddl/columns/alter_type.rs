@@ -294,7 +294,7 @@ fn parts_on_column(
                 if default.adrelid == relation.oid && default.adnum != attnum {
                     let other = &relation.attributes[default.adnum as usize - 1].attname;
                     let message = "cannot alter type of a column used by a generated column";
-                    return Err(PgError::new(code::SYNTAX_ERROR, message)
+                    return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
                         .detail(format!("Column \"{column}\" is used by generated column \"{other}\".")));
                 }
             }

@@ -92,7 +92,7 @@ fn range_end(scope: &StatementScope<'_>, key: &PartitionKey, raw: &[ast::Expr]) 
             _ => match bound_value(scope, column, raw)? {
                 Datum::Null => {
                     let message = "cannot specify NULL in range bound";
-                    return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+                    return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
                 }
                 value => RangeEnd::Value(value),
             },

@@ -96,7 +96,7 @@ pub fn refresh_materialized_view(
         lock_existing(tx, name, if concurrently { LockMode::Exclusive } else { LockMode::AccessExclusive })?;
     if view.kind != 'm' {
         let message = format!("\"{}\" is not a materialized view", view.name);
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     let scope = StatementScope::current(tx)?;
     check_may_maintain(&scope, &view)?;
