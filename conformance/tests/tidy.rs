@@ -1,4 +1,7 @@
-//! Rules of the house that no compiler checks: layers, file lengths, paths that documents name.
+//! Project rules that no compiler checks: layers, file lengths, stored names, and paths that documents name.
+
+#[path = "tidy/stored_names.rs"]
+mod stored_names;
 
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,0 +1,125 @@
+//! Pins the Rust names that are written to disk, sent to other members or shown to programs.
+//!
+//! Renaming such a field or variant still compiles, but the new release could not read what an earlier one wrote. The
+//! names of the types themselves are not stored, so they are not pinned.
+
+use super::{read, root, tracked};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+const GOLDEN_FILE: &str = "conformance/stored_names.txt";
+
+/// Enums whose variants are stored or shown through `Debug`: the file, and the name of the enum.
+const SHOWN_BY_DEBUG: &[(&str, &str)] = &[
+    ("src/import/journal.rs", "Record"),
+    ("src/import/journal.rs", "Phase"),
+    ("src/admin/nodes.rs", "State"),
+];
+
+/// The macro calls in this file list the stored names of query trees.
+const QUERY_TREE_NODES: &str = "engine/analyze/src/stored/nodes.rs";
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
+}
+
+/// The fields that a line declares: the words before a single colon.
+fn fields(line: &str) -> Vec<&str> {
+    let mut parts = Vec::from_iter(line.split(": "));
+    parts.pop();
+    parts.into_iter().filter_map(|part| words(part).last()).collect()
+}
+
+/// The serde attributes that change a stored name or the shape around it.
+fn naming_attribute(line: &str) -> Option<&str> {
+    let arguments = line.strip_prefix("#[serde(")?.strip_suffix(")]")?;
+    words(arguments)
+        .any(|word| ["rename", "rename_all", "tag", "untagged", "flatten"].contains(&word))
+        .then_some(arguments)
+}
+
+/// The variants and fields of the type whose attributes or header begin at `lines[0]`, in order.
+fn members<'a>(lines: &[&'a str]) -> Vec<&'a str> {
+    let indentation = |line: &str| line.len() - line.trim_start().len();
+    let depth = indentation(lines[0]);
+    let (mut names, mut is_enum) = (Vec::new(), false);
+    for line in lines {
+        let code = line.trim();
+        if code.is_empty() || code.starts_with("//") || code.starts_with('#') {
+            names.extend(naming_attribute(code));
+        } else if indentation(line) == depth {
+            is_enum |= words(code).any(|word| word == "enum");
+            if code.ends_with(['}', ';']) {
+                break;
+            }
+        } else {
+            if is_enum && indentation(line) == depth + 4 {
+                names.extend(words(code).next());
+            }
+            names.extend(fields(code));
+        }
+    }
+    names
+}
+
+/// A line for each type of the product that has stored names: its top directory, then those names.
+fn stored_names() -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for path in tracked("*.rs") {
+        let name = path.to_str().expect("paths are UTF-8");
+        let directory = name.split('/').next().expect("a first part");
+        if ["bench", "conformance"].contains(&directory) || name.contains("/tests") {
+            continue;
+        }
+        let text = read(&path);
+        let lines = Vec::from_iter(text.lines());
+        for (index, line) in lines.iter().enumerate() {
+            let is_serialized = line.trim().starts_with("#[derive(")
+                && words(line).any(|word| word == "Serialize" || word == "Deserialize");
+            let is_shown = SHOWN_BY_DEBUG
+                .iter()
+                .any(|(file, type_name)| *file == name && line.ends_with(&format!("enum {type_name} {{")));
+            if is_serialized || is_shown {
+                found.insert(
+                    format!("{directory}: {}", members(&lines[index..]).join(" ")).trim_end().to_owned(),
+                );
+            }
+        }
+    }
+    let nodes = read(Path::new(QUERY_TREE_NODES));
+    let calls =
+        nodes.lines().skip_while(|line| !line.starts_with("structs!")).filter(|line| line.starts_with(' '));
+    // A type's name begins a line of the first level, and unstored fields follow a semicolon.
+    let mut is_stored = true;
+    let mut names = Vec::new();
+    for line in calls {
+        let mut line = line;
+        if !line.starts_with("     ") && line.contains('{') {
+            line = line.split_once('{').expect("an opening brace").1;
+        }
+        for part in line.split_inclusive([';', '}']) {
+            names.extend(words(part).filter(|_| is_stored));
+            is_stored = part.ends_with('}') || (is_stored && !part.ends_with(';'));
+        }
+        if !line.starts_with("     ") && line.ends_with('}') && !names.is_empty() {
+            found.insert(format!("query tree: {}", std::mem::take(&mut names).join(" ")));
+        }
+    }
+    found
+}
+
+#[test]
+fn stored_names_do_not_change() {
+    let found = stored_names();
+    if std::env::var_os("UPDATE_EXPECT").is_some() {
+        let text = String::from_iter(found.iter().map(|line| format!("{line}\n")));
+        std::fs::write(root().join(GOLDEN_FILE), text).expect("the golden file is writable");
+    }
+    let pinned = BTreeSet::from_iter(read(Path::new(GOLDEN_FILE)).lines().map(str::to_owned));
+    let (gone, new) = (Vec::from_iter(pinned.difference(&found)), Vec::from_iter(found.difference(&pinned)));
+    assert!(
+        gone.is_empty() && new.is_empty(),
+        "stored names have changed. Existing names must stay; if you have only added some, run this test with \
+         UPDATE_EXPECT=1.\npinned: {gone:#?}\nfound: {new:#?}"
+    );
+}
