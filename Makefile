@@ -19,11 +19,12 @@ endif
 PROFILE :=
 BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,release)/redoubt
 
-.PHONY: help run try campaigns durability test test-all check build conformance ratchet sqlsmith differential fuzz sweep clients applications growth sim groups bench cost tenants opening soak faults failover moments docs optimize package test-install test-console test-kubernetes advisories
+.PHONY: help run try campaigns durability lint test test-all check build conformance ratchet sqlsmith differential fuzz sweep clients applications growth sim groups bench cost tenants opening soak faults failover moments docs optimize package test-install test-console test-kubernetes advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
-	@echo "make test           the gate: format, clippy and all but the long tests, in 15 minutes once built"
+	@echo "make test           all but the long tests"
+	@echo "make lint           rustfmt, clippy and the checks of dependencies; .ci/run calls it and make test"
 	@echo "make test-all       the long tests, which make test leaves out  (AREA=sql,server,storage,simulator,cluster,backup,faults; PROFILE=release)"
 	@echo "make check          the quick one: format, clippy, unit tests, tidy"
 	@echo "make try            psql on a new server that is quick to build  (FILE=some.sql, PORT=)"
@@ -115,7 +116,7 @@ test-upgrade: build
 advisories:
 	@tools/check-dependencies --fetch
 
-check test test-all test-install: export RUSTC_WRAPPER := $(CURDIR)/tools/rustc-for-tests
+check lint test test-all test-install: export RUSTC_WRAPPER := $(CURDIR)/tools/rustc-for-tests
 
 check:
 	@tools/install-test-tools
@@ -123,6 +124,10 @@ check:
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo test --workspace --lib --bins
 	cargo test --workspace --test tidy
+
+lint:
+	@tools/install-client
+	@PROFILE=$(PROFILE) tools/reuse-build tools/run-lint
 
 test:
 	@tools/install-client

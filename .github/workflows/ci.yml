@@ -43,10 +43,10 @@ jobs:
             ~/.cache/redoubt
             /usr/local/cargo/registry
           key: rust-1.95-${{ github.event_name }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'tools/*') }}
-      - run: make test
+      - run: .ci/run
         if: env.NIGHTLY != 'true'
       - name: All tests, with the build that users get
-        run: make --keep-going test test-all advisories PROFILE=release
+        run: make --keep-going lint test test-all advisories PROFILE=release
         if: env.NIGHTLY == 'true'
       - run: make package PGO=${{ github.ref_type == 'tag' && 1 || 0 }}
         if: github.event_name != 'pull_request'
